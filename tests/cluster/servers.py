@@ -17,6 +17,7 @@ import grpc
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 
+from littlehorse.server.cluster.group_plan import METADATA_VOTERS
 from tests.cluster.links import Links
 from tests.cluster.probe import ALONE
 from tests.faults.soak.operator import free_port
@@ -194,8 +195,9 @@ class Cluster:
         def is_whole() -> bool:
             shards = self.shards()
             copies = self._copies or len(self.servers)
+            metadata_voters = min(len(self.servers), METADATA_VOTERS) if self._copies else len(self.servers)
             return len(shards) == self.groups and all(
-                len(shard["voters"]) == (number or (len(self.servers) if shard["shard"] == "metadata" else copies))
+                len(shard["voters"]) == (number or (metadata_voters if shard["shard"] == "metadata" else copies))
                 and not shard["isChanging"]
                 and all(other["isHeard"] and shard["last"] - other["matched"] < 1000 for other in shard["others"])
                 for shard in shards.values()

@@ -8,6 +8,7 @@ import pytest
 
 from littlehorse.server.cluster.group_plan import (
     CAUGHT_UP_ENTRIES,
+    METADATA_VOTERS,
     VOTERS_MIN,
     GroupStep,
     MemberState,
@@ -72,6 +73,29 @@ def test_a_leader_of_any_shard_keeps_all_shards() -> None:
     assert next_step(now, 1, members(1, 2), leaders={1, 2}) == GroupStep((("removed", 3),))
 
 
+FIVE = {1, 2, 3, 4, 5}
+SILENT = PeerProgress(LAST, is_active=False)
+SWAP = GroupStep((("learner", 5), ("voter", 6)))
+
+
+@pytest.mark.parametrize(
+    ("now", "zones", "step"),
+    [
+        (group(1, FIVE, {6}), {}, None),
+        (group(1, {1, 2, 3, 4}, {5, 6}), {}, GroupStep((("voter", 5),))),
+        (group(1, FIVE | {6}), {}, GroupStep((("learner", 6),))),
+        (group(6, FIVE | {6}), {}, GroupStep((("learner", 5),))),
+        (group(1, FIVE, {6}, s5=SILENT), {}, SWAP),
+        (group(1, FIVE, {6}, s5=SILENT, s6=SILENT), {}, None),
+        (group(1, FIVE, {6}), dict(enumerate("aabbbc", 1)), SWAP),
+        (group(1, FIVE, {6}), dict(enumerate("aabbcc", 1)), None),
+    ],
+)
+def test_five_of_six_servers_vote(now: GroupStatus, zones: dict[int, str], step: GroupStep | None) -> None:
+    """A learner replaces a silent voter, and one whose zone has too many votes."""
+    assert next_step(now, now.leader, members(*FIVE, 6), zones=zones) == step
+
+
 def test_a_server_with_a_full_disk_leads_nothing() -> None:
     """Fault 7: unless all disks are full."""
     three = group(1, {1, 2, 3})
@@ -84,8 +108,9 @@ def test_a_server_with_a_full_disk_leads_nothing() -> None:
 class Cluster:
     """Simulates a group and servers that join, leave, lag and stop responding at random."""
 
-    def __init__(self, chance: random.Random) -> None:
+    def __init__(self, chance: random.Random, zones: dict[int, str] | None) -> None:
         self.chance = chance
+        self.zones = zones
         self.voters, self.learners, self.leader = {1}, set[int](), 1
         self.servers = members(1)
         self.silent, self.lagging = set[int](), set[int]()
@@ -132,7 +157,7 @@ class Cluster:
 
     def step(self) -> bool:
         """Applies the next step of the plan; returns False if there is none."""
-        step = next_step(self.status(), self.leader, self.servers)
+        step = next_step(self.status(), self.leader, self.servers, zones=self.zones)
         if step is None:
             return False
         if step.transfer_to:
@@ -144,18 +169,19 @@ class Cluster:
             self.voters.discard(server)
             self.learners.discard(server)
             if becomes == "voter":
-                assert server not in self.silent | self.lagging, "who lacks the log does not vote"
+                assert server not in self.silent | self.lagging, "a server without the log does not vote"
                 self.voters.add(server)
             elif becomes == "learner":
                 self.learners.add(server)
         return True
 
 
+@pytest.mark.parametrize("has_zones", [False, True])
 @pytest.mark.parametrize("seed", range(200))
-def test_a_group_keeps_its_majority_and_matches_metadata(seed: int) -> None:
+def test_a_group_keeps_its_majority_and_matches_metadata(seed: int, has_zones: bool) -> None:
     """Servers join, leave, lag and stop responding at any moment. Once they have recovered, all members have the
     shard."""
-    cluster = Cluster(random.Random(seed))
+    cluster = Cluster(random.Random(seed), {server: str(server % 3) for server in range(200)} if has_zones else None)
     for _ in range(100):
         cluster.change_at_random()
         if cluster.chance.random() < 0.7:
@@ -172,7 +198,8 @@ def test_a_group_keeps_its_majority_and_matches_metadata(seed: int) -> None:
         cluster.lagging.clear()
         assert steps < 10, "it comes to rest"
     assert cluster.voters | cluster.learners == set(cluster.servers)
-    assert not cluster.learners or len(cluster.servers) < VOTERS_MIN
+    voters = min(len(cluster.servers), METADATA_VOTERS) if has_zones else len(cluster.servers)
+    assert len(cluster.voters) == voters or len(cluster.servers) < VOTERS_MIN
 
 
 def shards(*leaders: int) -> list[GroupStatus]:

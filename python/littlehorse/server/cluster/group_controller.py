@@ -113,7 +113,8 @@ class GroupController:
             if group.shard in plan:
                 step = next_placed_step(group, self._this, self._known, plan[group.shard])
             elif group.shard == METADATA_SHARD:
-                step = next_step(group, self._this, self._known, {*leaders, *self._needed()})
+                zones = self._zones() if plan else None
+                step = next_step(group, self._this, self._known, {*leaders, *self._needed()}, zones)
             else:
                 # A new shard keeps its first voters until it is part of the plan.
                 step = None if plan else next_step(group, self._this, self._known, leaders)

@@ -3,6 +3,8 @@
 * A new server first gets the log as a learner, without a vote.
 * There are one or at least three voters, never two unless they were three: with two, the failure of either would stop
   all work. As soon as three servers can vote, they become voters at the same moment.
+* If servers store only some shards, five of them vote for the metadata, in as many zones as possible. The others are
+  learners, and one of them replaces a voter that does not respond.
 * A server with a full disk leads no shard, if another one has space.
 * A removed server leaves the group. If it leads, it first transfers the leadership. As long as it leads any shard, it
   stays in all groups: others may need a copy of all its data, which only it may have.
@@ -20,6 +22,8 @@ from littlehorse.server.cluster.groups import GroupStatus
 
 VOTERS_MIN = 3
 """The smallest number of voters that tolerates the failure of one."""
+METADATA_VOTERS = 5
+"""With more voters, each deployment would wait for more servers."""
 CAUGHT_UP_ENTRIES = 1_000
 """A replica that lacks no more entries counts as up to date: this is some hundred milliseconds of full load."""
 
@@ -42,11 +46,16 @@ class GroupStep:
 
 
 def next_step(
-    group: GroupStatus, this: int, servers: Mapping[int, MemberState], leaders: Collection[int] = ()
+    group: GroupStatus,
+    this: int,
+    servers: Mapping[int, MemberState],
+    leaders: Collection[int] = (),
+    zones: Mapping[int, str] | None = None,
 ) -> GroupStep | None:
     """Returns what the group needs next, if server `this` leads it; None = nothing, or not now.
 
-    `servers` excludes removed ones; `leaders` are those that lead any shard.
+    `servers` excludes removed ones; `leaders` are those that lead any shard. With the `zones` of the servers, only
+    `METADATA_VOTERS` of them vote.
     """
     if group.leader != this or group.is_changing:
         return None
@@ -57,12 +66,40 @@ def next_step(
     staying = group.voters & servers.keys()
     # A leader that must leave but has no successor needs another voter in any case.
     promoted = promotable if len(staying | promotable) >= VOTERS_MIN or this not in servers else set()
-    if not has_majority(group, this, staying | promoted | {this}):
-        leaving -= group.voters
+    voters = staying | promoted
+    if zones is not None:
+        voters = _best_voters(group, this, voters, servers, zones)
+    demoted = staying - voters
+    if not has_majority(group, this, voters | {this}):
+        leaving, demoted = leaving - group.voters, frozenset()
     changes = [("removed", server) for server in sorted(leaving)]
-    changes += [("learner", server) for server in sorted(servers.keys() - group.members)]
-    changes += [("voter", server) for server in sorted(promoted)]
+    changes += [("learner", server) for server in sorted((servers.keys() - group.members) | demoted)]
+    changes += [("voter", server) for server in sorted(promoted & voters)]
     return GroupStep(tuple(changes)) if changes else None
+
+
+def _best_voters(
+    group: GroupStatus,
+    this: int,
+    candidates: Collection[int],
+    servers: Mapping[int, MemberState],
+    zones: Mapping[int, str],
+) -> frozenset[int]:
+    """Returns up to `METADATA_VOTERS` of the candidates, the leader first. Among equally good ones, voters stay."""
+    chosen: set[int] = set()
+    in_zone = Counter[str]()
+
+    def rank(server: int) -> tuple[int, ...]:
+        is_fit = is_eligible(group, server, servers)
+        is_member = servers[server] is MemberState.MEMBER
+        neighbours = in_zone[zones.get(server, "")]
+        return server != this, not is_fit, not is_member, neighbours, server not in group.voters, server
+
+    while len(chosen) < min(METADATA_VOTERS, len(candidates)):
+        best = min((server for server in candidates if server not in chosen), key=rank)
+        chosen.add(best)
+        in_zone[zones.get(best, "")] += 1
+    return frozenset(chosen)
 
 
 def draining_full_servers(servers: Mapping[int, MemberState], full: Container[int]) -> dict[int, MemberState]:

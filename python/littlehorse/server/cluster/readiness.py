@@ -10,8 +10,8 @@ import logging
 import threading
 from collections.abc import Callable, Sequence
 
-from littlehorse.server.cluster.group_plan import VOTERS_MIN
-from littlehorse.server.cluster.groups import GroupStatus
+from littlehorse.server.cluster.group_plan import METADATA_VOTERS, VOTERS_MIN
+from littlehorse.server.cluster.groups import METADATA_SHARD, GroupStatus
 from littlehorse.server.errors import RpcError
 
 logger = logging.getLogger(__name__)
@@ -88,6 +88,7 @@ class Readiness:
             return f"it lacks entries of shard {group.name} that the others no longer keep"
         if self._this not in group.members:
             return f"it has no replica of shard {group.name}"
-        if self._this not in group.voters and len(group.members) >= VOTERS_MIN:
+        has_all_voters = group.shard == METADATA_SHARD and len(group.voters) >= METADATA_VOTERS
+        if self._this not in group.voters and len(group.members) >= VOTERS_MIN and not has_all_voters:
             return f"it does not vote yet in shard {group.name}"
         return None
