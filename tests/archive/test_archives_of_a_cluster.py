@@ -46,6 +46,8 @@ def test_each_server_archives_all_shards(tmp_path: Path) -> None:
         _run(others[0], "after")
         after_ms = _now_ms()
         eventually(lambda: len(reaching(after_ms)) == 2, "the others have archived everything", ARCHIVE_SECONDS)
+        problems = [it.get("problem") for it in servers.call_admin(others[0], "GetArchive")["servers"]]
+        assert (len(problems), problems[leader]) == (3, "the server does not answer")
     for part in reaching(after_ms):
         assert _restored(part.path, tmp_path / "restored", before_ms) == {"before"}
         assert _restored(part.path, tmp_path / "restored-later", after_ms) == {"before", "after"}

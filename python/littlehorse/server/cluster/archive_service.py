@@ -9,6 +9,7 @@ from pathlib import Path
 
 from littlehorse.admin.admin_pb2 import ArchiveStatus, GetArchiveRequest, ServerArchive
 from littlehorse.server import engine as server_engine
+from littlehorse.server.cluster.member_registry import LEAVING_STATES
 from littlehorse.server.cluster.membership import Membership
 from littlehorse.server.data_files.backup import StoresForBackup
 from littlehorse.server.data_files.log_archiver import ArchiveSettings, LogArchiver
@@ -90,12 +91,15 @@ class ArchiveService:
         self.job.wake_event.set()
 
     def status(self, *, only_this: bool = False) -> ArchiveStatus:
-        """Returns how far the archives of the servers are, as far as these respond."""
+        """Returns how far the archives of the servers are. That of a silent member has only a problem."""
         archives = [self._archiver.status()]
         if not only_this:
-            others = self._cluster.known_servers().keys() - {self._cluster.this.number}
+            entries = self._cluster.known_servers()
+            others = entries.keys() - {self._cluster.this.number}
             replies = responses_of(self._engine, others, GetArchiveRequest(only_this=True), ArchiveStatus)
             archives += [archive for reply in replies.values() for archive in reply.servers]
+            silent = (server for server in others - replies.keys() if entries[server].state not in LEAVING_STATES)
+            archives += [ServerArchive(server=server, problem="the server does not answer") for server in silent]
         return self._status(archives)
 
     def stop(self) -> None:
