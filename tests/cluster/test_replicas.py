@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -12,6 +13,9 @@ import pytest
 from littlehorse.model import (
     AwaitWorkflowEventRequest,
     LHStatus,
+    ListWfMetricsRequest,
+    OutputTopicConfig,
+    PutTenantRequest,
     PutWorkflowEventDefRequest,
     ReturnType,
     RunWfRequest,
@@ -20,15 +24,18 @@ from littlehorse.model import (
     VariableId,
     VariableType,
     WfRunId,
+    WfSpecId,
     WorkflowEventDefId,
 )
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.server.data_files import data_copy
 from tests.cluster.servers import JOIN_SECONDS, Cluster, cluster, is_running
+from tests.cluster.test_changes import completed_runs, read
 from tests.cluster.worker import STEPS
 from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS
 from tests.wire.driver import DEADLINE_SECONDS, ROOT, ServerProcess, eventually
+from tests.wire.queries.test_changes import receiver
 
 SHARDS = 4
 COPIES = 3
@@ -108,6 +115,7 @@ def test_four_servers_share_the_shards(tmp_path: Path) -> None:
         stubs = [LittleHorseStub(channel) for channel in channels]
         try:
             assert worker.stdout.readline() == "ready\n"
+            stubs[0].PutTenant(PutTenantRequest(id="default", output_topic_config=OutputTopicConfig()))
             early = [f"early-{number:02}" for number in range(RUNS)]
             _start(stubs[0], early)
             _wait_for_copies(servers)
@@ -118,7 +126,10 @@ def test_four_servers_share_the_shards(tmp_path: Path) -> None:
             for stub in stubs:
                 _await_results(stub, early + late)
                 assert _found(stub) == sorted(early + late)
-            _await_event(servers, stubs)
+            _check_counts(servers, stubs, len(early + late))
+            _check_changes(servers, set(early + late))
+            _check_repair(servers, stubs[2])
+            _await_event(stubs)
             servers.call_admin(servers.servers[3], "Backup", directory=str(tmp_path / "backup"))
             _wait_for_copies(servers)
 
@@ -159,7 +170,41 @@ def _check_backup(folder: Path, runs: list[str]) -> None:
         alone.kill()
 
 
-def _await_event(servers: Cluster, stubs: list[LittleHorseStub]) -> None:
+def _check_counts(servers: Cluster, stubs: list[LittleHorseStub], runs: int) -> None:
+    """Counts and metrics at each server cover every run once."""
+    for server, stub in zip(servers.servers, stubs, strict=True):
+        counts = servers.call_admin(server, "CountWfRuns", wf_spec="doubles")["counts"]
+        assert sum(int(count["runs"]["COMPLETED"]) for count in counts) == runs
+        windows = stub.ListWfMetrics(ListWfMetricsRequest(wf_spec=WfSpecId(name="doubles"))).windows
+        assert sum(window.workflow.started.count for window in windows) == runs
+
+
+def _check_changes(servers: Cluster, runs: set[str]) -> None:
+    """The change feed at each server, and a webhook, have the end of every run."""
+    for server in servers.servers:
+        assert completed_runs(read(servers, server, "oldest")[0]) == runs
+    with receiver() as (received, url):
+        servers.call_admin(servers.servers[1], "PutWebhook", name="shop", url=url, position="oldest")
+
+        def delivered() -> set[str]:
+            return completed_runs([change for _, body in received.taken for change in json.loads(body)["changes"]])
+
+        eventually(lambda: delivered() == runs, "the webhook has all runs")
+        servers.call_admin(servers.servers[1], "DeleteWebhook", name="shop")
+
+
+def _check_repair(servers: Cluster, stub: LittleHorseStub) -> None:
+    """A repair finds the runs of all shards."""
+    stub.PutWfSpec(specs.wf_spec("sleeps", lambda thread: thread.sleep(3600)))
+    runs = [stub.RunWf(RunWfRequest(wf_spec_name="sleeps", id=f"sleeps-{number}")).id for number in range(RUNS)]
+    server = servers.servers[0]
+    repair = servers.call_admin(server, "CreateRepair", does="stop", wf_spec="sleeps", rate=100)["id"]
+    eventually(lambda: servers.call_admin(server, "GetRepair", id=repair)["state"] == "tried", "the trial ends")
+    servers.call_admin(server, "ChangeRepair", id=repair, state="works")
+    eventually(lambda: all(stub.GetWfRun(run).status == LHStatus.HALTED for run in runs), "all runs are stopped")
+
+
+def _await_event(stubs: list[LittleHorseStub]) -> None:
     """05/E-64: a call that waits at a server without the run's shard gets the event."""
     text = ReturnType(return_type=TypeDefinition(primitive_type=VariableType.STR))
     stubs[0].PutWorkflowEventDef(PutWorkflowEventDefRequest(name="paid", content_type=text))
