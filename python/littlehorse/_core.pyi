@@ -183,6 +183,12 @@ class LogPin:
         `stores` are those of the backup, run shards in order, then metadata. `for_member`: the log is for another
         server of the cluster, which gets its identity by `write_member_identity`. OSError: damage, a full disk.
         """
+    def replay(self, stores: Sequence[Store | None], target: str, indexes: dict[int, int], /) -> None:
+        """Applies entries to the stores of a backup, and writes its identity and an empty log. Raises OSError.
+
+        Each shard gets the entries up to its index, and later ones that other shards depend on. The log must have
+        everything that the cluster had committed when this server had applied those entries.
+        """
     def release(self, /) -> None:
         """Allows the engine to change its log files again. Harmless if the pin is already released."""
 

@@ -1,6 +1,7 @@
 //! Exposes to Python what backups need: the lock of a data directory, and copies of its log.
 
 use std::{
+    collections::BTreeMap,
     io,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -86,6 +87,26 @@ impl LogPin {
             }
         });
         result.map_err(errors::start_error)
+    }
+
+    #[pyo3(signature = (stores, target, indexes, /))]
+    fn replay(
+        &self,
+        py: Python<'_>,
+        stores: Vec<Option<Py<PyAny>>>,
+        target: PathBuf,
+        indexes: BTreeMap<u32, u64>,
+    ) -> PyResult<()> {
+        let extent = self.pin().as_ref().and_then(SegmentPin::extent);
+        let extent = extent.ok_or_else(|| PyOSError::new_err("the log was released or is empty"))?;
+        let cluster = identity_of(&self.data_dir).map_err(errors::start_error)?.cluster;
+        let server = ArchivedServer {
+            log: data_directory::log_directory(&self.data_dir),
+            first: extent.first,
+            end: (extent.last, extent.end),
+            stores: python_stores(stores),
+        };
+        py.detach(|| archive::back_up_until(server, cluster, indexes, &target)).map_err(errors::start_error)
     }
 
     #[pyo3(signature = (/))]

@@ -7,6 +7,9 @@ pin the log ──► checkpoint of each store (hard links) ──► copy of th
 
 The server keeps serving meanwhile. A start from the backup finds the state that it would find after a crash at the
 moment when the log was copied: everything acknowledged before the backup began, and nothing twice.
+
+In a cluster, one replica of a server may lag behind another one, so the end of its log may have a message between two
+shards as received but not as sent. There, the log is applied to the checkpoints up to entries that fit each other.
 """
 
 from __future__ import annotations
@@ -19,10 +22,10 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 
-from littlehorse.server.cluster.groups import METADATA_SHARD, parse_groups
+from littlehorse.server.cluster.groups import METADATA_SHARD, GroupStatus, parse_groups
 from littlehorse.server.data_files.data_copy import (
     checkpoint_stores,
     copy_stores,
@@ -35,7 +38,7 @@ from littlehorse.server.data_files.data_dir import DataDir
 from littlehorse.server.data_files.doctor import PROBLEM
 from littlehorse.server.engine import Engine
 from littlehorse.server.errors import CopyError, RpcError
-from littlehorse.shard.store import Store
+from littlehorse.shard.store import Store, StoreMemory
 
 logger = logging.getLogger(__name__)
 
@@ -43,6 +46,8 @@ logger = logging.getLogger(__name__)
 NICENESS = 5
 # How soon a check ends when the server stops.
 POLL_SECONDS = 0.2
+# Memory for the checkpoints while the log is applied to them.
+REPLAY_BYTES = 32 << 20
 
 
 StoresForBackup = Callable[[Callable[[], None]], AbstractContextManager[Sequence[Store | None]]]
@@ -65,14 +70,14 @@ class BackupRunner:
 
     def create(self, target: Path, stores: StoresForBackup | None = None) -> int:
         """Writes a backup to the new directory `target`; returns its bytes. Raises CopyError, and leaves no files
-        then. `stores` replaces those of all shards."""
+        then. `stores` replaces those of all shards, for an archive, which has the later entries, too."""
         if target.resolve().is_relative_to(self._directory.path.resolve()):
             raise CopyError(f"{target} is inside the data directory and would be lost with it: choose another place.")
         if not self._lock.acquire(blocking=False):
             raise CopyError("The server is already making a backup: wait until it is finished.")
         try:
             with staging_directory(target) as unfinished:
-                self._write(unfinished, stores or self._stores)
+                self._write(unfinished, stores)
                 self._check(unfinished)
                 size = size_of(unfinished)
         except (OSError, CopyError) as error:
@@ -88,22 +93,48 @@ class BackupRunner:
         """Cancels a backup in progress."""
         self._stopping.set()
 
-    def _write(self, target: Path, provide_stores: StoresForBackup) -> None:
+    def _write(self, target: Path, own_stores: StoresForBackup | None) -> None:
         try:
-            with provide_stores(self._check_cancelled) as stores:
-                self._wait_for_commits()
-                checkpoint_stores(self._engine, stores, self._checkpoint, log_target=target)
+            with (own_stores or self._stores)(self._check_cancelled) as stores:
+                if own_stores is None and self._has_peers():
+                    self._checkpoint_and_replay(stores, target)
+                else:
+                    self._wait_for_commits()
+                    checkpoint_stores(self._engine, stores, self._checkpoint, log_target=target)
             copy_stores(self._checkpoint, DataDir(target, self._directory.run_shards), self._check_cancelled)
         finally:
             shutil.rmtree(self._checkpoint.path, ignore_errors=True)
 
+    def _checkpoint_and_replay(self, stores: Sequence[Store | None], target: Path) -> None:
+        """Makes checkpoints whose shards fit each other, and writes the identity and an empty log to `target`."""
+        with ExitStack() as stack:
+            log = self._engine.pin_log()
+            stack.callback(log.release)
+            checkpoint_stores(self._engine, stores, self._checkpoint, log_target=None)
+            # The first wait brings every entry that the checkpoints depend on, and the second one those that the
+            # entries up to these indexes depend on.
+            self._wait_for_commits()
+            indexes = {group.shard: group.applied_index for group in self._groups()}
+            self._wait_for_commits()
+            memory = StoreMemory.share(REPLAY_BYTES, len(stores))
+            checkpoints = []
+            for path in self._checkpoint.stores:
+                checkpoints.append(Store(path, memory))
+                stack.callback(checkpoints[-1].close)
+            log.replay(checkpoints, str(target), indexes)
+
+    def _groups(self) -> list[GroupStatus]:
+        return parse_groups(self._engine.group_statuses())
+
+    def _has_peers(self) -> bool:
+        return any(len(group.members) != 1 for group in self._groups())
+
     def _wait_for_commits(self) -> None:
         """Waits until this server has every entry that the cluster has acknowledged."""
-        groups = parse_groups(self._engine.group_statuses())
-        if all(len(group.members) == 1 for group in groups):
+        if not self._has_peers():
             return
         try:
-            for group in groups:
+            for group in self._groups():
                 if group.is_stored and group.shard != METADATA_SHARD:
                     self._engine.flush(group.shard)
             self._engine.meta_get(b"")

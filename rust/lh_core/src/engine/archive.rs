@@ -1,5 +1,5 @@
-//! Creates the log of a data directory that is restored from an archive: the stores of a backup are brought to the
-//! moment first.
+//! Creates copies whose shards fit each other: data directories that are restored from an archive, and backups of a
+//! server of a cluster. A replay brings the stores to their final state, so the new log has no entries.
 
 use std::{
     collections::BTreeMap,
@@ -18,8 +18,8 @@ use crate::{
     environment::{DirectoryDisk, SystemClock, SystemEntropy},
     ports::Store,
     shard::{
-        archive::{ArchiveError, ArchivedLog, ArchivedShards, replay_until},
-        log::{HardState, Log, LogConfig, LogError, LogRecord, RecordKind},
+        archive::{ArchiveError, ArchivedLog, ArchivedShards, ReplayEnd, replay_until},
+        log::{HardState, LastWrite, Log, LogConfig, LogError, LogRecord, RecordKind},
     },
 };
 
@@ -41,6 +41,32 @@ pub struct ArchivedServer {
 /// # Errors
 /// The archive is damaged or ends too early, or a disk fails. The stores must be deleted then.
 pub fn restore_until(servers: Vec<ArchivedServer>, cluster: [u8; 16], until_ms: i64, target: &Path) -> io::Result<()> {
+    write_copy(servers, cluster, &ReplayEnd::Moment(until_ms), target, DirectoryRole::Server)
+}
+
+/// Applies the log of a running server of `cluster` to checkpoints of its stores, up to these indexes by shard. Then
+/// writes the identity and the log of a backup to the directory `target`, which has neither.
+///
+/// The log must have everything that the cluster had committed when the server had applied those entries.
+///
+/// # Errors
+/// As [`restore_until`].
+pub fn back_up_until(
+    server: ArchivedServer,
+    cluster: [u8; 16],
+    indexes: BTreeMap<u32, u64>,
+    target: &Path,
+) -> io::Result<()> {
+    write_copy(vec![server], cluster, &ReplayEnd::Indexes(indexes), target, DirectoryRole::Backup)
+}
+
+fn write_copy(
+    servers: Vec<ArchivedServer>,
+    cluster: [u8; 16],
+    end: &ReplayEnd,
+    target: &Path,
+    role: DirectoryRole,
+) -> io::Result<()> {
     let run_shards = servers.first().map_or(0, |server| server.stores.len().saturating_sub(1)) as u32;
     let mut sources = Vec::new();
     for server in servers {
@@ -54,14 +80,15 @@ pub fn restore_until(servers: Vec<ArchivedServer>, cluster: [u8; 16], until_ms: 
         let stores = numbers.zip(server.stores).filter_map(|(shard, store)| Some((shard, store?))).collect();
         sources.push(ArchivedShards { log, stores });
     }
-    let ends = replay_until(sources, run_shards, until_ms).map_err(into_io_error)?;
-    let identity = Identity::new(run_shards, Some(cluster), &SystemClock::new(), &SystemEntropy);
-    write_log(&ends, identity.cluster, target).map_err(|error| into_io_error(error.into()))?;
-    identity.write(target, DirectoryRole::Server)
+    let ends = replay_until(sources, run_shards, end).map_err(into_io_error)?;
+    let mut identity = Identity::new(run_shards, Some(cluster), &SystemClock::new(), &SystemEntropy);
+    let log_end = write_log(&ends, identity.cluster, target).map_err(|error| into_io_error(error.into()))?;
+    identity.log_end = (role == DirectoryRole::Backup).then_some(log_end);
+    identity.write(target, role)
 }
 
-/// Writes a log without entries, which begins after those that the stores have.
-fn write_log(ends: &BTreeMap<u32, (u64, u64)>, cluster: [u8; 16], target: &Path) -> Result<(), LogError> {
+/// Writes a log without entries, which begins after those that the stores have; returns its end.
+fn write_log(ends: &BTreeMap<u32, (u64, u64)>, cluster: [u8; 16], target: &Path) -> Result<LastWrite, LogError> {
     let io_error = |source: io::Error| LogError::Io { file: "directory".to_owned(), source };
     let disk = Arc::new(DirectoryDisk::open(&log_directory(target)).map_err(io_error)?);
     let (mut log, _) = Log::open(disk, LogConfig::new(cluster, assembly::segment_bytes().map_err(io_error)?))?;
@@ -69,7 +96,8 @@ fn write_log(ends: &BTreeMap<u32, (u64, u64)>, cluster: [u8; 16], target: &Path)
         let compacted = LogRecord { shard, kind: RecordKind::Compacted, term, index, payload: Vec::new() };
         [compacted, HardState { term, vote: 0, commit: index }.into_record(shard)]
     });
-    log.append(&records.collect::<Vec<_>>())
+    log.append(&records.collect::<Vec<_>>())?;
+    Ok(log.end())
 }
 
 /// Converts an error and keeps the kind of an I/O error, so that a full disk does not look like damage.

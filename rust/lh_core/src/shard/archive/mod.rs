@@ -71,7 +71,15 @@ pub struct ArchivedShards {
     pub stores: BTreeMap<u32, Arc<dyn Store>>,
 }
 
-/// Applies all entries up to the moment `until_ms` to the stores, and persists them. Returns index and term of the last
+/// The entries that a replay must apply. It applies later ones only if other shards depend on them.
+pub enum ReplayEnd {
+    /// Those up to a moment, in ms since the epoch.
+    Moment(i64),
+    /// Those up to an index, by shard.
+    Indexes(BTreeMap<u32, u64>),
+}
+
+/// Applies all entries up to `end` to the stores, and persists them. Returns index and term of the last
 /// entry by shard. `run_shards` is the number of run shards.
 ///
 /// # Errors
@@ -79,7 +87,7 @@ pub struct ArchivedShards {
 pub fn replay_until(
     sources: Vec<ArchivedShards>,
     run_shards: u32,
-    until_ms: i64,
+    end: &ReplayEnd,
 ) -> Result<BTreeMap<u32, (u64, u64)>, ArchiveError> {
     let mut shards = BTreeMap::new();
     let mut readers = Vec::new();
@@ -95,7 +103,7 @@ pub fn replay_until(
             is_complete = true;
             for (source, replay) in shards.values_mut() {
                 if *source == number {
-                    is_complete &= replay.apply_until(until_ms)?;
+                    is_complete &= replay.apply_until(end)?;
                 }
             }
         }

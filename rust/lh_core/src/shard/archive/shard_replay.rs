@@ -11,7 +11,7 @@ use lh_machine::{
 };
 use prost::Message;
 
-use super::ArchiveError;
+use super::{ArchiveError, ReplayEnd};
 use crate::{
     ports::Store,
     shard::{batching::chunks::ChunkAssembler, doctor::apply_batch, log::LogEntry, open},
@@ -73,10 +73,14 @@ impl ShardReplay {
         Ok(())
     }
 
-    /// Applies the entries up to a moment. Returns whether a later one follows: then there are no others.
-    pub fn apply_until(&mut self, until_ms: i64) -> Result<bool, ArchiveError> {
+    /// Applies the entries up to `end`. Returns whether a later one follows: then there are no others.
+    pub fn apply_until(&mut self, end: &ReplayEnd) -> Result<bool, ArchiveError> {
         while let Some(entry) = self.pending.front() {
-            if !entry.is_membership && stamp_ms(entry).is_some_and(|stamp_ms| stamp_ms > until_ms) {
+            let is_later = match end {
+                ReplayEnd::Moment(until_ms) => !entry.is_membership && stamp_ms(entry).is_some_and(|ms| ms > *until_ms),
+                ReplayEnd::Indexes(last) => last.get(&self.shard).is_none_or(|last| entry.index > *last),
+            };
+            if is_later {
                 return Ok(true);
             }
             self.apply_next()?;

@@ -11,7 +11,7 @@ use lh_machine::{
 };
 use prost::Message;
 
-use super::{ArchiveError, ArchivedLog, ArchivedShards, causality, replay_until, shard_replay::ShardReplay};
+use super::{ArchiveError, ArchivedLog, ArchivedShards, ReplayEnd, causality, replay_until, shard_replay::ShardReplay};
 use crate::{
     ports::Store,
     shard::{
@@ -41,9 +41,13 @@ fn archived(writes: &[LogRecord]) -> ArchivedLog {
 }
 
 fn restore(log: ArchivedLog, until_ms: i64) -> Result<(u64, u64), ArchiveError> {
+    replay_to(log, &ReplayEnd::Moment(until_ms))
+}
+
+fn replay_to(log: ArchivedLog, end: &ReplayEnd) -> Result<(u64, u64), ArchiveError> {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
     let stores = BTreeMap::from([(0, store)]);
-    replay_until(vec![ArchivedShards { log, stores }], 1, until_ms).map(|ends| ends[&0])
+    replay_until(vec![ArchivedShards { log, stores }], 1, end).map(|ends| ends[&0])
 }
 
 /// A moment includes the entries of its millisecond, and none of later ones, in whichever segment they are.
@@ -53,6 +57,13 @@ fn entries_are_applied_up_to_the_moment() {
     for (until_ms, last) in [(10, 1), (19, 1), (20, 2), (1_234, 123), (5_000, 200)] {
         assert_eq!(restore(archived(&writes), until_ms).unwrap(), (last, 1));
     }
+}
+
+/// An index ends a replay also among entries of the same millisecond.
+#[test]
+fn entries_are_applied_up_to_an_index() {
+    let writes: Vec<LogRecord> = (1..=200).map(|index| entry(index, 1, 10)).collect();
+    assert_eq!(replay_to(archived(&writes), &ReplayEnd::Indexes([(0, 123)].into())).unwrap(), (123, 1));
 }
 
 /// A leader that could not commit its last entries is replaced. Its successor writes others in their place.
