@@ -21,9 +21,10 @@ EXTENSION ?= quick
 QUICK_FEATURES := tokio/test-util,extension-module
 # Clears the flags of `make -j`: cargo chooses its number of jobs itself.
 DEVELOP = MAKEFLAGS= VIRTUAL_ENV="$(CURDIR)/$(VENV)" $(VENV)/bin/maturin develop --locked
-# Profile of a server under load, and the environment of a build that is optimised by it.
+# Profile of a server under load, and the environment of a build that is optimised by it. The profile names functions by
+# their symbols, which depend on whether cargo gets a target: both builds have one.
 PROFILE := $(CURDIR)/target/pgo/server.profdata
-BY_PROFILE = CARGO_TARGET_DIR="$(CURDIR)/target/pgo" RUSTFLAGS="-Cprofile-use=$(PROFILE)"
+BY_PROFILE = CARGO_TARGET_DIR="$(CURDIR)/target/pgo" CARGO_BUILD_TARGET="$$(rustc --print host-tuple)" RUSTFLAGS="-Cprofile-use=$(PROFILE)"
 # Additional parts of `make test`, which run before the tests: ALSO=verify, as in the continuous integration.
 ALSO ?=
 # Number of concurrent Python tests: one more than processors, because tests wait most of the time.
@@ -48,6 +49,7 @@ release: $(STAMPS)/release ## build everything fully optimised, for real loads a
 
 release-pgo: $(PROFILE) ## the same, optimised by a profile as well: a tenth faster, but it builds everything twice
 	@$(BY_PROFILE) $(DEVELOP) --release
+	@$(PY) -m tools.pgo $(PROFILE) python/littlehorse/_core.abi3.so
 	@touch $(STAMPS)/quick $(STAMPS)/release
 
 wheel: $(PROFILE) ## build a wheel in dist/, optimised by a profile
