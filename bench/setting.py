@@ -42,6 +42,7 @@ class Sizes:
     lives: int = 2_000
     waiting_callers: int = 10_000
     dashboard_runs: int = 200_000
+    dashboard_workflows: int = 500
     value_bytes: int = 2_000_000
     reports: int = 200
     followers: int = 1_000
@@ -63,6 +64,7 @@ SMALL = Sizes(
     lives=20,
     waiting_callers=50,
     dashboard_runs=400,
+    dashboard_workflows=5,
     value_bytes=100_000,
     reports=5,
     followers=20,

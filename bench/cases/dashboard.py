@@ -21,7 +21,9 @@ from bench.summary import Summary, ratio, single_server, summarize
 from littlehorse.workflow import Workflow, WorkflowThread
 
 COMPLETED, FAILED, WAITING = "bench-completed", "bench-failed", "bench-waiting"
-SHARES = {COMPLETED: 0.90, FAILED: 0.05, WAITING: 0.05}
+SHARES = {COMPLETED: 0.80, FAILED: 0.05, WAITING: 0.05}
+OTHERS_SHARE = 0.10
+"""Share of the runs that is spread over the other workflows, of which every tenth fails."""
 REASON = "out-of-stock"
 WAIT_S = 1_000_000
 ITEM, SAME = "item", "tea"
@@ -40,6 +42,10 @@ PAGES = {
     "runs_at_no_step": f"runs?workflow={FAILED}&status=EXCEPTION&step=none&",
     "repair_plan": f"repair-plan?workflow={FAILED}&status=EXCEPTION&",
     "steps": f"steps?name={COMPLETED}&version=0.0&",
+    "workflows": "workflows?",
+    "definitions": "definitions?",
+    "history": "history?",
+    "suggestions": "suggestions?text=bench&",
     "numbers": "numbers?",
     "tasks": "tasks?",
     "events": "events?",
@@ -73,6 +79,7 @@ def dashboard(setting: Setting) -> Summary:
     summary["problems"] += summarize(drives[False], single_server(setting.shards))["problems"] + problems
     return summary | {
         "runs": runs,
+        "workflows": setting.sizes.dashboard_workflows,
         "tabs": TABS,
         "ratio_to_none": ratio(drives[True], drives[False]),
         "none_tasks_per_s": statistics.median(one["tasks_per_s"] for one in drives[False]),
@@ -81,12 +88,18 @@ def dashboard(setting: Setting) -> Summary:
 
 
 def _fill(server: Server, runs: int, setting: Setting) -> list[str]:
+    others = [f"bench-other-{number}" for number in range(setting.sizes.dashboard_workflows - len(SHARES))]
     with Contract(server.address) as contract:
+        for number, name in enumerate(others):
+            if number % 10:
+                contract.put_wf_spec(name, [])
+            else:
+                contract.put_workflow(Workflow(name, _fail))
         contract.put_wf_spec(COMPLETED, [])
         contract.put_wf_spec(WAITING, [sleep(WAIT_S)])
         contract.put_workflow(Workflow(FAILED, _fail))
     problems = []
-    for name, share in SHARES.items():
+    for name, share in (SHARES | {name: OTHERS_SHARE / len(others) for name in others}).items():
         options: dict[str, object] = {"server": server.address, "wf-spec": name, "variable": INPUT, "in-flight": 256}
         started = drive("start", options | {"count": round(runs * share)}, setting.driver)
         problems += [] if started["sound"] else [f"only {started['started']} runs of {name} could be started"]
