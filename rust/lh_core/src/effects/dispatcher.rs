@@ -14,6 +14,7 @@
 //! leaders on other servers (`dispatcher/forwarding.rs`).
 
 mod forwarding;
+mod notification;
 mod reservation;
 
 use std::{
@@ -37,6 +38,7 @@ use tokio::{
 
 use self::{
     forwarding::{ForwardOrigin, ForwardResults, RemoteBacklogs},
+    notification::{PollNotification, Subscribers, poll_waiting},
     reservation::PollReservation,
 };
 use crate::{
@@ -88,6 +90,7 @@ struct PollQueue {
     last_local_poll: Option<Instant>,
     /// Shards that have tasks but no polls for them.
     waiting_shards: WaitingShards,
+    subscribers: Subscribers,
 }
 
 /// An unanswered request of a stream, on this server or another one.
@@ -178,6 +181,11 @@ impl Dispatcher {
         }
     }
 
+    /// Returns the number of polls that wait for a claim.
+    pub fn waiting_polls(&self) -> usize {
+        self.waiting.load(Ordering::Relaxed)
+    }
+
     /// Returns whether a claim is in progress, or a delivered task has not been read yet.
     pub fn is_busy(&self) -> bool {
         let state = self.lock();
@@ -216,12 +224,13 @@ impl Dispatcher {
                 queues.iter_mut().filter(|(_, queue)| queue.has_polls() && queue.waiting_shards.has_any());
             for (task_def, queue) in reserved_queues {
                 queue.waiting_shards.clear();
-                unclaimed.push((tenant.clone(), task_def.clone()));
+                let subscribers = queue.subscribers.take();
+                unclaimed.push(PollNotification { tenant: tenant.clone(), task_def: task_def.clone(), subscribers });
             }
         }
         // Independent of the order of the map, because a simulated run must depend on its seed alone.
-        unclaimed.sort_unstable();
-        self.notify_shards_of_all(unclaimed);
+        unclaimed.sort_unstable_by_key(|it| (it.tenant.clone(), it.task_def.clone()));
+        unclaimed.into_iter().for_each(|notification| self.notify(notification));
     }
 
     /// Closes the streams whose claims are not completed within the limit (TW-25). Such a claim may still be executed;
@@ -242,8 +251,7 @@ impl Dispatcher {
         }
     }
 
-    /// Puts polls back at their previous position, because their claims found no task. All shards are notified, because
-    /// one that has got a task meanwhile did not see these polls.
+    /// Puts polls back at their previous position, because their claims found no task.
     pub fn requeue(&self, polls: Vec<u64>) {
         let (mut waiting, mut forwarded) = (Vec::new(), Vec::new());
         let mut state = self.lock();
@@ -271,40 +279,19 @@ impl Dispatcher {
             waiting.extend(self.reinsert(&mut state, unparked.into_iter().chain([(number, reserved)])));
         }
         drop(state);
-        self.notify_shards_of_all(waiting);
+        waiting.into_iter().for_each(|notification| self.notify(notification));
         forwarded.into_iter().for_each(|(reserved, origin)| self.reoffer_forwarded(reserved, origin));
     }
 
-    /// Puts polls back at their positions; returns their queues.
+    /// Puts polls back at their positions.
     fn reinsert(
         &self,
         state: &mut DispatcherState,
         polls: impl IntoIterator<Item = (u64, ReservedPoll)>,
-    ) -> Vec<(Arc<str>, Arc<str>)> {
-        let mut queues = Vec::new();
-        for (number, reserved) in polls {
-            queues.push((reserved.tenant.clone(), reserved.task_def.clone()));
-            state.insert(number, reserved);
-        }
-        self.waiting.fetch_add(queues.len(), Ordering::Relaxed);
-        queues
-    }
-
-    fn notify_shards_of_all(&self, mut waiting: Vec<(Arc<str>, Arc<str>)>) {
-        waiting.dedup();
-        for (tenant, task_def) in waiting {
-            self.notify_shards(&tenant, &task_def);
-        }
-    }
-
-    /// Notifies every run shard that a poll waits, unless it is forwarded; a shard with a task in that queue claims the
-    /// task.
-    fn notify_shards(&self, tenant: &str, task_def: &str) {
-        self.forward_polls(tenant, task_def);
-        for shard in self.shards.run() {
-            // A stopped shard has no tasks.
-            let _ = shard.inbox.send(poll_waiting(tenant, task_def));
-        }
+    ) -> Vec<PollNotification> {
+        let notifications: Vec<_> = polls.into_iter().map(|(number, poll)| state.insert(number, poll)).collect();
+        self.waiting.fetch_add(notifications.len(), Ordering::Relaxed);
+        notifications
     }
 
     fn undo_claim(&self, shard: u32, tenant: &str, task: pb::ScheduledTask) {
@@ -315,19 +302,20 @@ impl Dispatcher {
     }
 }
 
-fn poll_waiting(tenant: &str, task_def: &str) -> ShardMessage {
-    ShardMessage::PollWaiting { tenant: tenant.into(), task_def: task_def.into() }
-}
-
 impl DispatcherState {
     /// Inserts a poll at the position that its number determines.
-    fn insert(&mut self, number: u64, ReservedPoll { poll, since, tenant, task_def }: ReservedPoll) {
+    fn insert(
+        &mut self,
+        number: u64,
+        ReservedPoll { poll, since, tenant, task_def }: ReservedPoll,
+    ) -> PollNotification {
         if let Some(stream) = self.streams.get_mut(&poll.stream) {
             stream.waiting.insert(number, task_def.clone());
         }
-        let queue = self.queues.entry(tenant).or_default().entry(task_def).or_default();
+        let queue = self.queues.entry(tenant.clone()).or_default().entry(task_def.clone()).or_default();
         queue.last_local_poll = Some(since);
         queue.polls.insert(number, poll);
+        PollNotification { tenant, task_def, subscribers: queue.subscribers.take() }
     }
 
     /// Returns the copy of a tenant's and a TaskDef's name that all polls share, if there has been a poll for them.
@@ -456,10 +444,10 @@ impl PollService for Dispatcher {
             forwarded_from: None,
         };
         let since = Instant::now();
-        state.insert(number, ReservedPoll { poll, since, tenant: tenant.clone(), task_def: task_def.clone() });
+        let notification = state.insert(number, ReservedPoll { poll, since, tenant, task_def });
         self.waiting.fetch_add(1, Ordering::Relaxed);
         drop(state);
-        self.notify_shards(&tenant, &task_def);
+        self.notify(notification);
         Ok(())
     }
 
@@ -474,7 +462,7 @@ impl PollService for Dispatcher {
         }
         let waiting = self.reinsert(&mut state, unparked);
         drop(state);
-        self.notify_shards_of_all(waiting);
+        waiting.into_iter().for_each(|notification| self.notify(notification));
     }
 
     fn half_close(&self, stream: u64) {
@@ -536,6 +524,7 @@ impl ClaimSource for Dispatcher {
         };
         if let Some(older_shard) = queue.waiting_shards.ahead_of(shard, since_ms).filter(|_| limit > 0) {
             queue.waiting_shards.add(shard, since_ms);
+            queue.subscribers.add(shard);
             if queue.has_polls() {
                 self.shards.send(older_shard, poll_waiting(&tenant, &task_def));
             }
@@ -546,6 +535,9 @@ impl ClaimSource for Dispatcher {
         let next_poll = || queue.polls.pop_first().or_else(|| queue.forwarded_polls.pop_first());
         let (claims, skipped) = reservation.reserve(limit, next_poll);
         let mut removed = claims.len() + skipped;
+        if claims.len() < queued_tasks + expected_tasks {
+            queue.subscribers.add(shard);
+        }
         if claims.len() < queued_tasks {
             queue.waiting_shards.add(shard, since_ms);
         } else {
@@ -567,7 +559,7 @@ impl ClaimSource for Dispatcher {
     fn has_waiting_polls(&self) -> bool {
         // While other servers have backlogs, the local shards must report their demand, so that polls they need are not
         // forwarded.
-        self.waiting.load(Ordering::Relaxed) > 0 || self.has_remote_backlog.load(Ordering::Relaxed)
+        self.waiting_polls() > 0 || self.has_remote_backlog.load(Ordering::Relaxed)
     }
 
     fn on_remote_backlog(&self, shard: u32, backlogs: Vec<TaskBacklog>) {

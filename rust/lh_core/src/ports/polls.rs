@@ -132,8 +132,8 @@ impl Drop for ForwardedPoll {
 /// Provides waiting polls to a shard that is about to close a batch.
 pub trait ClaimSource: Send + Sync {
     /// Takes waiting polls of a queue, oldest first, and reserves them for claims. Returns none while tasks of another
-    /// shard have waited longer (04/TW-20). A shard that got fewer polls than it demanded repeats the call when it is
-    /// notified of a waiting poll, even if it has no task for it any more.
+    /// shard have waited longer (04/TW-20). Only a shard that got fewer polls than it demanded is notified of the next
+    /// poll. It repeats the call then, even if it has no task for it any more.
     fn take_polls(&self, demand: PollDemand<'_>) -> Vec<internal::ClaimTask>;
     /// Returns whether any poll waits or another server has a backlog. This check is cheap: the shard can skip its
     /// estimate of new tasks.

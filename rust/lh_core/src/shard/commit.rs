@@ -226,7 +226,7 @@ impl Leader {
         }
         core.pending_replies.reply(&core.parts, batch, senders, batch_effects);
         core.pending_replies.release_acknowledged(&core.parts.state);
-        self.claims.on_batch_applied(&core.parts.state, core.parts.polls.as_ref());
+        self.claims.on_batch_applied(&core.parts.state);
         self.remote_polls.on_batch_applied(core);
     }
 }

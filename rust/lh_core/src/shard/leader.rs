@@ -87,7 +87,7 @@ impl Leader {
         let outbox = if mutants::is_on(Mutant::OutboxLostAtRestart) { Vec::new() } else { outbox };
         BatchEffects::resume(timers, outbox).perform(parts.shard, parts.effector.as_ref());
         let mut claims = ClaimPlanner::new(parts.shard);
-        claims.on_batch_applied(&parts.state, parts.polls.as_ref());
+        claims.on_batch_applied(&parts.state);
         Self {
             term: parts.consensus.term(),
             ready: VecDeque::new(),

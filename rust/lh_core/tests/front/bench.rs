@@ -156,9 +156,9 @@ impl Bench {
         self.dispatcher.deliver_tasks(0, vec![TaskDispatch { poll_id, task }]);
     }
 
-    /// Waits until no poll waits any more.
-    pub async fn wait_until_no_poll_waits(&self) {
-        while self.dispatcher.has_waiting_polls() {
+    /// Waits until this number of polls wait.
+    pub async fn wait_for_polls(&self, count: usize) {
+        while self.dispatcher.waiting_polls() != count {
             tokio::task::yield_now().await;
         }
     }

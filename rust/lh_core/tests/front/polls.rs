@@ -13,10 +13,9 @@ async fn one_response_per_poll() {
     let mut stream = bench.client().await.poll_task().await.unwrap();
     stream.poll("charge");
     stream.poll("charge");
-    for _ in 0..2 {
-        assert_eq!(bench.next_waiting_poll(0).await, ("default".into(), "charge".into()));
-        bench.next_waiting_poll(1).await;
-    }
+    assert_eq!(bench.next_waiting_poll(0).await, ("default".into(), "charge".into()));
+    bench.next_waiting_poll(1).await;
+    bench.wait_for_polls(2).await;
     let polls = bench.take("charge", 9);
     assert_eq!(polls.len(), 2);
     bench.deliver(polls[1], "one");
@@ -35,7 +34,7 @@ async fn streams_take_turns() {
     one.poll("charge");
     bench.next_waiting_poll(0).await;
     two.poll("charge");
-    bench.next_waiting_poll(0).await;
+    bench.wait_for_polls(2).await;
     let polls = bench.take("charge", 9);
     bench.deliver(polls[0], "first");
     bench.deliver(polls[1], "second");
@@ -64,11 +63,11 @@ async fn half_close() {
     stream.poll("charge");
     stream.poll("charge");
     bench.next_waiting_poll(0).await;
-    bench.next_waiting_poll(0).await;
+    bench.wait_for_polls(2).await;
     let claimed = bench.take("charge", 1);
     let (closed, _) = tokio::sync::mpsc::unbounded_channel();
     stream.requests = closed;
-    bench.wait_until_no_poll_waits().await;
+    bench.wait_for_polls(0).await;
     assert_eq!(bench.take("charge", 9), [0_u64; 0]);
     bench.deliver(claimed[0], "last");
     assert_eq!(stream.task().await, "last");
@@ -100,10 +99,10 @@ async fn cancellation() {
     stream.poll("charge");
     stream.poll("charge");
     bench.next_waiting_poll(0).await;
-    bench.next_waiting_poll(0).await;
+    bench.wait_for_polls(2).await;
     let claimed = bench.take("charge", 1);
     drop(stream);
-    bench.wait_until_no_poll_waits().await;
+    bench.wait_for_polls(0).await;
     bench.deliver(claimed[0], "in vain");
     let Some(ShardMessage::Propose { command, reply: None }) = bench.shards[0].recv().await else {
         panic!("the claim is not undone")
@@ -136,7 +135,7 @@ async fn a_stream_of_an_unknown_tenant() {
 /// Issue: 10,000 waiting polls cost no thread each; here on ten streams of one connection.
 #[tokio::test]
 async fn ten_thousand_waiting_polls() {
-    let mut bench = Bench::start().await;
+    let bench = Bench::start().await;
     let client = bench.client().await;
     let mut streams = Vec::new();
     for _ in 0..10 {
@@ -146,9 +145,7 @@ async fn ten_thousand_waiting_polls() {
         }
         streams.push(stream);
     }
-    for _ in 0..10_000 {
-        bench.next_waiting_poll(0).await;
-    }
+    bench.wait_for_polls(10_000).await;
     let polls = bench.take("charge", 20_000);
     assert_eq!(polls.len(), 10_000);
     for poll in polls {

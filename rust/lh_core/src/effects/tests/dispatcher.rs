@@ -128,7 +128,7 @@ fn the_shard_with_the_oldest_task_comes_first() {
     assert_eq!(bench.take_for(1, 5, 500), [""; 0]);
     bench.poll(stream, "charge", "b");
     bench.poll(stream, "charge", "c");
-    assert_eq!(bench.message_counts(), (3, 3));
+    assert_eq!(bench.message_counts(), (2, 2));
     assert_eq!(bench.take_for(0, 4, 1_001), [""; 0], "shard 1 has older ones");
     assert_eq!(bench.message_counts(), (0, 1));
     assert_eq!(bench.take_for(1, 1, 500), ["b"]);
@@ -177,7 +177,7 @@ fn no_shard_blocks_others_for_ever() {
     assert_eq!(bench.take_for(1, 1, 1_000), [""; 0]);
     bench.message_counts();
     bench.dispatcher.release_unclaimed();
-    assert_eq!(bench.message_counts(), (1, 1));
+    assert_eq!(bench.message_counts(), (0, 1));
     assert_eq!(bench.take_for(1, 1, 1_000), ["c"]);
 }
 
@@ -206,10 +206,26 @@ fn each_poll_is_answered_once() {
     assert!(!bench.dispatcher.has_waiting_polls());
     bench.dispatcher.deliver_tasks(0, vec![dispatch(polls[1], "second"), dispatch(polls[0], "first")]);
     assert_eq!(received(&mut deliveries), ["second", "first"]);
-    assert_eq!(bench.messages(0), ["wait default/charge", "wait default/charge"]);
+    assert_eq!(bench.messages(0), ["wait default/charge"]);
 }
 
-/// A poll whose claim found no task is served before later ones, and every shard is notified that it waits again.
+/// All shards are notified of the first poll of a queue. Later, a shard is notified once after it has lacked a poll.
+#[test]
+fn only_shards_that_lack_polls_are_notified() {
+    let mut bench = Bench::new();
+    let (stream, _deliveries) = bench.dispatcher.open_stream("default");
+    bench.poll(stream, "charge", "a");
+    assert_eq!((bench.messages(0).len(), bench.messages(1).len()), (1, 1));
+    bench.take(1);
+    bench.poll(stream, "charge", "b");
+    assert_eq!((bench.messages(0).len(), bench.messages(1).len()), (0, 0));
+    bench.take(2);
+    bench.poll(stream, "charge", "c");
+    bench.poll(stream, "charge", "d");
+    assert_eq!((bench.messages(0).len(), bench.messages(1).len()), (1, 0));
+}
+
+/// A poll whose claim found no task is served before later ones, and a shard that has lacked it is notified.
 #[test]
 fn a_poll_returns_to_its_position() {
     let mut bench = Bench::new();
@@ -217,13 +233,13 @@ fn a_poll_returns_to_its_position() {
     for client in ["a", "b", "c"] {
         bench.poll(stream, "charge", client);
     }
-    let (polls, _) = bench.take(2);
-    bench.messages(0);
+    let (polls, _) = bench.take(3);
+    assert_eq!(bench.dispatcher.take_polls(demand(1, 1, 0)), []);
     bench.messages(1);
     bench.dispatcher.requeue(polls);
-    assert_eq!(bench.messages(0), ["wait default/charge"]);
     assert_eq!(bench.messages(1), ["wait default/charge"]);
-    assert_eq!(bench.take(9).1, ["a", "b", "c"]);
+    bench.poll(stream, "charge", "d");
+    assert_eq!(bench.take(9).1, ["a", "b", "c", "d"]);
 }
 
 /// 04/TW-34h: closing a stream withdraws its waiting polls; others stay.
@@ -250,8 +266,8 @@ fn a_claim_for_a_gone_stream_is_undone() {
     bench.dispatcher.deliver_tasks(1, vec![dispatch(polls[0], "unwritten")]);
     bench.dispatcher.close(stream, &mut deliveries);
     bench.dispatcher.deliver_tasks(1, vec![dispatch(polls[1], "late")]);
-    assert_eq!(bench.messages(1)[2..], ["unclaim default/unwritten attempt 3", "unclaim default/late attempt 3"]);
-    assert_eq!(bench.messages(0).len(), 2, "shard 0 made no claim");
+    assert_eq!(bench.messages(1)[1..], ["unclaim default/unwritten attempt 3", "unclaim default/late attempt 3"]);
+    assert_eq!(bench.messages(0).len(), 1, "shard 0 made no claim");
 }
 
 /// 04/TW-23: shards and connections may have threads of their own. A task that is delivered while its stream closes is

@@ -85,11 +85,9 @@ impl ClaimPlanner {
         self.candidates.insert(queue);
     }
 
-    /// Adds all queues with entries to the candidates after a batch was applied.
-    pub fn on_batch_applied(&mut self, state: &State, source: &dyn ClaimSource) {
-        if !source.has_waiting_polls() {
-            return;
-        }
+    /// Adds all queues with entries to the candidates after a batch was applied. They request polls even if none waits,
+    /// because the shard is notified of later polls only then.
+    pub fn on_batch_applied(&mut self, state: &State) {
         for (tenant, task_def, _) in state.queues() {
             let queue = (tenant.to_owned(), task_def.to_owned());
             if !self.short_of_polls.contains(&queue) {
