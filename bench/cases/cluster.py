@@ -49,10 +49,12 @@ def _three_servers(setting: Setting) -> Iterator[Server]:
             first = first or server
         assert first is not None
         with grpc.insecure_channel(first.address) as channel:
-            _wait(lambda: _is_replicated(channel), f"{SERVERS} servers vote")
+            wait_until(lambda: _is_replicated(channel), f"{SERVERS} servers vote")
             # A server that leads two groups more than another one transfers one after a minute, during a drive.
             _call_admin(channel, "TransferShard", shard="metadata")
-            _wait(lambda: _leaders(channel)["metadata"] != _leaders(channel)["0"], "another server leads the metadata")
+            wait_until(
+                lambda: _leaders(channel)["metadata"] != _leaders(channel)["0"], "another server leads the metadata"
+            )
         yield first
 
 
@@ -84,9 +86,10 @@ def _call_admin(channel: grpc.Channel, rpc: str, **fields: Any) -> dict[str, Any
         raise BenchError(f"{rpc}: {error}") from error
 
 
-def _wait(condition: Callable[[], bool], description: str) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
+def wait_until(condition: Callable[[], bool], description: str, timeout_s: float = TIMEOUT_S) -> None:
+    """Checks a condition repeatedly until it is true. Raises BenchError after the timeout."""
+    deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline:
-            raise BenchError(f"after {TIMEOUT_S:.0f} s this is still not true: {description}")
+            raise BenchError(f"after {timeout_s:.0f} s this is still not true: {description}")
         time.sleep(CHECK_INTERVAL_S)

@@ -4,11 +4,12 @@ import contextlib
 import os
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 
 import grpc
 
+from bench.cases.cluster import wait_until
 from bench.cases.throughput import alternate, drive_case, progress
 from bench.contract import INPUT, TIMEOUT_S, Contract, sleep
 from bench.driver import Drive, drive
@@ -24,7 +25,6 @@ WAITING = "bench-waiting"
 MONTH_S = 30 * 86400
 BALLAST_BYTES = 1_000_000
 PROBE_INTERVAL_S = 0.005
-CHECK_INTERVAL_S = 0.5
 CHANGE_TIMEOUT_S = 3600.0
 COPIES = 3
 CLUSTER_SHARDS = 6
@@ -33,17 +33,19 @@ METADATA = "metadata"
 
 def split(setting: Setting) -> Summary:
     """Splits a shard with waiting runs while a client calls; then compares it with two shards from the start."""
-    with _filled_server("split", 1, setting) as divided, _filled_server("created", 2, setting) as created:
+    with _filled_server("split", 1, setting) as divided:
         with _timed_calls(divided.address) as usual:
             time.sleep(setting.effort.window_s)
         began = time.monotonic()
         with _timed_calls(divided.address) as meanwhile, grpc.insecure_channel(divided.address) as channel:
             AdminClient(channel).call("SplitShard", SplitShardRequest(shard="0"), TIMEOUT_S)
-            _wait(lambda: _is_split(_status(divided)), "both shards have their runs")
+            wait_until(lambda: _is_split(_status(divided)), "both shards have their runs", CHANGE_TIMEOUT_S)
         split_s = time.monotonic() - began
-        progress(f"split after {split_s:.0f} s; longest call {max(meanwhile):.0f} ms")
-        servers = {"created": created, "split": divided}
-        drives = alternate({side: partial(drive_case, "chain10", setting, it) for side, it in servers.items()}, setting)
+        progress(f"split after {split_s:.0f} s; longest call {max(meanwhile):.0f} ms, before {max(usual):.0f} ms")
+        with _filled_server("created", 2, setting) as created:
+            servers = {"created": created, "split": divided}
+            sides = {side: partial(drive_case, "chain10", setting, it) for side, it in servers.items()}
+            drives = alternate(sides, setting)
     summary = summarize(drives["split"], single_server(2))
     summary["problems"] += summarize(drives["created"], single_server(2))["problems"]
     return summary | {
@@ -129,7 +131,7 @@ def _cluster(name: str, size: int, setting: Setting) -> Iterator[list[Server]]:
             data, log = setting.out / f"{name}-{number}-data", setting.out / f"{name}-{number}.log"
             flags = ["--copies", str(COPIES), *(("--join", servers[0].address) if servers else ())]
             servers.append(running.enter_context(running_server(data, CLUSTER_SHARDS, log, setting.lh, flags=flags)))
-        _wait(lambda: _is_even([_status(server) for server in servers]), f"{size} servers have equal shares")
+        wait_until(lambda: _is_even([*map(_status, servers)]), f"{size} servers have equal shares", CHANGE_TIMEOUT_S)
         yield servers
 
 
@@ -156,11 +158,3 @@ def _status(server: Server) -> ClusterStatusResponse:
     with grpc.insecure_channel(server.address) as channel:
         status: ClusterStatusResponse = AdminClient(channel).call("ClusterStatus", ClusterStatusRequest(), TIMEOUT_S)
     return status
-
-
-def _wait(condition: Callable[[], bool], description: str) -> None:
-    deadline = time.monotonic() + CHANGE_TIMEOUT_S
-    while not condition():
-        if time.monotonic() > deadline:
-            raise BenchError(f"after {CHANGE_TIMEOUT_S:.0f} s this is still not true: {description}")
-        time.sleep(CHECK_INTERVAL_S)
