@@ -18,7 +18,7 @@ def test_two_runs_part_where_a_condition_differs(browser: Browser, open_page: Ca
     for id in ("order-4711", "order-4712"):
         page.get_by_role("row").filter(has_text=id).get_by_role("checkbox").check()
     page.get_by_role("link", name="Compare", exact=True).click()
-    page.get_by_role("heading", name="After charge-card, they part").wait_for()
+    page.get_by_role("heading", name="The runs diverge after charge-card").wait_for()
     page.get_by_role("listitem").filter(has_text="went to ship").get_by_text("reservation.complete = true").wait_for()
     page.get_by_role("listitem").filter(has_text="went to refund").wait_for()
     result = browser.view("compare", one="order-4711", other="order-4712")["result"]

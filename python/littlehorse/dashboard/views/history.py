@@ -30,7 +30,8 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the last day of the workflow `workflow`, or of all.
 
     `completed` and `failed` have a number for each bar of `bar` ms from `from` on, by the time at which the runs ended.
-    `deployments` has the versions of the last week, the latest first.
+    `deployments` has the versions of the last week, the latest first; `hasMore` says whether earlier ones are left
+    out.
     """
     name = query.text("workflow")
     now = time.time_ns() // 1_000_000
@@ -47,11 +48,13 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
             counts["failed"][bar] += window.workflow.running_to_error.count
     used = [bar for found in counts.values() for bar, runs in found.items() if runs]
     first = max(first, min([*used, last - BARS_MIN + 2]) - 1)
+    deployments = _deployments(client, name, now - DEPLOYMENT_DAYS * DAY_MS)
     return {
         "from": first * BAR_MS,
         "bar": BAR_MS,
         **{kind: [found[bar] for bar in range(first, last + 1)] for kind, found in counts.items()},
-        "deployments": _deployments(client, name, now - DEPLOYMENT_DAYS * DAY_MS),
+        "deployments": deployments[:_DEPLOYMENTS_MAX],
+        "hasMore": len(deployments) > _DEPLOYMENTS_MAX,
     }
 
 
@@ -72,7 +75,7 @@ def _deployments(client: ServerClient, name: str, earliest: int) -> list[dict[st
         for _, versions in itertools.groupby(ids, key=lambda id: id.name)
         for id, created in _created_since(client, list(versions), earliest)
     ]
-    return sorted(found, key=lambda one: -one["at"])[:_DEPLOYMENTS_MAX]
+    return sorted(found, key=lambda one: -one["at"])
 
 
 def _created_since(client: ServerClient, versions: list[WfSpecId], earliest: int) -> Iterator[tuple[WfSpecId, int]]:

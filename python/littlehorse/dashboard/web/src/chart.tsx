@@ -6,8 +6,8 @@ import { useView, type View } from "./server";
 import { clock, count, duration, minuteOf, zone } from "./text";
 
 interface Deployment { workflow: string; version: string; at: number }
-export interface History { from: number; bar: number; completed: number[]; failed: number[]; deployments: Deployment[] }
-interface Mark { at: number; of: Deployment[] }
+export interface History { from: number; bar: number; completed: number[]; failed: number[]; deployments: Deployment[]; hasMore: boolean }
+interface Mark { at: number; of: Deployment[]; hasMore: boolean }
 
 const HOUR_MS = 3_600_000;
 // A failure that began within this time after a deployment is shown with it.
@@ -28,7 +28,7 @@ export function Began({ at, workflow, history }: { at: number; workflow: string;
   const cause = history?.deployments.find((one) => one.workflow === workflow && one.at <= at);
   const since = cause && at - cause.at < EFFECT_MS && cause;
   return (
-    <>began {clock(at)}{since && <>, {at - since.at < 1000 ? "right" : duration(at - since.at, true)} after <a href={to("compare", { workflow, one: since.version })}>version {since.version}</a></>}</>
+    <>began {clock(at)}{since && <>, {at - since.at < 1000 ? "right" : duration(at - since.at, true)} after <a href={to("compare", { workflow, one: since.version })}>version {since.version}</a> was deployed</>}</>
   );
 }
 
@@ -59,20 +59,20 @@ export function HistoryChart({ of: { data: history, error }, workflow }: { of: V
 }
 
 /** Groups the deployments of the same bar. */
-function group({ from, bar, deployments }: History, end: number): Mark[] {
+function group({ from, bar, deployments, hasMore }: History, end: number): Mark[] {
   const marks = new Map<number, Deployment[]>();
   for (const one of deployments) {
     const at = from + Math.floor((one.at - from) / bar) * bar + bar / 2;
     if (one.at >= from && one.at < end) marks.set(at, [...(marks.get(at) ?? []), one]);
   }
-  return [...marks].map(([at, of]) => ({ at, of })).sort((one, other) => one.at - other.at);
+  return [...marks].map(([at, of]) => ({ at, of, hasMore: hasMore && of.at(-1) === deployments.at(-1) })).sort((one, other) => one.at - other.at);
 }
 
 function Deployed({ mark, side, left, space, workflow }: {
   mark: Mark; side: string; left: string; space: string; workflow: string | undefined;
 }) {
   const [first, ...others] = mark.of;
-  const name = others.length ? count(mark.of.length, "version") : `${workflow ? "version" : first!.workflow} ${first!.version}`;
+  const name = others.length ? count(mark.of.length, "version") + (mark.hasMore ? " and more" : "") : `${workflow ? "version" : first!.workflow} ${first!.version}`;
   const all = mark.of.map((one) => `${one.workflow} ${one.version}, ${clock(one.at)}`).join("\n");
   return (
     <a class={`mark ${side}`} style={{ left, maxWidth: side === "none" ? undefined : space }} title={all} aria-label={`Deployed: ${all}`}
@@ -87,7 +87,7 @@ function Bars({ name, numbers, history: { from, bar } }: { name: "failed" | "com
   const most = Math.max(...numbers);
   const total = numbers.reduce((sum, number) => sum + number, 0);
   const first = numbers.findIndex((number) => number > 0);
-  if (!total) return name === "failed" ? null : <p class="soft">No run has completed in {duration(numbers.length * bar, true)}.</p>;
+  if (!total) return name === "failed" ? null : <p class="soft">No run has completed in the last {duration(numbers.length * bar, true)}.</p>;
   const peak = `most ${most.toLocaleString("en")} at ${clock(from + numbers.indexOf(most) * bar)}`;
   const label = `${count(total, "run")} ${name} since ${clock(from + first * bar)}, ${peak}`;
   return (

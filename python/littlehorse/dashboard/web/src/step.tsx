@@ -87,7 +87,7 @@ function Attempts({ of }: { of: Attempt[] }) {
             <Status of={attempt.status} />
             {attempt.started !== null && <> <Moment at={attempt.started} /></>}
             {attempt.started !== null && attempt.ended !== null && <span class="soft"> {duration(attempt.ended - attempt.started)}</span>}
-            {attempt.same_as !== null ? <span class="soft"> the same error as in attempt {attempt.same_as + 1}</span>
+            {attempt.same_as !== null ? <span class="soft">, the same error as before</span>
               : attempt.problem && attempt !== of[of.length - 1] && <details><summary>Error</summary><ErrorText problem={attempt.problem} /></details>}
           </li>
         ))}

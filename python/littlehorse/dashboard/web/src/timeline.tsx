@@ -224,6 +224,7 @@ function Legend({ parts }: { parts: Timeline["parts"] }) {
         <li key={wait}><span class={`parts ${wait}`} aria-hidden="true" /> {word} <strong>{duration(parts[wait]!)}</strong></li>
       ))}
       <li><span class="usual" aria-hidden="true" /> usual duration</li>
+      <li class="soft">sums of all threads, without child runs</li>
     </ul>
   );
 }

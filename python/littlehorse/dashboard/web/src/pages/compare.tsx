@@ -53,13 +53,13 @@ function CompareRuns({ fields }: { fields: URLSearchParams }) {
         ))}</tbody>
       </table>
       {data.parting && (
-        <Section title={data.parting.after ? <>After <bdi>{data.parting.after}</bdi>, they part</> : "They differ from the start"}>
+        <Section title={data.parting.after ? <>The runs diverge after <bdi>{data.parting.after}</bdi></> : "They differ from the start"}>
           <ul class="cards beside">{([["one", one], ["other", other]] as const).map(([key, run]) => <PartingSide key={key} run={run} side={data.parting![key]} />)}</ul>
         </Section>
       )}
       {data.result && (
         <Section title={<>First different result: <bdi>{data.result.step}</bdi></>}>
-          <div class="beside"><Lines text={data.result.one.text} other={data.result.other.text} /><Lines text={data.result.other.text} other={data.result.one.text} /></div>
+          <div class="beside"><Lines run={one.id} text={data.result.one.text} other={data.result.other.text} /><Lines run={other.id} text={data.result.other.text} other={data.result.one.text} /></div>
         </Section>
       )}
       {data.steps && <Steps steps={data.steps} heads={[one.id, other.id]} isMedian={false} />}
@@ -77,10 +77,15 @@ function CompareRuns({ fields }: { fields: URLSearchParams }) {
   );
 }
 
-/** A text in which the lines are marked that the other text lacks. */
-function Lines({ text, other }: { text: string; other: string }) {
+/** The result of a run, in which the lines are marked that the other text lacks. */
+function Lines({ run, text, other }: { run: string; text: string; other: string }) {
   const common = new Set(other.split("\n"));
-  return <pre tabIndex={0}>{text.split("\n").map((line, index) => <div key={index}>{common.has(line) ? <bdi>{line}</bdi> : <mark><bdi>{line}</bdi></mark>}</div>)}</pre>;
+  return (
+    <div>
+      <p class="soft"><bdi>{run}</bdi></p>
+      <pre tabIndex={0}>{text.split("\n").map((line, index) => <div key={index}>{common.has(line) ? <bdi>{line}</bdi> : <mark><bdi>{line}</bdi></mark>}</div>)}</pre>
+    </div>
+  );
 }
 
 function headline({ one, parting, steps }: Comparison): string {
@@ -188,7 +193,7 @@ function Steps({ steps, heads, isMedian }: { steps: ComparedStep[]; heads: [stri
       <table aria-label="Steps" class="compared">
         <thead><tr><th>Step</th>{heads.map((head) => <th key={head}><bdi>{head}</bdi></th>)}<th class="end">Difference</th></tr></thead>
         <tbody>{steps.map((step, index) => (
-          <tr key={index}><td><bdi>{step.title}</bdi></td>{cell(step.one)}{cell(step.other)}<td class={pace(step) === "slower" ? "end bad" : "end soft"}>{pace(step) && <>{duration(Math.abs(step.one!.ms - step.other!.ms))} <span class="pace">{pace(step)}</span></>}</td></tr>
+          <tr key={index}><td><bdi>{step.title}</bdi></td>{cell(step.one)}{cell(step.other)}<td class={pace(step) === "slower" ? "end bad" : "end soft"}>{pace(step) ? <>{duration(Math.abs(step.one!.ms - step.other!.ms))} <span class="pace">{pace(step)}</span></> : step.one?.times && step.other?.times ? "small" : "–"}</td></tr>
         ))}</tbody>
       </table>
     </Section>

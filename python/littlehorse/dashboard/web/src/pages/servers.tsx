@@ -147,7 +147,7 @@ function Alone({ server: { address, data, free }, advice }: { server: SingleServ
       <h1>There is one server. If it fails, work stops until it is back.</h1>
       <AdviceList of={advice} />
       <p>It stores {data === "0 MiB" ? "less than 1 MiB" : data}, and its disk has {free} of free space.</p>
-      <p>Start two more on other machines. They get the data while this one works, and then one of the three may fail:</p>
+      <p>Start two more on other machines. They get the data while this one works, and then work continues if one of the three fails:</p>
       <pre tabIndex={0}>lh server start --data-dir DIRECTORY --listen HOST:PORT --join <bdi>{address}</bdi></pre>
       <p class="soft">HOST:PORT is the address of the new server. If {address} is not reachable from there, use another address of this server.</p>
     </>

@@ -35,7 +35,7 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
       {data.task && chosen && <One task={data.task} queue={chosen} />}
       {queues.length > 0 && (
         <table aria-label="Tasks">
-          <thead><tr><th>Task</th><th class="end">Waiting</th><th class="end spare">Oldest</th><th class="end spare">Done in the last hour</th><th class="end">Failed</th><th>Workers</th></tr></thead>
+          <thead><tr><th>Task</th><th class="end">Waiting</th><th class="end spare">Oldest</th><th class="end spare">Done in the last hour</th><th class="end">Failed attempts</th><th>Workers</th></tr></thead>
           <tbody>
             {queues.map((queue) => (
               <tr key={queue.name} class={queue.name === name ? "chosen" : ""}>
@@ -59,16 +59,16 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
 /** Lists all limits, the longest queue first. */
 function Limits({ limits, chosen }: { limits: Limit[]; chosen: string | undefined }) {
   return (
-    <Section title="Limits">
+    <Section title="Limits" aside={<span class="soft">admitted work runs, or waits for a worker</span>}>
       <table class="limits" aria-label="Limits">
-        <thead><tr><th>Limit</th><th>Of</th><th class="end">Running</th><th class="end spare">Started in the period</th><th class="end">Waiting</th></tr></thead>
+        <thead><tr><th>Limit</th><th>Of</th><th class="end">Admitted</th><th class="end spare">Started in the period</th><th class="end">Waiting</th></tr></thead>
         <tbody>
           {limits.map((limit) => (
             <tr key={limit.name} class={limit.name === chosen ? "chosen" : ""}>
               <td><a class="run" href={to("tasks", { limit: limit.name })} data-row><bdi class="name">{limit.name}</bdi></a></td>
               <td>{limit.task ? <>task <bdi>{limit.task}</bdi></> : <>workflow <bdi>{limit.workflow}</bdi></>}{limit.by && <span class="soft"> by <bdi>{limit.by}</bdi></span>}</td>
               <td class="end">{used(limit.running, limit, limit.runningMax)}</td>
-              <td class="end spare">{limit.startsMax ? used(limit.started, limit, limit.startsMax) : ""}</td>
+              <td class="end spare">{limit.startsMax ? used(limit.started, limit, limit.startsMax) : "–"}</td>
               <td class="end">{limit.waiting.toLocaleString("en")}</td>
             </tr>
           ))}
@@ -91,7 +91,7 @@ function Values({ limit, values }: { limit: Limit; values: ValueUse[] }) {
       {!values.length && <p class="soft">Nothing runs or waits.</p>}
       {values.length > 0 && (
         <table aria-label={title}>
-          <thead><tr><th>{limit.by || "All"}</th><th class="end">Running</th>{limit.startsMax && <th class="end">Started in the period</th>}<th class="end">Waiting</th></tr></thead>
+          <thead><tr><th>{limit.by || "All"}</th><th class="end">Admitted</th>{limit.startsMax && <th class="end">Started in the period</th>}<th class="end">Waiting</th></tr></thead>
           <tbody>
             {values.map((row) => (
               <tr key={row.value}>

@@ -136,7 +136,7 @@ function Bottlenecks({ workflow, many }: { workflow: Workflow; many: StepStatist
     slow && slow.median !== null && slow.median >= 1 && <>Slowest step: <bdi>{title(slow)}</bdi>, {Math.round(100 * slow.share)} %.</>,
     many.elsewhere > 0 && <>{many.elsewhere.toLocaleString("en")} {many.elsewhere === 1 ? "run is" : "runs are"} at steps of other versions.</>,
   ].filter(Boolean);
-  if (!parts.length && !many.steps.length) return <span class="soft">Version {workflow.version} has no runs yet.</span>;
+  if (!parts.length && !many.steps.length) return <span class="soft">Version {workflow.version} has no runs yet. The chart shows all versions.</span>;
   return <>{parts.map((part, index) => <span key={index}>{part}</span>)}</>;
 }
 
