@@ -35,6 +35,8 @@ pub struct ServerMetrics {
     pub disk_space: SharedDiskSpace,
     /// Factor of the memory that runs may use.
     pub memory: RunMemoryLimit,
+    /// When any shard has closed its latest batch, in ns of the monotonic clock.
+    pub latest_batch_ns: Arc<AtomicU64>,
     shards: Mutex<Vec<Arc<ShardMetrics>>>,
 }
 
@@ -45,6 +47,7 @@ impl ServerMetrics {
             log_writes: LogWriteMetrics::new(clock),
             disk_space: SharedDiskSpace::default(),
             memory: RunMemoryLimit::default(),
+            latest_batch_ns: Arc::default(),
             shards: Mutex::default(),
         }
     }

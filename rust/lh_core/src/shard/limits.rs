@@ -43,6 +43,9 @@ pub const BUSY_COMMANDS_PER_MS: f64 = 8.0;
 /// Rate (commands per ms) below which a shard spins while it waits for its sync: at most a tenth of a processor.
 pub const SPIN_COMMANDS_PER_MS: f64 = 0.2;
 
+/// Time in ns after the batch of another shard in which a shard does not spin: that rate holds for the whole server.
+pub const SPIN_INTERVAL_NS: u64 = (1e6 / SPIN_COMMANDS_PER_MS) as u64;
+
 /// Longest spin in ns: syncs of an idle disk take half of that.
 pub const SPIN_NS: u64 = 1_000_000;
 

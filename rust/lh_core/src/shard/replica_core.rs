@@ -4,7 +4,10 @@
 use std::{
     collections::VecDeque,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -80,6 +83,8 @@ pub struct ReplicaParts<C> {
     pub inbox: UnboundedReceiver<ShardMessage>,
     /// Tells the frontend whether new runs would be refused.
     pub new_runs: NewRunGate,
+    /// When any shard of this server has closed its latest batch.
+    pub latest_batch_ns: Arc<AtomicU64>,
     /// Metrics of the shard.
     pub metrics: Arc<ShardMetrics>,
     /// Publishes the current leader to the other components of the server.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lh_machine::State;
+use lh_machine::{MachineConfig, State};
 use tokio::sync::oneshot;
 
 use super::{
@@ -106,7 +106,7 @@ impl<C: Consensus> ReplicaOpener<C> {
             polls: self.polls.clone(),
             fetcher: fetcher.map_err(OpenError::Thread)?,
             flusher: flusher.map_err(OpenError::Thread)?,
-            memory: config.metrics.memory.share(config.memory_bytes / config.run_shards.max(1) as usize),
+            memory: config.metrics.memory.share(config.memory_bytes, shard != MachineConfig::META_SHARD),
             flush_slice: config.flush_slice,
             flush_after: config.flush_after,
             chunk_bytes: config.chunk_bytes,
@@ -116,6 +116,7 @@ impl<C: Consensus> ReplicaOpener<C> {
             failure: config.failure.clone(),
             inbox,
             new_runs,
+            latest_batch_ns: config.metrics.latest_batch_ns.clone(),
             metrics,
             leader,
             network: config.replication.network.clone(),

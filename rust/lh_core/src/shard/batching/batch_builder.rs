@@ -57,7 +57,7 @@ impl Leader {
             return;
         }
         draft.replies.resize_with(draft.commands.len(), || None);
-        self.pacer.on_batch_closed(now_ns, count);
+        self.pacer.on_batch_closed(now_ns, count, &core.parts.latest_batch_ns);
         self.propose(core, draft, now_ns);
     }
 

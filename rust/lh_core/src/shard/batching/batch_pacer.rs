@@ -1,5 +1,7 @@
 //! Decides when a batch is closed: at once on an idle shard, at most every half millisecond on a busy one.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use crate::shard::limits;
 
 /// Time over which the rate of commands is smoothed, in ns.
@@ -28,6 +30,8 @@ impl Rate {
 #[derive(Debug, Default)]
 pub struct BatchPacer {
     commands: Rate,
+    /// Whether another shard has closed a batch shortly before the latest one of this shard.
+    has_busy_neighbour: bool,
 }
 
 impl BatchPacer {
@@ -39,15 +43,19 @@ impl BatchPacer {
         (self.commands.last_ns + limits::BATCH_WINDOW_NS).saturating_sub(now_ns)
     }
 
-    /// Returns whether to spin until the sync ends: the rate of commands is low, and the batch in flight is young. On
-    /// an idle processor, sleeping and waking up takes longer than the rest of a command's processing.
+    /// Returns whether to spin until the sync ends: the whole server has few commands, and the batch in flight is
+    /// young. On an idle processor, sleeping and waking up takes longer than the rest of a command's processing.
     pub fn should_spin(&self, now_ns: u64) -> bool {
-        self.commands.per_ms < limits::SPIN_COMMANDS_PER_MS
+        !self.has_busy_neighbour
+            && self.commands.per_ms < limits::SPIN_COMMANDS_PER_MS
             && now_ns.saturating_sub(self.commands.last_ns) < limits::SPIN_NS
     }
 
-    /// Records that a batch with this many commands was closed.
-    pub fn on_batch_closed(&mut self, now_ns: u64, commands: usize) {
+    /// Records that a batch with this many commands was closed. All shards of a server share `latest_batch_ns`.
+    pub fn on_batch_closed(&mut self, now_ns: u64, commands: usize, latest_batch_ns: &AtomicU64) {
+        let previous_ns = latest_batch_ns.swap(now_ns, Relaxed);
+        self.has_busy_neighbour =
+            previous_ns != self.commands.last_ns && now_ns.saturating_sub(previous_ns) < limits::SPIN_INTERVAL_NS;
         self.commands.record(now_ns, commands);
     }
 }
@@ -58,39 +66,52 @@ mod tests {
 
     #[test]
     fn an_idle_shard_closes_at_once_and_a_busy_one_waits() {
-        let mut pacer = BatchPacer::default();
+        let (mut pacer, latest) = (BatchPacer::default(), AtomicU64::new(0));
         let mut now_ns = 1_000_000_000;
         assert_eq!(pacer.wait_ns(now_ns), 0);
         for _ in 0..100 {
             now_ns += 250_000;
-            pacer.on_batch_closed(now_ns, 4);
+            pacer.on_batch_closed(now_ns, 4, &latest);
         }
         assert_eq!(pacer.wait_ns(now_ns + 100_000), limits::BATCH_WINDOW_NS - 100_000);
         assert_eq!(pacer.wait_ns(now_ns + limits::BATCH_WINDOW_NS), 0);
         now_ns += 1_000_000_000;
-        pacer.on_batch_closed(now_ns, 1);
+        pacer.on_batch_closed(now_ns, 1, &latest);
         assert_eq!(pacer.wait_ns(now_ns), 0);
     }
 
     #[test]
     fn only_an_idle_shard_spins_and_not_for_long() {
-        let mut pacer = BatchPacer::default();
+        let (mut pacer, latest) = (BatchPacer::default(), AtomicU64::new(0));
         let mut now_ns = 1_000_000_000;
-        pacer.on_batch_closed(now_ns, 1);
+        pacer.on_batch_closed(now_ns, 1, &latest);
         assert!(pacer.should_spin(now_ns + limits::SPIN_NS - 1));
         assert!(!pacer.should_spin(now_ns + limits::SPIN_NS));
         for _ in 0..100 {
             now_ns += 1_000_000;
-            pacer.on_batch_closed(now_ns, 1);
+            pacer.on_batch_closed(now_ns, 1, &latest);
         }
         assert!(!pacer.should_spin(now_ns));
     }
 
+    /// Each of many shards has few commands, although their server is busy.
+    #[test]
+    fn a_shard_does_not_spin_while_others_work() {
+        let (mut first, mut second, latest) = (BatchPacer::default(), BatchPacer::default(), AtomicU64::new(0));
+        let mut now_ns = 1_000_000_000;
+        first.on_batch_closed(now_ns, 1, &latest);
+        second.on_batch_closed(now_ns + 1, 1, &latest);
+        assert!(!second.should_spin(now_ns + 1));
+        now_ns += 1_000_000_000;
+        first.on_batch_closed(now_ns, 1, &latest);
+        assert!(first.should_spin(now_ns));
+    }
+
     #[test]
     fn a_single_command_after_a_pause_does_not_make_a_shard_busy() {
-        let mut pacer = BatchPacer::default();
+        let (mut pacer, latest) = (BatchPacer::default(), AtomicU64::new(0));
         for step in 1..50 {
-            pacer.on_batch_closed(step * 10_000_000, 1);
+            pacer.on_batch_closed(step * 10_000_000, 1, &latest);
             assert_eq!(pacer.wait_ns(step * 10_000_000), 0);
         }
     }
