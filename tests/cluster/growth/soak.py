@@ -110,7 +110,7 @@ class Soak:
         load, changes = self._load, self._changes
         clients = [load.start_chains, load.post_entries, load.search_ledgers, load.deploy_workflows]
         client_threads = [self._start(client) for client in clients]
-        kinds = (self._split, changes.kill, self._resize)
+        kinds = (self._split, self._kill, self._resize)
         change_threads = [self._start(partial(self._repeat, kind, number)) for number, kind in enumerate(kinds)]
         wanted = Counter({name: getattr(self._targets, name) for name in ("operations", "splits", "moves", "kills")})
         printed = time.monotonic()
@@ -140,6 +140,12 @@ class Soak:
     def _split(self, choices: random.Random) -> None:
         if self._changes.counts[SPLIT] < self._targets.splits:
             self._changes.split(choices)
+
+    def _kill(self, choices: random.Random) -> None:
+        """Kills keep pace with the splits, which take longer and would hardly advance between them."""
+        counts, targets = self._changes.counts, self._targets
+        if counts[KILL] * targets.splits <= (counts[SPLIT] + 1) * targets.kills:
+            self._changes.kill(choices)
 
     def _resize(self, choices: random.Random) -> None:
         if choices.randrange(2) >= len(self._servers.members) - self._targets.servers:

@@ -51,6 +51,14 @@ def test_next_placed_step(now: GroupStatus, planned: set[int], step: GroupStep |
     )
 
 
+@pytest.mark.parametrize("removed", [2, 4])
+def test_a_move_ends_although_a_planned_server_is_being_removed(removed: int) -> None:
+    """The planner begins no other move of the shard before, so both would wait for each other."""
+    servers = dict.fromkeys({1, 2, 3, 4} - {removed}, MemberState.MEMBER)
+    step = next_placed_step(group(1, {1, 2, 3}, {4}), 1, servers, PlannedReplicas(frozenset({1, 2, 4})))
+    assert step == GroupStep((("removed", 3), ("voter", 4)))
+
+
 @pytest.mark.parametrize("seed", range(50))
 def test_every_plan_is_reached(seed: int) -> None:
     """Whatever the plan and the present members are, the group ends with the planned voters, and never has fewer than

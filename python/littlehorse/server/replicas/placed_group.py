@@ -2,6 +2,7 @@
 
 * A new server gets the log as a learner first. It votes from the moment at which the replaced one leaves, so that the
   number of voters never falls below that of the planned servers.
+* A move ends as planned even if one of its servers is being removed meanwhile: only the next move replaces that one.
 * No change may leave less than a majority of voters that respond and can receive the log.
 """
 
@@ -35,10 +36,11 @@ def next_placed_step(
         return GroupStep(transfer_to=successor)
     if missing := (staying.keys() | learners) - group.members:
         return GroupStep(tuple(("replica", server) for server in sorted(missing)))
-    ready = {server for server in group.learners & staying.keys() if is_eligible(group, server, servers)}
-    voters = (group.voters & staying.keys()) | ready
+    states = dict.fromkeys(planned.voters, MemberState.DRAINING) | staying
+    ready = {server for server in group.learners & planned.voters if is_eligible(group, server, states)}
+    voters = (group.voters & planned.voters) | ready
     # As long as a planned server cannot vote, the others keep their votes.
-    leaving = group.members - staying.keys() - learners - {this} if voters == planned.voters else frozenset[int]()
+    leaving = group.members - planned.voters - learners - {this} if voters == planned.voters else frozenset[int]()
     if not (ready or leaving) or not has_majority(group, this, voters | (group.voters - leaving)):
         return None
     if ready and not leaving and len(voters | group.voters) % 2 == 0:
