@@ -75,6 +75,8 @@ def test_variables_get_columns(open_page: Callable[..., Any], shop: Client) -> N
     page.get_by_label("quantity", exact=True).check()
     table = page.get_by_role("table", name="Runs, newest first")
     table.get_by_role("columnheader", name="quantity").wait_for()
+    page.keyboard.press("Escape")
+    page.get_by_label("quantity", exact=True).wait_for(state="hidden")
     table.get_by_role("link", name="tea", exact=True).first.click()
     page.get_by_role("button", name="No longer filter by item").wait_for()
     eventually(lambda: table.get_by_role("link", name="cocoa", exact=True).count() == 0, "the others are filtered out")

@@ -119,12 +119,21 @@ function Filters({ parameters }: { parameters: Record<string, string> }) {
 /** Selects variables of the workflow that have a column of their own. Searchable ones come first. */
 function Columns({ workflow, chosen }: { workflow: string; chosen: string[] }) {
   const { data } = useView<{ workflow: Workflow }>("workflow", { name: workflow }, 60);
+  const menu = useRef<HTMLDetailsElement>(null);
+  useEffect(() => {
+    const close = (event: Event) => {
+      const isDismissed = event instanceof KeyboardEvent ? event.key === "Escape" : !menu.current?.contains(event.target as Node);
+      if (menu.current && isDismissed) menu.current.open = false;
+    };
+    for (const type of ["pointerdown", "keydown"]) document.addEventListener(type, close);
+    return () => { for (const type of ["pointerdown", "keydown"]) document.removeEventListener(type, close); };
+  }, []);
   const variables = (data?.workflow.threads[0]?.variables ?? []).filter(({ isMasked }) => !isMasked);
   if (!variables.length) return null;
   const names = [...variables].sort((one, other) => Number(other.isSearchable) - Number(one.isSearchable)).map(({ name }) => name);
   const choose = (name: string, isOn: boolean) => change({ columns: names.filter((one) => (one === name ? isOn : chosen.includes(one))).join(",") });
   return (
-    <details class="menu-of">
+    <details class="menu-of" ref={menu}>
       <summary class="button">Columns</summary>
       <div>{names.map((name) => (
         <label key={name}><input type="checkbox" checked={chosen.includes(name)} onChange={(event) => choose(name, event.currentTarget.checked)} /> <bdi>{name}</bdi></label>
