@@ -17,7 +17,7 @@ from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS
 from tests.wire.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
 
-# Together more than `KEPT_FOR_PEERS_BYTES`. The texts are random, so compression does not make them smaller.
+# Together more than `LOG_CACHE_BYTES`. The texts are random, so compression does not make them smaller.
 LONG_TEXTS = 120
 LONG_TEXT_BYTES = 100_000
 # A server waits for some seconds before it concludes that it lacks entries.

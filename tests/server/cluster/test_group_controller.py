@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import threading
 import time
 from collections.abc import Mapping
 
@@ -19,6 +20,7 @@ from littlehorse.server.cluster.groups import METADATA_SHARD, Row
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.monitoring.metric_samples import Sample
 from littlehorse.server.replicas.placement import PlannedReplicas
+from tests.wire.driver import DEADLINE_SECONDS
 
 
 class FakeEngine:
@@ -96,23 +98,37 @@ def test_lasting_problems_are_reported() -> None:
 
 
 def test_a_server_that_lacks_entries_requests_a_resync(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only if the lack of entries lasts, because it can be reported wrongly for a moment. Metadata need no leader for
-    it."""
+    """Only if the lack of entries lasts, because it can be reported wrongly for a moment."""
     engine, now, resyncs = FakeEngine(row(0, 2, lacks=True)), [100.0], []
     monkeypatch.setattr(time, "monotonic", lambda: now[0])
-
-    def register() -> None:
-        raise RpcError(Code.UNAVAILABLE, "nobody leads")
-
-    group_controller = GroupController(engine, lambda: SERVERS, register, 1, resyncs.append)
+    group_controller = GroupController(engine, lambda: SERVERS, lambda: None, 1, resyncs.append)
     for moment in (0.0, 1.0, PROBLEM_AFTER_SECONDS):
         now[0] = 100.0 + moment
-        with pytest.raises(RpcError):
-            group_controller.reconcile()
+        group_controller.monitor()
     engine.rows = [row(0, 2)]
-    with pytest.raises(RpcError):
-        group_controller.reconcile()
+    group_controller.monitor()
     assert resyncs == [False, False, True, False]
+
+
+def test_a_resync_does_not_wait_for_metadata() -> None:
+    """A read of the metadata blocks as long as this server lacks its entries."""
+    has_metadata, is_blocked, is_monitored = threading.Event(), threading.Event(), threading.Event()
+
+    def register() -> None:
+        is_blocked.set()
+        has_metadata.wait()
+
+    group_controller = GroupController(
+        FakeEngine(row(METADATA_SHARD, 2, lacks=True)), lambda: SERVERS, register, 1, lambda _: is_monitored.set()
+    )
+    group_controller.start()
+    try:
+        assert is_blocked.wait(DEADLINE_SECONDS)
+        is_monitored.clear()
+        assert is_monitored.wait(DEADLINE_SECONDS)
+    finally:
+        has_metadata.set()
+        group_controller.stop()
 
 
 def test_a_new_shard_waits_for_the_plan() -> None:

@@ -31,7 +31,10 @@ TRANSFER_POLL_SECONDS = 0.02
 
 
 class GroupController:
-    """Manages the groups that server `this` leads, on a thread of its own from `start` to `stop`."""
+    """Manages the groups that server `this` leads, from `start` to `stop`.
+
+    `monitor` has a thread of its own, because `reconcile` waits for metadata, which a server may only get by a resync.
+    """
 
     def __init__(
         self,
@@ -64,46 +67,62 @@ class GroupController:
         self._known: Mapping[int, MemberState] = {}
         self._uneven = 0
         self._first_seen: dict[str, float] = {}
-        self.problems: list[str] = []
-        """Problems that need attention, for `littlehorse.server.monitoring.server_status`."""
+        self._lasting: list[str] = []
+        self._has_failed = False
         self._stopping = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="cluster", daemon=True)
+        self._threads = [
+            threading.Thread(target=self._repeat, args=(self.reconcile,), name="cluster", daemon=True),
+            threading.Thread(target=self._repeat, args=(self.monitor,), name="group-monitor", daemon=True),
+        ]
+
+    @property
+    def problems(self) -> list[str]:
+        """Problems that need attention, for `littlehorse.server.monitoring.server_status`."""
+        failures = ["this server cannot manage the members of the shards: its log says why"] if self._has_failed else []
+        return self._lasting + failures
 
     def start(self) -> None:
-        """Starts the thread unless it runs already."""
-        if not self._thread.is_alive() and not self._stopping.is_set():
-            self._thread.start()
+        """Starts the threads unless they run already."""
+        for thread in self._threads:
+            if not thread.is_alive() and not self._stopping.is_set():
+                thread.start()
 
     def stop(self) -> None:
         """Stops reconciling and transfers the leadership of this server's shards."""
+        is_running = any(thread.is_alive() for thread in self._threads)
         self._stopping.set()
-        if self._thread.is_alive():
+        if is_running:
             self.transfer_leadership()
 
-    def _run(self) -> None:
+    def _repeat(self, run_round: Callable[[], None]) -> None:
         while not self._stopping.wait(RECONCILE_SECONDS):
             try:
-                self.reconcile()
+                run_round()
             except (RpcError, RuntimeError) as error:
                 # There is no leader at present, or the engine is stopping. The next round tries again.
                 logger.debug("could not check the members of the shards: %s", error)
             except Exception:
                 # A bug, which may only affect the present state.
-                self.problems = ["this server cannot manage the members of the shards: its log says why"]
+                self._has_failed = True
                 logger.exception("Managing the members of the shards failed; next try in %g s", PROBLEM_AFTER_SECONDS)
                 self._stopping.wait(PROBLEM_AFTER_SECONDS)
+                self._has_failed = False
 
-    def reconcile(self) -> None:
-        """Updates the list of problems and applies the next step of each group."""
+    def monitor(self) -> None:
+        """Updates the list of problems, and requests a resync if this server needs one. Never waits for a leader."""
         groups = parse_groups(self._engine.group_statuses())
         self._update_problems(groups, time.monotonic())
         plan = self._plan()
         # Replicas of planned shards are replaced one by one.
         unplanned = (group for group in groups if group.shard not in plan)
-        self._resync_if_needed(any(_missing_log_problem(group) in self.problems for group in unplanned))
+        self._resync_if_needed(any(_missing_log_problem(group) in self._lasting for group in unplanned))
+
+    def reconcile(self) -> None:
+        """Applies the next step of each group."""
         if not self._is_registered:
             self._register()
             self._is_registered = True
+        groups, plan = parse_groups(self._engine.group_statuses()), self._plan()
         if not any(group.leader == self._this for group in groups):
             return
         self._known = self._servers()
@@ -150,9 +169,9 @@ class GroupController:
             problem for problem, first_seen in self._first_seen.items() if now - first_seen >= PROBLEM_AFTER_SECONDS
         ]
         for problem in lasting:
-            if problem not in self.problems:
+            if problem not in self._lasting:
                 logger.warning("%s", problem)
-        self.problems = lasting
+        self._lasting = lasting
 
     def _apply_step(self, group: GroupStatus, step: GroupStep) -> None:
         if step.transfer_to:
