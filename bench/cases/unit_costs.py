@@ -2,6 +2,7 @@
 
 import collections
 import json
+import statistics
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -191,13 +192,16 @@ ROWS: dict[str, Callable[[Trial], Work]] = {
 
 
 def unit_costs(setting: Setting) -> Summary:
-    """Measures each row at both sizes. Its growth is the time at the larger size divided by that at the smaller."""
-    large = setting.sizes.unit_size * FACTOR
+    """Measures each row at both sizes. Its growth is the median of the pairs' ratios, the larger size ÷ the smaller."""
+    small, large = setting.sizes.unit_size, setting.sizes.unit_size * FACTOR
     growth = {}
     for name, prepare in ROWS.items():
-        small_s, large_s = (_measure(prepare, size, large, setting) for size in (setting.sizes.unit_size, large))
-        growth[name] = round(large_s / small_s, 2)
-        progress(f"unit_costs: {name} took {small_s:.2f} s and {large_s:.2f} s")
+        ratios = []
+        for _ in range(setting.effort.rounds):
+            small_s, large_s = (_measure(prepare, size, large, setting) for size in (small, large))
+            ratios.append(large_s / small_s)
+            progress(f"unit_costs: {name} took {small_s:.2f} s and {large_s:.2f} s")
+        growth[name] = round(statistics.median(ratios), 2)
     figures = {"growth": growth, "worst_growth": max(growth.values()), "errors": 0, "problems": []}
     return single_server(setting.shards).as_keys() | figures
 
