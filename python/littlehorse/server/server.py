@@ -34,7 +34,7 @@ from littlehorse.server.jobs.erased_data import ErasedDataRemover
 from littlehorse.server.jobs.job_thread import JobThread
 from littlehorse.server.jobs.server_jobs import create_jobs
 from littlehorse.server.jobs.webhooks import WebhookSender
-from littlehorse.server.monitoring import access_notice
+from littlehorse.server.monitoring import access_notice, open_files
 from littlehorse.server.monitoring.audit import AuditLog
 from littlehorse.server.monitoring.dependencies import CertificateExpiry, MonitoredIdentityProvider
 from littlehorse.server.monitoring.health import Health
@@ -105,26 +105,11 @@ class Server:
         self._cold = ColdRpcs()
         self._lock: engine.Lock | None = None
         try:
-            stored_shards = engine.stored_run_shards(str(config.data_dir))
-            data_copy.log_origin(config.data_dir)
             threads = config.threads or default_threads(engine.available_processors())
-            directory = self._directory = resolve_data_dir(config.data_dir, config.shards, stored_shards, threads)
-            # Before the stores are opened: opening changes files, which another server may be using.
-            killed = unclean_holder(config.data_dir)
-            self._lock = engine.lock(str(config.data_dir))
-            if killed is not None:
-                logger.warning("the previous process %s was killed or crashed", killed)
-            atomic_replace.recover(config.data_dir)
-            orphan_tables.require_no_loss(directory)
-            stores = self._stores = ShardStores(
-                directory, StoreMemory.share(split(limit).stores, len(directory.stores))
-            )
-            stores.open_all()
-            if stored_shards is not None:
-                wanted = config.shards or (threads if config.split else 1)
-                directory = self._directory = shard_growth.grow(stores, wanted, former.restart if former else None)
+            stores, files = self._open_directory(threads, limit, former.restart if former else None)
+            directory = self._directory = stores.directory
             self._threads = 0 if config.shards else threads
-            settings = engine_settings(config, directory, threads, limit)
+            settings = engine_settings(config, directory, threads, limit, files.connections)
             settings.listeners.extend(listener.settings() for listener in self._listeners)
             settings.peers.CopyFrom(self._peers.settings())
             self._engine = engine.create(
@@ -151,6 +136,33 @@ class Server:
             self._close_stores()
             raise self._start_error(error) from error
         self._monitor_parts()
+
+    def _open_directory(
+        self, threads: int, memory_limit: int, restart: ServerRestart | None
+    ) -> tuple[ShardStores, open_files.OpenFiles]:
+        """Locks the data directory, opens its stores, and adds the shards that are due. Raises OSError."""
+        config = self._config
+        stored_shards = engine.stored_run_shards(str(config.data_dir))
+        data_copy.log_origin(config.data_dir)
+        default_shards = max(1, min(threads, open_files.shards_max()))
+        directory = resolve_data_dir(config.data_dir, config.shards, stored_shards, default_shards)
+        wanted = config.shards or (default_shards if config.split else 1)
+        requested = restart.requested.run_shards if restart and restart.requested else 0
+        # Before shards are added, which cannot be undone.
+        files = open_files.divide(config.max_connections, max(directory.run_shards, wanted, requested))
+        # Before the stores are opened: opening changes files, which another server may be using.
+        killed = unclean_holder(config.data_dir)
+        self._lock = engine.lock(str(config.data_dir))
+        if killed is not None:
+            logger.warning("the previous process %s was killed or crashed", killed)
+        atomic_replace.recover(config.data_dir)
+        orphan_tables.require_no_loss(directory)
+        memory = StoreMemory.share(split(memory_limit).stores, len(directory.stores), files.per_store)
+        stores = self._stores = ShardStores(directory, memory)
+        stores.open_all()
+        if stored_shards is not None:
+            shard_growth.grow(stores, wanted, restart)
+        return stores, files
 
     def _prepare_directory(self) -> None:
         """Creates the data directory, and makes it that of a member if the server is configured with others. Raises

@@ -45,8 +45,9 @@ BLOCK_BYTES = 8 << 10
 TABLES_PER_MERGE = 8
 FIRST_LEVEL_BYTES = 64 << 20
 TABLE_BYTES = 16 << 20
-# RocksDB keeps every table file open. This limit is sufficient for a shard and below common limits of open files.
+# Table files that a store keeps open. The maximum is sufficient for a shard; with fewer, RocksDB opens tables again.
 OPEN_FILES_MAX = 512
+OPEN_FILES_MIN = 32
 # Smallest useful write buffer and block cache.
 BUFFER_BYTES_MIN = 4 << 20
 CACHE_BYTES_MIN = 8 << 20
@@ -89,17 +90,18 @@ BACKGROUND_JOBS = 2
 
 @dataclass(frozen=True, slots=True)
 class StoreMemory:
-    """Memory for the stores of a server; `cache` is shared by all, `write_buffer_bytes` is per store."""
+    """Memory for the stores of a server; `cache` is shared by all, the other fields are per store."""
 
     cache: Cache
     write_buffer_bytes: int
+    open_files: int = OPEN_FILES_MAX
 
     @classmethod
-    def share(cls, total_bytes: int, stores: int) -> StoreMemory:
+    def share(cls, total_bytes: int, stores: int, open_files: int = OPEN_FILES_MAX) -> StoreMemory:
         """Divides `total_bytes`: half for the common block cache, half for two write buffers of each store."""
         cache_bytes = max(total_bytes // 2, CACHE_BYTES_MIN)
         buffer_bytes = max(total_bytes // 2 // (2 * max(stores, 1)), BUFFER_BYTES_MIN)
-        return cls(Cache(cache_bytes), buffer_bytes)
+        return cls(Cache(cache_bytes), buffer_bytes, open_files)
 
 
 # Reads the entries of a cursor in a range of keys, ascending or descending.
@@ -456,7 +458,7 @@ def _options(memory: StoreMemory) -> Options:
     options.set_level_zero_file_num_compaction_trigger(TABLES_PER_MERGE)
     options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES)
     options.set_target_file_size_base(TABLE_BYTES)
-    options.set_max_open_files(OPEN_FILES_MAX)
+    options.set_max_open_files(memory.open_files)
     options.set_max_background_jobs(BACKGROUND_JOBS)
     options.set_level_compaction_dynamic_level_bytes(True)
     options.add_compact_on_deletion_collector_factory(WINDOW_ENTRIES, DELETIONS_MIN, DELETIONS_SHARE)

@@ -1,4 +1,4 @@
-"""Tests how the limit of open files restricts connections."""
+"""Tests how the limit of open files is divided between stores and connections."""
 
 from __future__ import annotations
 
@@ -7,42 +7,62 @@ import resource
 import pytest
 
 from littlehorse.server.monitoring import open_files
-from littlehorse.shard.store import OPEN_FILES_MAX
+from littlehorse.server.monitoring.open_files import OpenFiles
+from littlehorse.server.settings.setting import SHARDS_MAX
 from tests.server.processes import Start, ended
 
-STORES = 2
-RESERVED = STORES * OPEN_FILES_MAX + open_files.FILES_OF_PROCESS
 INFINITE = resource.RLIM_INFINITY
 
 
 @pytest.mark.parametrize(
-    ("soft", "hard", "connections", "soft_afterwards"),
+    ("soft", "hard", "run_shards", "shares", "soft_afterwards"),
     [
-        (20_000, 20_000, 10_000, None),
-        (1_024, 1 << 20, 10_000, RESERVED + 10_000),
-        (1_024, INFINITE, 10_000, RESERVED + 10_000),
-        (1_024, 4_096, 4_096 - RESERVED, 4_096),
-        (RESERVED + 64, RESERVED + 64, 64, RESERVED + 64),
-        (INFINITE, INFINITE, 10_000, None),
+        (20_000, 20_000, 1, OpenFiles(512, 10_000), None),
+        (1_024, 1 << 20, 1, OpenFiles(512, 10_000), 11_536),
+        (1_024, INFINITE, 1, OpenFiles(512, 10_000), 11_536),
+        (INFINITE, INFINITE, SHARDS_MAX, OpenFiles(512, 10_000), None),
+        (1_024, 4_096, 1, OpenFiles(512, 2_560), 4_096),
+        (1_024, 1_024, 1, OpenFiles(128, 256), None),
+        (20_000, 20_000, 37, OpenFiles(256, 9_760), None),
+        (1_024, 4_096, SHARDS_MAX, OpenFiles(32, 1_504), 4_096),
     ],
 )
-def test_connections(
-    monkeypatch: pytest.MonkeyPatch, soft: int, hard: int, connections: int, soft_afterwards: int | None
+def test_shares(
+    monkeypatch: pytest.MonkeyPatch,
+    soft: int,
+    hard: int,
+    run_shards: int,
+    shares: OpenFiles,
+    soft_afterwards: int | None,
 ) -> None:
     """The soft limit is raised if necessary and possible; files of the stores are never used for connections."""
     changed: list[tuple[int, int]] = []
     monkeypatch.setattr(resource, "getrlimit", lambda _: (soft, hard))
     monkeypatch.setattr(resource, "setrlimit", lambda _, limits: changed.append(limits))
-    assert open_files.connections(10_000, STORES) == connections
+    assert open_files.divide(10_000, run_shards) == shares
     assert changed == ([] if soft_afterwards is None else [(soft_afterwards, hard)])
+
+
+@pytest.mark.parametrize("hard", [640, 1_024, 2_000])
+def test_largest_number_of_shards(monkeypatch: pytest.MonkeyPatch, hard: int) -> None:
+    """A server starts with as many shards as it accepts in a split."""
+    monkeypatch.setattr(resource, "getrlimit", lambda _: (hard, hard))
+    assert open_files.divide(10_000, open_files.shards_max()).connections >= open_files.CONNECTIONS_MIN
+    with pytest.raises(OSError, match="raise the hard limit"):
+        open_files.divide(10_000, open_files.shards_max() + 1)
+
+
+def limited(files: int) -> tuple[str, ...]:
+    """Returns a wrapper that sets the hard limit of open files."""
+    return "sh", "-c", f'ulimit -n {files} && exec "$0" "$@"'
 
 
 def test_too_few_open_files_are_an_error(start: Start) -> None:
     """A server that starts with one possible connection would be hard to diagnose; the error names the required
     limit."""
-    process = start("--shards", "1", wrapper=("sh", "-c", 'ulimit -n 1024 && exec "$0" "$@"'))
+    process = start("--shards", "1", wrapper=limited(600))
     assert process.stdout is not None
     assert process.stdout.readline() == "", "it does not serve"
     code, _, err = ended(process)
     assert code == 78
-    assert f"10,000 connections need {RESERVED + 10_000:,}" in err
+    assert "1 shards need at least 640, and 10,000 connections need 11,536" in err

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import resource
 from pathlib import Path
 
 import grpc
@@ -15,6 +16,7 @@ from tests.faults.soak.calls import CHANNEL_OPTIONS
 from tests.wire.driver import DEADLINE_SECONDS, eventually
 
 SHARDS = 3
+FILES_FOR_ONE_SHARD = 640
 
 
 @pytest.mark.timeout(400)
@@ -66,3 +68,14 @@ def test_clients_of_a_single_server_wait_while_it_splits_a_shard(tmp_path: Path)
             eventually(has_runs, "shard 1 has runs", JOIN_SECONDS)
         with pytest.raises(grpc.RpcError, match="There is no shard '7' with runs"):
             servers.call_admin(server, "SplitShard", shard="7")
+
+
+def test_a_server_does_not_restart_with_more_shards_than_it_can_open(tmp_path: Path) -> None:
+    """It keeps serving with its present shards, and the status says why the split waits."""
+    with cluster(tmp_path, size=1) as servers:
+        servers.start_first()
+        server = servers.servers[0]
+        resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE, (FILES_FOR_ONE_SHARD, FILES_FOR_ONE_SHARD))
+        servers.command(server, "split", 0)
+        eventually(lambda: "limit of open files" in str(servers.call_admin(server)), "the status names the limit")
+        assert servers.shards().keys() == {"0", "metadata"}

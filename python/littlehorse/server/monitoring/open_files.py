@@ -1,12 +1,14 @@
-"""Limits connections by the limit of open files: a store that cannot open a file would stop the server."""
+"""Divides the limit of open files between stores and connections: a store that cannot open a file stops the server."""
 
 from __future__ import annotations
 
 import errno
 import logging
 import resource
+import sys
+from dataclasses import dataclass
 
-from littlehorse.shard.store import OPEN_FILES_MAX
+from littlehorse.shard.store import OPEN_FILES_MAX, OPEN_FILES_MIN
 
 logger = logging.getLogger(__name__)
 
@@ -16,29 +18,51 @@ CONNECTIONS_MIN = 64
 FILES_OF_PROCESS = 512
 
 
-def connections(wanted: int, stores: int) -> int:
-    """Returns how many connections may be open at a time: `wanted`, unless the limit of open files is too low.
+@dataclass(frozen=True, slots=True)
+class OpenFiles:
+    """How many files each store, and how many connections the server may have open at a time."""
 
-    Raises the soft limit as far as necessary and as the hard limit allows. The files of the stores are reserved first.
-    Raises OSError if too few files are left for connections.
+    per_store: int
+    connections: int
+
+
+def shards_max() -> int:
+    """Returns the largest number of run shards with which a server can start under the hard limit."""
+    return (_hard_limit() - FILES_OF_PROCESS - CONNECTIONS_MIN) // OPEN_FILES_MIN - 1
+
+
+def divide(wanted_connections: int, run_shards: int) -> OpenFiles:
+    """Returns the shares of the hard limit, and raises the soft limit to their sum.
+
+    If the limit is too low for both, stores and connections get half of it each. Every shard counts, because a server
+    may get a replica of any. Raises OSError if too few files are left for connections.
     """
-    reserved = stores * OPEN_FILES_MAX + FILES_OF_PROCESS
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft != resource.RLIM_INFINITY and soft < reserved + wanted:
-        soft = reserved + wanted if hard == resource.RLIM_INFINITY else min(reserved + wanted, hard)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-    possible = wanted if soft == resource.RLIM_INFINITY else min(wanted, soft - reserved)
-    if possible < min(wanted, CONNECTIONS_MIN):
+    stores, limit = run_shards + 1, _hard_limit()
+    available = limit - FILES_OF_PROCESS
+    per_store = max(available - wanted_connections, available // 2) // stores
+    per_store = max(OPEN_FILES_MIN, min(per_store, OPEN_FILES_MAX))
+    connections = min(wanted_connections, available - stores * per_store)
+    if connections < min(wanted_connections, CONNECTIONS_MIN):
         text = (
-            f"the system allows this process {soft:,} open files, but {stores - 1} shards need at least "
-            f"{reserved + CONNECTIONS_MIN:,}, and {wanted:,} connections need {reserved + wanted:,}: raise the hard "
-            "limit (`ulimit -Hn`, LimitNOFILE= of systemd, --ulimit nofile= of Docker)"
+            f"the system allows this process {limit:,} open files, but {run_shards} shards need at least "
+            f"{FILES_OF_PROCESS + stores * OPEN_FILES_MIN + CONNECTIONS_MIN:,}, and {wanted_connections:,} connections "
+            f"need {FILES_OF_PROCESS + stores * OPEN_FILES_MAX + wanted_connections:,}: raise the hard limit "
+            "(`ulimit -Hn`, LimitNOFILE= of systemd, --ulimit nofile= of Docker)"
         )
         raise OSError(errno.EINVAL, text)
-    if possible < wanted:
+    if connections < wanted_connections:
         logger.warning(
             "at most %d connections instead of %d: the system allows this process %d open files, of which the stores "
             "and the log may need %d",
-            possible, wanted, soft, reserved,
+            connections, wanted_connections, limit, limit - connections,
         )  # fmt: skip
-    return possible
+    needed = FILES_OF_PROCESS + stores * per_store + connections
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft != resource.RLIM_INFINITY and soft < needed:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (needed, hard))
+    return OpenFiles(per_store, connections)
+
+
+def _hard_limit() -> int:
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return sys.maxsize if hard == resource.RLIM_INFINITY else hard

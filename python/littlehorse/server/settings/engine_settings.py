@@ -5,7 +5,6 @@ from __future__ import annotations
 from littlehorse.server.data_files.data_dir import DataDir
 from littlehorse.server.data_files.log_archiver import retained_from
 from littlehorse.server.internal.engine_settings_pb2 import EngineSettings
-from littlehorse.server.monitoring import open_files
 from littlehorse.server.monitoring.memory import split
 from littlehorse.server.settings.config import ServerConfig
 
@@ -15,7 +14,9 @@ API_VERSION = "1.3.0"
 COLD_THREADS = 8
 
 
-def engine_settings(config: ServerConfig, directory: DataDir, threads: int, memory_limit: int) -> EngineSettings:
+def engine_settings(
+    config: ServerConfig, directory: DataDir, threads: int, memory_limit: int, max_connections: int
+) -> EngineSettings:
     """Returns the settings, except those of the listeners."""
     shares = split(memory_limit)
     return EngineSettings(
@@ -27,7 +28,7 @@ def engine_settings(config: ServerConfig, directory: DataDir, threads: int, memo
         run_memory_bytes=shares.runs,
         call_memory_bytes=shares.calls,
         process_memory_bytes=memory_limit,
-        max_connections=open_files.connections(config.max_connections, len(directory.stores)),
+        max_connections=max_connections,
         time_zone=config.time_zone,
         version=API_VERSION,
         movable_clock=config.movable_clock,

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.server_calls_pb2 import RestartRequest, RestartResponse
+from littlehorse.server.monitoring import open_files
 from littlehorse.server.replicas.replica_service import ReplicaService
 from littlehorse.server.replicas.server_calls import CallingEngine, call
 
@@ -42,6 +43,8 @@ class ServerRestart:
         if self.requested is None and request.run_shards > len(self._replicas.run_stores):
             if not self._has_space():
                 raise RpcError(Code.FAILED_PRECONDITION, "its disk is nearly full")
+            if request.run_shards > open_files.shards_max():
+                raise RpcError(Code.FAILED_PRECONDITION, "its hard limit of open files (`ulimit -Hn`) is too low")
             self.has_plan = bool(self._replicas.plan())
             self.requested = request
             self._stop_server()

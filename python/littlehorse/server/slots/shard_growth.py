@@ -15,11 +15,10 @@ from littlehorse.server.slots.stored_state import KEY, conf_state, parse_applied
 logger = logging.getLogger(__name__)
 
 
-def grow(stores: ShardStores, wanted: int, restart: ServerRestart | None) -> DataDir:
+def grow(stores: ShardStores, wanted: int, restart: ServerRestart | None) -> None:
     """Adds shards up to the wanted number if this server is alone, or those of a request of its cluster.
 
-    Returns the layout of the directory. Raises OSError. The servers of a cluster must begin a shard with the same
-    voters, so they wait for the request.
+    Raises OSError. The servers of a cluster must begin a shard with the same voters, so they wait for the request.
     """
     stored = stores.directory.run_shards
     identity = engine.stored_identity(str(stores.directory.path))
@@ -31,7 +30,6 @@ def grow(stores: ShardStores, wanted: int, restart: ServerRestart | None) -> Dat
         )
     elif wanted > stored and _is_alone(stores):
         add_shards(stores, wanted, conf_state(identity.cluster, [identity.server]))
-    return stores.directory
 
 
 def _is_alone(stores: ShardStores) -> bool:
