@@ -25,6 +25,8 @@ PROGRESS_SECONDS = 30.0
 WRITES = ("RunWf", "PutExternalEvent", "PutCorrelatedEvent")
 """The calls whose waits count: searches and deployments take longer also without a change."""
 NO_CHANGE = "no change"
+MOVES_PER_RESIZE = 2
+"""Moves that a new or removed server is expected to cause at least."""
 
 
 @dataclass(frozen=True)
@@ -141,13 +143,19 @@ class Soak:
         if self._changes.counts[SPLIT] < self._targets.splits:
             self._changes.split(choices)
 
+    def _is_due(self, count: int, target: int) -> bool:
+        """Other changes keep pace with the splits, which take longer and would hardly advance between them."""
+        splits = self._changes.counts[SPLIT]
+        return splits >= self._targets.splits or count * self._targets.splits <= (splits + 1) * target
+
     def _kill(self, choices: random.Random) -> None:
-        """Kills keep pace with the splits, which take longer and would hardly advance between them."""
-        counts, targets = self._changes.counts, self._targets
-        if counts[KILL] * targets.splits <= (counts[SPLIT] + 1) * targets.kills:
+        if self._is_due(self._changes.counts[KILL], self._targets.kills):
             self._changes.kill(choices)
 
     def _resize(self, choices: random.Random) -> None:
+        counts = self._changes.counts
+        if not self._is_due(MOVES_PER_RESIZE * (counts["added"] + counts["removed"]), self._targets.moves):
+            return
         if choices.randrange(2) >= len(self._servers.members) - self._targets.servers:
             self._changes.add()
         else:
