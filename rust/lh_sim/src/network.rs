@@ -306,6 +306,14 @@ impl PeerNetwork for ProcessNetwork {
         self.network.links().attached_processes.get(&self.server)?.statuses.leaders.get(shard)
     }
 
+    fn responsive_servers(&self) -> Vec<u64> {
+        let servers: Vec<u64> = self.network.links().attached_processes.keys().copied().collect();
+        servers
+            .into_iter()
+            .filter(|other| *other != self.server && self.network.is_linked(self.server, *other))
+            .collect()
+    }
+
     fn send(&self, shard: u32, to: u64, message: Vec<u8>) {
         if self.faults.has_ended() {
             return;

@@ -97,9 +97,9 @@ fn node_follows(old: &NodeView, new: &NodeView) -> bool {
     }
 }
 
-/// Returns whether `now` may follow `before`. A rescue leads out of ERROR.
+/// Returns whether `now` may follow `before`. A rescue leads out of ERROR, which no view may have shown.
 fn follows(edges: Edges, before: &str, now: &str, is_rescued: bool) -> bool {
-    may_follow(edges, before, now) || (before == "ERROR" && is_rescued)
+    may_follow(edges, before, now) || (is_rescued && may_follow(edges, before, "ERROR"))
 }
 
 /// Returns whether both views show a failure. A failed NodeRun can fail once more, with an interrupt of its thread.

@@ -90,8 +90,7 @@ impl WorkerSession<'_> {
         }
     }
 
-    /// Returns the percentage of idle workers that switch to another server: a server gives tasks of the shards that it
-    /// leads only.
+    /// Returns the percentage of idle workers that switch to another server.
     fn switch_percent(&self) -> u64 {
         if self.simulation.plan.servers > 1 { 60 } else { 20 }
     }
