@@ -62,7 +62,7 @@ class Caller:
                 text = f"{error.code().name}: {error.details()}"
                 if error.code() not in REPEATED:
                     raise AssertionError(f"{rpc} of {request} at {address}: {text}") from error
-                errors[text[:120]] += 1
+                errors[f"{address} {text[:120]}"] += 1
             assert time.monotonic() - sent < GIVE_UP_SECONDS, f"{rpc} of {request} gets no response: {errors}"
             time.sleep(RETRY_SECONDS)
         self.waits.append(Wait(rpc, sent, time.monotonic(), address, tuple(errors)))

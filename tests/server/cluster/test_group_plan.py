@@ -96,6 +96,14 @@ def test_five_of_six_servers_vote(now: GroupStatus, zones: dict[int, str], step:
     assert next_step(now, now.leader, members(*FIVE, 6), zones=zones) == step
 
 
+def test_a_leaving_server_with_replicas_keeps_the_metadata() -> None:
+    """Also while it restarts: it could not delete its replicas afterwards. It only loses its vote then."""
+    servers, needed = members(1, 2, 3), {4}
+    assert next_step(group(1, {1, 2, 3, 4}), 1, servers, needed, zones={}) is None
+    assert next_step(group(1, {1, 2, 3, 4}, s4=SILENT), 1, servers, needed, zones={}) == GroupStep((("learner", 4),))
+    assert next_step(group(1, {1, 2, 3}, {4}, s4=SILENT), 1, servers, needed, zones={}) is None
+
+
 def test_a_server_with_a_full_disk_leads_nothing() -> None:
     """Fault 7: unless all disks are full."""
     three = group(1, {1, 2, 3})

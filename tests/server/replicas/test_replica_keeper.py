@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -18,6 +19,7 @@ from littlehorse.server.internal.server_calls_pb2 import (
 from littlehorse.server.replicas import replica_keeper
 from littlehorse.server.replicas.placement import PlannedReplicas
 from littlehorse.server.replicas.replica_keeper import FAILURES_REPORTED, CopyProgress, ReplicaKeeper
+from tests.wire.driver import DEADLINE_SECONDS
 
 
 def test_only_lasting_failures_are_problems() -> None:
@@ -82,7 +84,25 @@ def test_a_replica_is_deleted_as_soon_as_the_leader_confirms_its_departure(monke
     answers += [None, [1, 2, 3], [2, 3, 4]]
     with pytest.raises(RpcError):
         keeper.step()
+    for expected in ([], [0]):
+        keeper.delete_departed()
+        keeper._deletions[0].result(DEADLINE_SECONDS)
+        assert deleted == expected
+    keeper.stop()
+
+
+def test_a_slow_deletion_delays_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Calls for a shard wait as long as this server has a replica that is out of its group."""
+    engine: Any = SimpleNamespace(
+        group_statuses=lambda: [(shard, 0, 1, [2, 3, 4], [], False, 9, 9, [], False) for shard in (0, 1)],
+        leader=lambda _shard: 2,
+        call_server=lambda *_: GroupMembersResponse(servers=[2, 3, 4]).SerializeToString(),
+    )
+    stores: Any = {0: object(), 1: object()}
+    keeper = ReplicaKeeper(1, stores, engine, lambda: dict.fromkeys(stores, PlannedReplicas(frozenset({2, 3, 4}))))
+    both_have_begun = threading.Barrier(len(stores) + 1, timeout=DEADLINE_SECONDS)
+    monkeypatch.setattr(keeper, "_delete", lambda _shard: both_have_begun.wait())
     keeper.delete_departed()
-    assert deleted == []
-    keeper.delete_departed()
-    assert deleted == [0]
+    both_have_begun.wait()
+    keeper.stop()
+    assert [deletion.exception() for deletion in keeper._deletions.values()] == [None, None]

@@ -55,7 +55,7 @@ def next_step(
     """Returns what the group needs next, if server `this` leads it; None = nothing, or not now.
 
     `servers` excludes removed ones; `leaders` are those that lead any shard. With the `zones` of the servers, only
-    `METADATA_VOTERS` of them vote.
+    `METADATA_VOTERS` of them vote, and a removed one of the `leaders` loses its vote when it does not respond.
     """
     if group.leader != this or group.is_changing:
         return None
@@ -70,6 +70,9 @@ def next_step(
     if zones is not None:
         voters = _best_voters(group, this, voters, servers, zones)
     demoted = staying - voters
+    if zones is not None:
+        kept = group.voters - staying - leaving - {this}
+        demoted |= {server for server in kept if server in group.progress and not group.progress[server].is_active}
     if not has_majority(group, this, voters | {this}):
         leaving, demoted = leaving - group.voters, frozenset()
     changes = [("removed", server) for server in sorted(leaving)]

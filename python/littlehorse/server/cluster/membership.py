@@ -359,7 +359,8 @@ class Membership:
         if leaving and self.leads_metadata():
             members = self._members_by_shard()
             in_run_groups = {server for shard, found in members.items() if shard != METADATA_SHARD for server in found}
-            self._needed = leaving & in_run_groups & self.responding_servers()
+            # With a plan, a server that returns needs the metadata to serve calls and to delete its replicas.
+            self._needed = leaving & in_run_groups & (leaving if self.plan() else self.responding_servers())
             for server in leaving - in_run_groups - members[METADATA_SHARD]:
                 self.members.set_state(server, SERVER_REMOVED)
                 logger.info("server %d has left the cluster", server)

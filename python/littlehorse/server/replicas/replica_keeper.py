@@ -18,6 +18,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -59,6 +60,8 @@ LAST_ROUND_BYTES = 16 << 20
 """A round that copied no more than this is the last one: the leader still has all later log entries."""
 REFUSALS_MAX = 30
 """Refusals in a row after which the reason is reported."""
+CONCURRENT_DELETIONS = 8
+"""A deletion waits for the readers of its store, and must not delay that of another replica."""
 OUTDATED_ROUNDS = 10
 """Checks in a row after which a replica that lacks entries is replaced: most reports of that are wrong for a moment."""
 
@@ -85,7 +88,7 @@ class CopyProgress:
 
 class ReplicaKeeper:
     """Compares the replicas of this server with the plan. One thread fetches replicas, which may take hours, and
-    another one deletes them."""
+    others delete them."""
 
     def __init__(
         self, this: int, stores: ShardStores, engine: ReplicaEngine, plan: Callable[[], Mapping[int, PlannedReplicas]]
@@ -102,6 +105,8 @@ class ReplicaKeeper:
             threading.Thread(target=self._run, name="replicas", daemon=True),
             threading.Thread(target=self._run_deletions, name="replica-deletions", daemon=True),
         ]
+        self._deleters = ThreadPoolExecutor(CONCURRENT_DELETIONS, thread_name_prefix="replica-deletion")
+        self._deletions: dict[int, Future[None]] = {}
         self._shard_locks = [threading.Lock() for _ in range(SHARDS_MAX)]
         self.problems: list[str] = []
         """Problems that need attention, for `littlehorse.server.monitoring.server_status`."""
@@ -119,6 +124,7 @@ class ReplicaKeeper:
         for thread in self._threads:
             if thread.is_alive():
                 thread.join()
+        self._deleters.shutdown(cancel_futures=True)
 
     def _run(self) -> None:
         delay = INTERVAL_SECONDS
@@ -144,8 +150,7 @@ class ReplicaKeeper:
             try:
                 delay = LEAVING_SECONDS if self.delete_departed() else INTERVAL_SECONDS
             except (RpcError, RuntimeError, OSError) as error:
-                # `step` tries the same, and reports what lasts.
-                logger.debug("a replica cannot be deleted yet: %s", error)
+                logger.debug("the departed replicas are not known yet: %s", error)
 
     def _on_failure(self, error: Exception) -> None:
         self._failures += 1
@@ -155,18 +160,25 @@ class ReplicaKeeper:
             self.problems = [f"the replicas of this server are not as planned: {reason.removesuffix('.')}"]
 
     def delete_departed(self) -> bool:
-        """Deletes the replicas that are just leaving their groups; returns whether the plan lets any replica leave.
+        """Begins to delete the replicas that are just leaving their groups; returns whether the plan lets any leave.
 
-        Raises RpcError, OSError.
+        Raises RpcError.
         """
+        for shard in [shard for shard, deletion in self._deletions.items() if deletion.done()]:
+            if error := self._deletions.pop(shard).exception():
+                # `step` tries the same, and reports what lasts.
+                logger.debug("the replica of shard %d cannot be deleted yet: %s", shard, error)
         plan = self._plan().items()
         leaving = {shard for shard, it in plan if self._this not in it.servers and self._stores.get(shard) is not None}
         for group in parse_groups(self._engine.group_statuses()) if leaving else ():
             is_member = group.leader and self._this in group.members and not group.is_changing
-            if group.shard in leaving and not is_member:
-                with self._shard_locks[group.shard]:
-                    self._delete_if_departed(group.shard)
+            if group.shard in leaving and not is_member and group.shard not in self._deletions:
+                self._deletions[group.shard] = self._deleters.submit(self._lock_and_delete, group.shard)
         return bool(leaving)
+
+    def _lock_and_delete(self, shard: int) -> None:
+        with self._shard_locks[shard]:
+            self._delete_if_departed(shard)
 
     def step(self) -> None:
         """Fetches or deletes replicas until they are as planned.
