@@ -82,6 +82,8 @@ MANY_PAGES = {name: name for name in ("now", "runs", "workflows", "numbers", "ta
 EMPTY_PAGES = {name: name for name in SHOP_PAGES if name in SHOP_PAGES.values()} | {"repairs": "repair"}
 QUIET_MS = 2000
 SIZES = {"phone": {"width": 390, "height": 800}, "wide": {"width": 1280, "height": 800}}
+# Lists of 500 rows are cut: a viewer would shrink them until they are unreadable.
+HEIGHT_MAX = 3000
 THEMES = ("light", "dark")
 
 
@@ -187,7 +189,7 @@ def main(folder: Path, part: str) -> None:
 
 
 def take_pictures(address: str, folder: Path, scene: str, pages: dict[str, str]) -> None:
-    """Takes pictures of whole pages in all sizes and themes."""
+    """Takes pictures of pages in all sizes and themes."""
     dashboard = serve("127.0.0.1:0", address)
     assert dashboard is not None, "no port for the dashboard"
     user = {"origin": dashboard.url.rstrip("/"), "localStorage": [{"name": "who", "value": "ada"}]}
@@ -203,7 +205,8 @@ def take_pictures(address: str, folder: Path, scene: str, pages: dict[str, str])
                 page.set_viewport_size(viewport)
                 for theme in THEMES:
                     page.emulate_media(color_scheme=theme)
-                    page.screenshot(path=folder / f"{scene}-{name}-{size}-{theme}.png", full_page=True)
+                    clip: Any = {"x": 0, "y": 0, "width": viewport["width"], "height": HEIGHT_MAX}
+                    page.screenshot(path=folder / f"{scene}-{name}-{size}-{theme}.png", full_page=True, clip=clip)
     dashboard.close()
 
 

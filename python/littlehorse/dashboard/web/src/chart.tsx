@@ -72,7 +72,7 @@ function Deployed({ mark, side, left, space, workflow }: {
   mark: Mark; side: string; left: string; space: string; workflow: string | undefined;
 }) {
   const [first, ...others] = mark.of;
-  const name = others.length ? count(mark.of.length, "version") + (mark.hasMore ? " and more" : "") : `${workflow ? "version" : first!.workflow} ${first!.version}`;
+  const name = others.length ? (mark.hasMore ? "more than " : "") + count(mark.of.length, "deployment") : `${workflow ? "version" : first!.workflow} ${first!.version}`;
   const all = mark.of.map((one) => `${one.workflow} ${one.version}, ${clock(one.at)}`).join("\n");
   return (
     <a class={`mark ${side}`} style={{ left, maxWidth: side === "none" ? undefined : space }} title={all} aria-label={`Deployed: ${all}`}
@@ -92,7 +92,7 @@ function Bars({ name, numbers, history: { from, bar } }: { name: "failed" | "com
   const label = `${count(total, "run")} ${name} since ${clock(from + first * bar)}, ${peak}`;
   return (
     <div class="bars">
-      <p><strong class={name === "failed" ? "bad" : ""}>{total.toLocaleString("en")}</strong> <span class="soft">{name}</span></p>
+      <p><strong class={name === "failed" ? "bad" : ""}>{total.toLocaleString("en")}</strong> <span class="soft">{name}</span> <small>highest bar: {most.toLocaleString("en")}</small></p>
       <svg viewBox={`0 0 ${numbers.length} ${HEIGHT}`} preserveAspectRatio="none" role="img" aria-label={label} class={name}>
         {numbers.map((number, index) => {
           const height = number && Math.max(3, (HEIGHT * number) / most);

@@ -124,7 +124,7 @@ export function RunName({ id, about }: { id: string; about: Named[] }) {
   return (
     <a class="run" href={to("run", { id })} title={`${name}, run ${id}`} data-row>
       <bdi class="name">{name}</bdi>
-      {values.length > 0 && !values.includes(id) && <bdi class="soft id">{id}</bdi>}
+      {values.length > 0 && !values.includes(id) && <span class="soft id"><bdi>{id}</bdi></span>}
     </a>
   );
 }

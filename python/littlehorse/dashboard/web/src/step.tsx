@@ -86,7 +86,7 @@ function Attempts({ of }: { of: Attempt[] }) {
           <li key={attempt.number}>
             <Status of={attempt.status} />
             {attempt.started !== null && <> <Moment at={attempt.started} /></>}
-            {attempt.started !== null && attempt.ended !== null && <span class="soft"> {duration(attempt.ended - attempt.started)}</span>}
+            {attempt.started !== null && attempt.ended !== null && <span class="soft">, took {duration(attempt.ended - attempt.started)}</span>}
             {attempt.same_as !== null ? <span class="soft">, the same error as before</span>
               : attempt.problem && attempt !== of[of.length - 1] && <details><summary>Error</summary><ErrorText problem={attempt.problem} /></details>}
           </li>

@@ -220,11 +220,11 @@ function ChildSteps({ id, depth, ...frame }: Frame & { id: string; depth: number
 function Legend({ parts }: { parts: Timeline["parts"] }) {
   return (
     <ul class="legend waits-of-run" aria-label="What the time was spent on, in all threads">
+      <li class="soft">In all threads, without child runs:</li>
       {WAITS.filter(([wait]) => parts[wait]).map(([wait, word]) => (
         <li key={wait}><span class={`parts ${wait}`} aria-hidden="true" /> {word} <strong>{duration(parts[wait]!)}</strong></li>
       ))}
       <li><span class="usual" aria-hidden="true" /> usual duration</li>
-      <li class="soft">sums of all threads, without child runs</li>
     </ul>
   );
 }

@@ -166,7 +166,7 @@ function share({ version, runs, failed }: Version): string {
 
 /** Formats a percentage. A small one keeps two digits, so that it differs from none. */
 function percentText(percent: number): string {
-  return `${percent.toLocaleString("en", percent < 1 ? { maximumSignificantDigits: 2 } : { maximumFractionDigits: 0 })} %`;
+  return `${percent.toLocaleString("en", percent < 1 ? { maximumSignificantDigits: 2 } : { maximumFractionDigits: 0 })}\u00a0%`;
 }
 
 function pace({ one, other }: ComparedStep): "slower" | "faster" | "" {
@@ -191,9 +191,9 @@ function Steps({ steps, heads, isMedian }: { steps: ComparedStep[]; heads: [stri
   return (
     <Section title="Steps" aside={<span class="soft">{isMedian ? "median duration of the latest runs" : "duration in total"}, largest difference first</span>}>
       <table aria-label="Steps" class="compared">
-        <thead><tr><th>Step</th>{heads.map((head) => <th key={head}><bdi>{head}</bdi></th>)}<th class="end">Difference</th></tr></thead>
+        <thead><tr><th>Step</th>{heads.map((head) => <th key={head}><bdi>{head}</bdi></th>)}<th class="end"><bdi>{heads[0]}</bdi> is</th></tr></thead>
         <tbody>{steps.map((step, index) => (
-          <tr key={index}><td><bdi>{step.title}</bdi></td>{cell(step.one)}{cell(step.other)}<td class={pace(step) === "slower" ? "end bad" : "end soft"}>{pace(step) ? <>{duration(Math.abs(step.one!.ms - step.other!.ms))} <span class="pace">{pace(step)}</span></> : step.one?.times && step.other?.times ? "small" : "–"}</td></tr>
+          <tr key={index}><td><bdi>{step.title}</bdi></td>{cell(step.one)}{cell(step.other)}<td class={pace(step) === "slower" ? "end bad" : "end soft"}>{pace(step) ? <>{duration(Math.abs(step.one!.ms - step.other!.ms))} <span class="pace">{pace(step)}</span></> : step.one?.times && step.other?.times ? "similar" : "–"}</td></tr>
         ))}</tbody>
       </table>
     </Section>

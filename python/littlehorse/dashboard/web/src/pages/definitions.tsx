@@ -33,7 +33,7 @@ export function Definitions({ fields }: { fields: URLSearchParams }) {
                 {found.map((one) => (
                   <li key={one.name}>
                     <a href={to("definitions", { prefix, kind, name: one.name, version: one.versions[0] })} data-row><bdi>{one.name}</bdi></a>
-                    {one.versions[0] && <span class="soft"> {one.versions[0]}</span>}
+                    {one.versions[0] && <span class="soft one-line"> version {one.versions[0]}</span>}
                   </li>
                 ))}
               </ul>

@@ -38,6 +38,7 @@ export function FoundPage({ fields }: { fields: URLSearchParams }) {
           </Section>
         );
       })}
+      <p class="soft">This page lists exact matches. While you type, the search box also suggests similar names and ids.</p>
       {data.left.length > 0 && (
         <p class="trouble">The search took too long, so the values of these workflows were not searched: <bdi>{data.left.join(", ")}</bdi>. Write <code>name=value</code> to search faster.</p>
       )}

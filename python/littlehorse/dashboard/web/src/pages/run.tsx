@@ -46,7 +46,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       <p class="soft">
         Started <Moment at={data.started} />{data.ended === null ? <>, <Ago at={data.started} /></> : `, took ${duration(data.ended - data.started)}`}
         {data.about.map(({ name, value }) => (
-          <span key={name}> · <bdi>{name}</bdi>{" "}
+          <span key={name}> · <bdi>{name}</bdi>{canFilter(value) ? " " : ": "}
             {canFilter(value)
               ? <a href={to("runs", { workflow: data.workflow.name, [`var.${name}`]: value.text })}><bdi>{value.text}</bdi></a>
               : <bdi>{value.text}</bdi>}

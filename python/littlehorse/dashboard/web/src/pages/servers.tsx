@@ -142,14 +142,20 @@ function One({ server }: { server: Details }) {
 
 /** Shown for a single server: how to add others. */
 function Alone({ server: { address, data, free }, advice }: { server: SingleServer; advice: Advice[] }) {
+  const isLocal = /^(127\.|localhost:|\[::1\])/.test(address);
   return (
     <>
       <h1>There is one server. If it fails, work stops until it is back.</h1>
       <AdviceList of={advice} />
       <p>It stores {data === "0 MiB" ? "less than 1 MiB" : data}, and its disk has {free} of free space.</p>
       <p>Start two more on other machines. They get the data while this one works, and then work continues if one of the three fails:</p>
-      <pre tabIndex={0}>lh server start --data-dir DIRECTORY --listen HOST:PORT --join <bdi>{address}</bdi></pre>
-      <p class="soft">HOST:PORT is the address of the new server. If {address} is not reachable from there, use another address of this server.</p>
+      <pre tabIndex={0}>lh server start --data-dir DIRECTORY --listen HOST:PORT --join <bdi>{isLocal ? "THIS_SERVER" : address}</bdi></pre>
+      <p class="soft">
+        HOST:PORT is the address of the new server.{" "}
+        {isLocal
+          ? `THIS_SERVER is an address of this one. Other machines cannot reach ${address}: set another address with --listen first.`
+          : `If ${address} is not reachable from there, use another address of this server.`}
+      </p>
     </>
   );
 }
