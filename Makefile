@@ -27,8 +27,8 @@ PROFILE := $(CURDIR)/target/pgo/server.profdata
 BY_PROFILE = CARGO_TARGET_DIR="$(CURDIR)/target/pgo" CARGO_BUILD_TARGET="$$(rustc --print host-tuple)" RUSTFLAGS="-Cprofile-use=$(PROFILE)"
 # Additional parts of `make test`, which run before the tests: ALSO=verify, as in the continuous integration.
 ALSO ?=
-# Number of concurrent Python tests: one more than processors, because tests wait most of the time.
-TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) --dist worksteal
+# Number of concurrent Python tests: two more than processors, because tests wait most of the time.
+TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
 # Duration of `make load`, and other options of its driver.
 LOAD_ARGS ?= --seconds 30
 # Options of `make bench` and `make load-web`: see bench/README.md and loadtest/README.md.
