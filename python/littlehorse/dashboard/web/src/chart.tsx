@@ -53,7 +53,7 @@ export function HistoryChart({ of: { data: history, error }, workflow }: { of: V
           return <Deployed key={mark.at} mark={mark} side={side} left={place(mark.at)} space={space} workflow={workflow} />;
         })}
       </div>
-      <div class="hours" aria-hidden="true">{hours(from, end).map((at) => <span key={at} style={{ left: place(at) }}>{minuteOf(at)}</span>)}</div>
+      <div class="hours" aria-hidden="true">{hours(from, end).map((at) => <span key={at} style={{ left: `max(1em, ${place(at)})` }}>{minuteOf(at)}</span>)}</div>
     </div>
   );
 }
