@@ -55,7 +55,7 @@ def next_step(
     """Returns what the group needs next, if server `this` leads it; None = nothing, or not now.
 
     `servers` excludes removed ones; `leaders` are those that lead any shard. With the `zones` of the servers, only
-    `METADATA_VOTERS` of them vote, and a removed one of the `leaders` loses its vote when it does not respond.
+    `METADATA_VOTERS` of them vote, and a removed server in `leaders` loses its vote if it does not respond.
     """
     if group.leader != this or group.is_changing:
         return None

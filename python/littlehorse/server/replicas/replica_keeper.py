@@ -165,9 +165,7 @@ class ReplicaKeeper:
         Raises RpcError.
         """
         for shard in [shard for shard, deletion in self._deletions.items() if deletion.done()]:
-            if error := self._deletions.pop(shard).exception():
-                # `step` tries the same, and reports what lasts.
-                logger.debug("the replica of shard %d cannot be deleted yet: %s", shard, error)
+            self._deletions.pop(shard).result()
         plan = self._plan().items()
         leaving = {shard for shard, it in plan if self._this not in it.servers and self._stores.get(shard) is not None}
         for group in parse_groups(self._engine.group_statuses()) if leaving else ():
@@ -177,8 +175,12 @@ class ReplicaKeeper:
         return bool(leaving)
 
     def _lock_and_delete(self, shard: int) -> None:
-        with self._shard_locks[shard]:
-            self._delete_if_departed(shard)
+        try:
+            with self._shard_locks[shard]:
+                self._delete_if_departed(shard)
+        except (RpcError, RuntimeError, OSError) as error:
+            # `step` tries the same, and reports what lasts.
+            logger.debug("the replica of shard %d cannot be deleted yet: %s", shard, error)
 
     def step(self) -> None:
         """Fetches or deletes replicas until they are as planned.
