@@ -88,8 +88,7 @@ impl PermitPool {
         if let Some(holder) = record.holder.as_ref().filter(|_| !record.has_ended) {
             self.by_holder.insert(hash(holder), sequence);
         }
-        self.count(sequence, &record, true);
-        self.records.insert(sequence, record);
+        self.insert(sequence, record);
     }
 
     /// Adds a record of another shard.
@@ -148,8 +147,7 @@ impl PermitPool {
         record.is_returned = is_run(&record) && request.is_returned;
         self.newest = Some(sequence).filter(|_| is_run(&record) && !request.is_returned);
         self.by_holder.insert(key, sequence);
-        self.count(sequence, &record, true);
-        self.records.insert(sequence, record);
+        self.insert(sequence, record);
         self.changed.insert(sequence);
     }
 
@@ -290,6 +288,15 @@ impl PermitPool {
         }
     }
 
+    /// Adds a record. One with the same sequence leaves the derived orders first: `expire` would never get past it.
+    fn insert(&mut self, sequence: u64, record: PermitRecord) {
+        if let Some(former) = self.records.remove(&sequence) {
+            self.count(sequence, &former, false);
+        }
+        self.count(sequence, &record, true);
+        self.records.insert(sequence, record);
+    }
+
     fn remove_if_unused(&mut self, sequence: u64) {
         let counts = |record: &PermitRecord| !record.has_ended || record.granted_ms != 0 && record.started_ms > 0;
         if !self.records.get(&sequence).is_some_and(counts) {
@@ -347,5 +354,19 @@ impl PermitPool {
                 set(&mut self.held_until, (record.held_until_ms, sequence), is_added);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replaced_record_leaves_the_derived_orders() {
+        let mut pool = PermitPool::default();
+        for started_ms in [5, 7] {
+            pool.load(1, PermitRecord { granted_ms: 1, started_ms, ..PermitRecord::default() });
+        }
+        assert_eq!((pool.running, Vec::from_iter(pool.starts)), (1, vec![(7, 1)]));
     }
 }
