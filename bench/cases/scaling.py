@@ -25,6 +25,7 @@ WAITING = "bench-waiting"
 MONTH_S = 30 * 86400
 BALLAST_BYTES = 1_000_000
 PROBE_INTERVAL_S = 0.005
+OVERLOAD_PAUSE_S = 0.05
 CHANGE_TIMEOUT_S = 3600.0
 COPIES = 3
 CLUSTER_SHARDS = 6
@@ -66,10 +67,23 @@ def _filled_server(name: str, shards: int, setting: Setting) -> Iterator[Server]
         if not drive("start", options, setting.driver)["sound"]:
             raise BenchError("the waiting runs could not be started")
         for _ in range(setting.sizes.ballast_mb):
-            value = VariableValue(str=os.urandom(BALLAST_BYTES // 2).hex())
-            contract.call("RunWf", RunWfRequest(wf_spec_name=WAITING, variables={INPUT: value}))
+            _start_large_run(contract)
         wait_until_idle(server.process_id)
         yield server
+
+
+def _start_large_run(contract: Contract) -> None:
+    """Starts a run with a large value. The server refuses such runs while its store is behind."""
+    value = VariableValue(str=os.urandom(BALLAST_BYTES // 2).hex())
+    request, until = RunWfRequest(wf_spec_name=WAITING, variables={INPUT: value}), time.monotonic() + TIMEOUT_S
+    while True:
+        try:
+            contract.call("RunWf", request)
+            return
+        except BenchError as error:
+            if grpc.StatusCode.RESOURCE_EXHAUSTED.name not in str(error) or time.monotonic() > until:
+                raise
+            time.sleep(OVERLOAD_PAUSE_S)
 
 
 @contextlib.contextmanager
