@@ -34,16 +34,10 @@ class Engine:
         lock: DirectoryLock | None = None,
         /,
     ) -> Engine: ...
-    def continue_listening(self, former: Engine, /) -> None:
-        """Makes this engine, which has not started, listen on the sockets of one that has stopped and kept them."""
     def start(self, /) -> list[str]:
         """Recovers every shard, then listens. Returns the HOST:PORT of each listener."""
-    def stop(self, drain_ms: int, is_restart: bool = False, /) -> None:
-        """Rejects new calls, ends polls with UNAVAILABLE, finishes proposed commands, flushes, stops all threads.
-
-        With `is_restart`, it serves calls until clients have left their connections, and keeps its listening sockets
-        for the next engine.
-        """
+    def stop(self, drain_ms: int, /) -> None:
+        """Rejects new calls, ends polls with UNAVAILABLE, finishes proposed commands, flushes, stops all threads."""
     def wait_failed(self, timeout_ms: int, /) -> str | None:
         """Waits for a fatal error (e.g. a failed fsync) and returns its reason; None = timeout passed."""
     def meta_get(self, key: bytes, /) -> tuple[int, bytes] | None:
@@ -115,6 +109,11 @@ class Engine:
         """
     def leader(self, shard: int, /) -> int | None:
         """Returns the number of the server that leads a shard; None if it is not known."""
+    def add_shard(self, shard: int, store: Store | None, /) -> None:
+        """Starts the next run shard with its new store; None = only other servers store it.
+
+        The data directory must have the shard already. Harmless if the engine has it. RpcError: it cannot be opened.
+        """
     def open_replica(self, shard: int, store: Store, uncommitted: str, /) -> None:
         """Opens a replica of a run shard that this server does not store, with a copy of another replica's store.
 

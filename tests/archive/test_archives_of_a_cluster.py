@@ -90,6 +90,37 @@ def test_servers_archive_the_shards_that_they_store(tmp_path: Path) -> None:
             archive_restore.restore_until(part.path, tmp_path / "alone", moment_ms)
 
 
+@pytest.mark.timeout(300)
+def test_the_archive_and_backups_continue_after_a_split(tmp_path: Path) -> None:
+    """Moments before and after it can be restored, and a backup has the new shard."""
+    archive = tmp_path / "archive"
+    with cluster(tmp_path, size=1) as servers:
+        servers.start_first()
+        server = servers.servers[0]
+        servers.call_admin(server, "SetArchive", directory=str(archive))
+
+        def run_and_archive(name: str, run_shards: int) -> int:
+            def last_ms() -> int:
+                manifests = [part.manifest for part in parts_of(archive) if part.manifest.run_shards == run_shards]
+                return max(
+                    (it.last_ms for it in manifests if it.copies and it.copies[0].first_ms <= it.last_ms), default=0
+                )
+
+            eventually(last_ms, "the stores are copied", ARCHIVE_SECONDS)
+            _run(server, name)
+            moment_ms = _now_ms()
+            eventually(lambda: last_ms() >= moment_ms, "the runs are archived", ARCHIVE_SECONDS)
+            return moment_ms
+
+        before_ms = run_and_archive("before", 1)
+        servers.command(server, "split", 0)
+        after_ms = run_and_archive("after", 2)
+        servers.call_admin(server, "Backup", directory=str(tmp_path / "backup"))
+    assert {path.name for path in (tmp_path / "backup" / "shards").iterdir()} == {"0", "1"}
+    assert _restored(archive, tmp_path / "restored", before_ms) == {"before"}
+    assert _restored(archive, tmp_path / "restored-later", after_ms) == {"before", "after"}
+
+
 def _now_ms() -> int:
     return time.time_ns() // 1_000_000
 

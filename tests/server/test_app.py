@@ -288,7 +288,7 @@ class FailingEngine:
         has_failed = self._fails == "while it runs" or self.stopped.wait(timeout_ms / 1000)
         return "fsync failed" if has_failed else None
 
-    def stop(self, drain_ms: int, is_restart: bool = False) -> None:
+    def stop(self, drain_ms: int) -> None:
         self.stopped.set()
 
 
@@ -428,7 +428,7 @@ def test_a_stop_ends_searches(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     failing = FailingEngine("while it stops")
     settings: dict[str, Any] = {}
 
-    def search(_drain_ms: int, _is_restart: bool) -> None:
+    def search(_drain_ms: int) -> None:
         with settings["stores"][0].view() as view, pytest.raises(TimeoutError):
             view.get(b"")
         failing.stopped.set()

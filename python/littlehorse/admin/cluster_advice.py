@@ -89,7 +89,7 @@ def server_state(cluster: ClusterView, server: int) -> Advice:
 
 def _about_moving_runs(cluster: ClusterView) -> Iterator[Advice]:
     for wanted in (report.wanted_shards for report in cluster.reports.values() if report.wanted_shards):
-        yield Advice("busy", f"Each server restarts to get {wanted} shards, one after another. Work continues.")
+        yield Advice("busy", f"The servers are getting {wanted} shards. Work continues.")
     for move in (report.run_move for report in cluster.reports.values() if report.HasField("run_move")):
         size = size_text(move.moved_bytes)
         yield Advice("busy", f"Runs move from shard {move.source} to shard {move.target}: {size} have arrived.")

@@ -61,9 +61,9 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
     exit_code = 1
     try:
         resync = Resync(config.data_dir, configured_servers(config))
-        failure, former = _run_once(config, log, resync, None)
-        while former is not None:
-            failure, former = _run_once(config, log, resync, former)
+        failure, starts_again = _run_once(config, log, resync)
+        while starts_again:
+            failure, starts_again = _run_once(config, log, resync)
     except (EngineFailed, ServerExpelled) as error:
         failure, exit_code = str(error), EXIT_CONFIG if error.is_permanent else 1
     except StartError as error:
@@ -78,10 +78,8 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
     return 0
 
 
-def _run_once(
-    config: ServerConfig, log: Log, resync: Resync, former: Server | None
-) -> tuple[str | None, Server | None]:
-    """Runs one server after a former one. Returns the reason of a failure, and this server if another one must follow.
+def _run_once(config: ServerConfig, log: Log, resync: Resync) -> tuple[str | None, bool]:
+    """Runs one server. Returns the reason of a failure, and whether another one must follow with a new data copy.
 
     Raises StartError.
     """
@@ -90,7 +88,7 @@ def _run_once(
         signal.signal(number, lambda received, _frame: _end_start(received))
     # Probes are served first: a new server may have to wait for the others, and to copy their data.
     with health.serving(config.health or health.default_address(config.listen), health_handlers(config, lifecycle)):
-        server = Server(config, resync, lifecycle, former)
+        server = Server(config, resync, lifecycle)
         signal.signal(signal.SIGHUP, lambda _signal, _frame: _on_sighup(log, server.audit))
 
         def stop(received: int, _frame: object) -> None:
@@ -100,15 +98,14 @@ def _run_once(
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, stop)
         failure = _serve(server, config)
-        if failure is not None or not (resync.is_due or server.restart.requested):
-            return failure, None
+        if failure is not None or not resync.is_due:
+            return failure, False
         # From here on a signal ends the process at once. One that arrived just before has cancelled the restart.
         server.lifecycle.set_state(State.STARTING)
         if resync.is_cancelled:
-            return None, None
-        if resync.is_due:
-            resync.finish()
-    return None, server
+            return None, False
+        resync.finish()
+    return None, True
 
 
 def _serve(server: Server, config: ServerConfig) -> str | None:

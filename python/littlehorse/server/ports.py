@@ -1,10 +1,14 @@
 """Interfaces that Python implements for the extension: stores, cold handlers, listeners, identity providers."""
 
+from pathlib import Path
 from typing import Any, NotRequired, Protocol, TypedDict
 
 
 class Store(Protocol):
     """Ordered map of one shard with atomic batches; called from Rust threads, with one writer at a time."""
+
+    path: Path
+    """Directory of its files."""
 
     def get_many(self, keys: list[bytes], /) -> list[bytes | None]:
         """Returns the values of these keys, in order."""

@@ -22,7 +22,6 @@ from littlehorse.server.cluster.member_registry import ServerDescription
 from littlehorse.server.cluster.membership import Membership
 from littlehorse.server.cluster.peer_address import PeerListenConfig
 from littlehorse.server.cluster.resync import Resync
-from littlehorse.server.cluster.rolling_restart import RollingRestart
 from littlehorse.server.data_files import atomic_replace, data_copy, orphan_tables
 from littlehorse.server.data_files.backup import BackupRunner
 from littlehorse.server.data_files.backup_list import BackupList
@@ -30,6 +29,7 @@ from littlehorse.server.data_files.data_dir import create, resolve_data_dir, unc
 from littlehorse.server.data_files.doctor import COPIED_IN_USE
 from littlehorse.server.definitions import Definitions
 from littlehorse.server.errors import EngineFailed, RpcError, StartError
+from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest
 from littlehorse.server.jobs.erased_data import ErasedDataRemover
 from littlehorse.server.jobs.job_thread import JobThread
 from littlehorse.server.jobs.server_jobs import create_jobs
@@ -46,7 +46,6 @@ from littlehorse.server.monitoring.server_status import ServerLifecycle, State
 from littlehorse.server.notifications.notifier import Notifier
 from littlehorse.server.ports import IdentityProvider
 from littlehorse.server.replicas.replica_service import ReplicaService
-from littlehorse.server.replicas.server_report import led_groups
 from littlehorse.server.replicas.shard_stores import ShardStores
 from littlehorse.server.rpc.identity import store_first_objects
 from littlehorse.server.rpc.table import ColdRpcs
@@ -56,7 +55,7 @@ from littlehorse.server.settings.engine_settings import engine_settings
 from littlehorse.server.settings.listeners import Listener, listeners_of, unused_settings
 from littlehorse.server.slots import shard_growth
 from littlehorse.server.slots.cluster_shards import ClusterShards
-from littlehorse.server.slots.server_restart import ServerRestart
+from littlehorse.server.slots.shard_opener import ShardOpener
 from littlehorse.server.slots.slot_mover import SlotMover
 from littlehorse.shard.scrubber import StoreScrubber
 from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable
@@ -82,12 +81,11 @@ class Server:
         config: ServerConfig,
         resync: Resync | None = None,
         lifecycle: ServerLifecycle | None = None,
-        former: Server | None = None,
     ) -> None:
         """Opens everything; nothing is served yet. Raises StartError with one sentence that says what to do.
 
         A server without data may first have to wait for the others of its cluster. `resync` belongs to the process: if
-        it is due when `wait` returns, the caller must finish it after `stop`. `former` has just stopped for a restart.
+        it is due when `wait` returns, the caller must finish it after `stop`.
         """
         self._config = config
         self._resync = resync or Resync(config.data_dir, configured_servers(config))
@@ -106,8 +104,8 @@ class Server:
         self._lock: engine.Lock | None = None
         try:
             threads = config.threads or default_threads(engine.available_processors())
-            stores, files = self._open_directory(threads, limit, former.restart if former else None)
-            directory = self._directory = stores.directory
+            stores, files = self._open_directory(threads, limit)
+            directory = stores.directory
             self._threads = 0 if config.shards else threads
             settings = engine_settings(config, directory, threads, limit, files.connections)
             settings.listeners.extend(listener.settings() for listener in self._listeners)
@@ -119,16 +117,19 @@ class Server:
                 cold=self._cold,
                 lock=self._lock,
             )
-            if former is not None:
-                self._engine.continue_listening(former._engine)
             self._replicas = ReplicaService(stores, self._engine, Definitions(self._engine, engine.keys), threads)
             self._cold.server_calls = self._replicas.calls
-            self.restart: ServerRestart = ServerRestart(
-                self._engine, self._replicas, self.request_stop, self._has_disk_space
+            self._shard_opener = ShardOpener(
+                stores,
+                self._engine,
+                self._replicas,
+                memory_bytes=split(limit).stores,
+                files_in_use=files.total(directory.run_shards),
+                has_space=self._has_disk_space,
             )
             self._backups = BackupRunner(directory, self._engine, self._replicas.all_stores)
             self._copy_provider = CopyProvider(
-                directory, self._engine, stores.in_order, lambda: bool(self._replicas.plan())
+                directory, self._engine, stores.keep_shards, lambda: bool(self._replicas.plan())
             )
             self._scrubber = StoreScrubber(stores)
             self.audit = None if config.audit_log is None else AuditLog(config.audit_log, self._engine)
@@ -137,9 +138,7 @@ class Server:
             raise self._start_error(error) from error
         self._monitor_parts()
 
-    def _open_directory(
-        self, threads: int, memory_limit: int, restart: ServerRestart | None
-    ) -> tuple[ShardStores, open_files.OpenFiles]:
+    def _open_directory(self, threads: int, memory_limit: int) -> tuple[ShardStores, open_files.OpenFiles]:
         """Locks the data directory, opens its stores, and adds the shards that are due. Raises OSError."""
         config = self._config
         stored_shards = engine.stored_run_shards(str(config.data_dir))
@@ -147,9 +146,8 @@ class Server:
         default_shards = max(1, min(threads, open_files.shards_max()))
         directory = resolve_data_dir(config.data_dir, config.shards, stored_shards, default_shards)
         wanted = config.shards or (default_shards if config.split else 1)
-        requested = restart.requested.run_shards if restart and restart.requested else 0
         # Before shards are added, which cannot be undone.
-        files = open_files.divide(config.max_connections, max(directory.run_shards, wanted, requested))
+        files = open_files.divide(config.max_connections, max(directory.run_shards, wanted))
         # Before the stores are opened: opening changes files, which another server may be using.
         killed = unclean_holder(config.data_dir)
         self._lock = engine.lock(str(config.data_dir))
@@ -161,7 +159,7 @@ class Server:
         stores = self._stores = ShardStores(directory, memory)
         stores.open_all()
         if stored_shards is not None:
-            shard_growth.grow(stores, wanted, restart)
+            shard_growth.grow_before_start(stores, wanted)
         return stores, files
 
     def _prepare_directory(self) -> None:
@@ -259,7 +257,7 @@ class Server:
         self.lifecycle.sources.append(lambda: self._archive.problems)
         self.lifecycle.sources.append(lambda: self._problems_of_jobs([webhooks, notifier, slot_mover]))
         leads_metadata = self._cluster.leads_metadata
-        erased_data = ErasedDataRemover(self._engine, len(services.stores), lambda: self._open_stores)
+        erased_data = ErasedDataRemover(self._engine, lambda: len(services.stores), lambda: self._open_stores)
         self._jobs = create_jobs(services, webhooks, notifier, slot_mover, erased_data, leads_metadata)
         self._jobs.append(self._archive.job)
         for job in self._jobs:
@@ -273,13 +271,10 @@ class Server:
 
     def _create_slot_mover(self, services: Services) -> SlotMover:
         cluster = self._cluster
-        restarts = RollingRestart(
-            cluster.this.number,
-            lambda: led_groups(self._replicas.reports()),
-            lambda server, request: self.restart.request(cluster.this.number, server, request),
-        )
-        shards, wanted = ClusterShards(cluster, self._replicas), self._config.shards or 0
-        slot_mover = SlotMover(services, self._engine, shards, restarts, wanted, is_automatic=self._config.split)
+        self._replicas.calls.offer(AddShardsRequest, self._shard_opener.add_shards)
+        shards = ClusterShards(cluster, self._replicas, self._engine, self._shard_opener.add_shards)
+        wanted = self._config.shards or 0
+        slot_mover = SlotMover(services, self._engine, shards, wanted, is_automatic=self._config.split)
         cluster.slot_problems = lambda: slot_mover.problems
         cluster.run_move = lambda: slot_mover.run_move
         cluster.wanted_shards = lambda: slot_mover.wanted_shards
@@ -393,14 +388,14 @@ class Server:
         drain_seconds = self._config.drain_seconds
         for store in self._open_stores:
             store.views_end = time.monotonic() + drain_seconds
-        self._engine.stop(int(drain_seconds * 1000), self.restart.requested is not None)
+        self._engine.stop(int(drain_seconds * 1000))
         if self.audit is not None:
             self.audit.stop()
         self._monitor_thread.join()
         close_error = self._close_stores()
         failure = self._engine.wait_failed(0) or close_error
-        if failure is None:
-            orphan_tables.record_tables(self._directory)
+        if failure is None and self._stores is not None:
+            orphan_tables.record_tables(self._stores.directory)
         return failure
 
     def _start_error(self, error: OSError | RpcError | StartError) -> StartError:

@@ -100,8 +100,12 @@ class StoreMemory:
     def share(cls, total_bytes: int, stores: int, open_files: int = OPEN_FILES_MAX) -> StoreMemory:
         """Divides `total_bytes`: half for the common block cache, half for two write buffers of each store."""
         cache_bytes = max(total_bytes // 2, CACHE_BYTES_MIN)
-        buffer_bytes = max(total_bytes // 2 // (2 * max(stores, 1)), BUFFER_BYTES_MIN)
-        return cls(Cache(cache_bytes), buffer_bytes, open_files)
+        return cls(Cache(cache_bytes), cls.buffer_bytes(total_bytes, stores), open_files)
+
+    @staticmethod
+    def buffer_bytes(total_bytes: int, stores: int) -> int:
+        """Returns the size of one write buffer in that division."""
+        return max(total_bytes // 2 // (2 * max(stores, 1)), BUFFER_BYTES_MIN)
 
 
 # Reads the entries of a cursor in a range of keys, ascending or descending.
@@ -221,7 +225,7 @@ class Store:
     _next_early_flush = -math.inf
 
     def __init__(self, path: Path, memory: StoreMemory, *, read_only: bool = False, in_place: bool = False) -> None:
-        self._path = path
+        self.path = path
         self._buffer_bytes = memory.write_buffer_bytes
         self._links = _links_to(path) if read_only and not in_place else None
         if not read_only:
@@ -269,7 +273,7 @@ class Store:
         """Yields the entries with start <= key < end, ascending."""
         bounds = ReadOptions()
         bounds.set_iterate_upper_bound(end)
-        return _entries(self._path, self._rocks.iter(bounds), start, end)
+        return _entries(self.path, self._rocks.iter(bounds), start, end)
 
     def new_batch(self, set_bytes: int = 0, /) -> WriteBatch | TableBatch:
         """Creates an empty batch; its `put(key, value)` and `delete(key)` take bytes.
@@ -277,11 +281,11 @@ class Store:
         A batch larger than a write buffer is written to a table at once, which requires ascending keys: RocksDB would
         have it in memory three times. BlockingIOError if RocksDB has to compact tables first.
         """
-        if set_bytes <= self._buffer_bytes or shutil.disk_usage(self._path).free < set_bytes + SPARE_BYTES:
+        if set_bytes <= self._buffer_bytes or shutil.disk_usage(self.path).free < set_bytes + SPARE_BYTES:
             return WriteBatch(raw_mode=True)
         if self._rocks.property_int_value("rocksdb.is-write-stopped"):
-            raise _write_stalled(self._path)
-        return TableBatch(self._path, self._options)
+            raise _write_stalled(self.path)
+        return TableBatch(self.path, self._options)
 
     def write(self, batch: WriteBatch | TableBatch, /) -> None:
         """Writes the batch atomically, without RocksDB's own log.
@@ -303,6 +307,14 @@ class Store:
             raise
         except Exception as error:
             self._raise(error)
+
+    def resize_buffers(self, write_buffer_bytes: int) -> None:
+        """Sets the size of further write buffers."""
+        try:
+            self._rocks.set_options({"write_buffer_size": str(write_buffer_bytes)})
+        except Exception as error:
+            self._raise(error)
+        self._buffer_bytes = write_buffer_bytes
 
     def persist(self) -> None:
         """Makes all previous writes durable."""
@@ -331,7 +343,7 @@ class Store:
 
     def _flush(self) -> None:
         if time.monotonic() < self._no_flush_until:
-            raise _disk_full(self._path)
+            raise _disk_full(self.path)
         try:
             self._rocks.flush(True)
         except Exception:
@@ -360,14 +372,14 @@ class Store:
     def has_unlisted_tables(self) -> bool:
         """Returns whether the directory has tables that are not in the store's list of tables."""
         listed = {file["name"].lstrip("/") for file in self._rocks.live_files()}
-        return any(path.name not in listed for path in self._path.glob("*.sst"))
+        return any(path.name not in listed for path in self.path.glob("*.sst"))
 
     def checkpoint(self, path: Path) -> None:
         """Copies the present state of the store to the new directory `path`; quick, because files are hard links."""
         try:
             Checkpoint(self._rocks).create_checkpoint(str(path))
         except Exception as error:
-            _raise_store_error(self._path, error)
+            _raise_store_error(self.path, error)
 
     @contextlib.contextmanager
     def view(self, until: float = math.inf) -> Iterator[ReadView]:
@@ -375,7 +387,7 @@ class Store:
 
         Reads after `until` or `views_end` (s of `time.monotonic`) raise TimeoutError.
         """
-        view = ReadView(self._path, self._rocks.iter(), lambda: min(until, self.views_end))
+        view = ReadView(self.path, self._rocks.iter(), lambda: min(until, self.views_end))
         try:
             yield view
         finally:
@@ -389,7 +401,7 @@ class Store:
         if now < max(self._next_early_flush, self._no_flush_until) or self.views_end < math.inf:
             return
         deletions = self._rocks.property_int_value("rocksdb.num-deletes-active-mem-table") or 0
-        if deletions >= DELETIONS_MIN and shutil.disk_usage(self._path).free > self._buffer_bytes + SPARE_BYTES:
+        if deletions >= DELETIONS_MIN and shutil.disk_usage(self.path).free > self._buffer_bytes + SPARE_BYTES:
             self._next_early_flush = now + EARLY_FLUSH_SECONDS
             try:
                 self._rocks.flush(False)
@@ -401,14 +413,14 @@ class Store:
         try:
             self._rocks.close()
         except Exception as error:
-            _raise_store_error(self._path, error)
+            _raise_store_error(self.path, error)
         finally:
             self._unlink()
 
     def _raise(self, error: Exception) -> NoReturn:
         """Raises the error as an OSError and records damage."""
         try:
-            _raise_store_error(self._path, error)
+            _raise_store_error(self.path, error)
         except StoreUnavailable as unavailable:
             self.damage = str(unavailable)
             raise

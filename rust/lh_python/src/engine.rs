@@ -170,6 +170,12 @@ impl Engine {
             EngineError::NotRunning => PyRuntimeError::new_err(error.to_string()),
         })
     }
+
+    fn watch_store(&self, py: Python<'_>, store: &Py<PyAny>) -> PyResult<()> {
+        let directory: PathBuf = store.getattr(py, "path")?.extract(py)?;
+        py.detach(|| self.engine.watch_store(&directory));
+        Ok(())
+    }
 }
 
 fn python_store(store: Py<PyAny>) -> Arc<dyn Store> {
@@ -220,14 +226,9 @@ impl Engine {
         py.detach(|| self.engine.start()).map_err(errors::start_error)
     }
 
-    #[pyo3(signature = (former, /))]
-    fn continue_listening(&self, former: &Self) {
-        self.engine.continue_listening(&former.engine);
-    }
-
-    #[pyo3(signature = (drain_ms, is_restart=false, /))]
-    fn stop(&self, py: Python<'_>, drain_ms: u64, is_restart: bool) {
-        py.detach(|| self.engine.stop(Duration::from_millis(drain_ms), is_restart));
+    #[pyo3(signature = (drain_ms, /))]
+    fn stop(&self, py: Python<'_>, drain_ms: u64) {
+        py.detach(|| self.engine.stop(Duration::from_millis(drain_ms)));
     }
 
     #[pyo3(signature = (timeout_ms, /))]
@@ -357,8 +358,15 @@ impl Engine {
         self.request(py, |engine| engine.change_members(shard, changes))
     }
 
+    #[pyo3(signature = (shard, store, /))]
+    fn add_shard(&self, py: Python<'_>, shard: u32, store: Option<Py<PyAny>>) -> PyResult<()> {
+        store.iter().try_for_each(|store| self.watch_store(py, store))?;
+        self.request(py, |engine| engine.add_shard(shard, store.map(python_store)))
+    }
+
     #[pyo3(signature = (shard, store, uncommitted, /))]
     fn open_replica(&self, py: Python<'_>, shard: u32, store: Py<PyAny>, uncommitted: PathBuf) -> PyResult<()> {
+        self.watch_store(py, &store)?;
         let commit = move || data_directory::remove_durably(&uncommitted);
         self.request(py, |engine| engine.open_replica(shard, python_store(store), commit))
     }

@@ -167,7 +167,7 @@ pub fn open(
     let pausable = move |future| Pausable::new(shard_faults.clone(), future);
     let shards = tokio::spawn(shards.run_wrapped(vec![Handle::current()], pausable));
     let last = handles.len() - 1;
-    runner.shards.set_handles(ShardHandles { run: handles[..last].to_vec(), meta: handles[last].clone() });
+    runner.shards.set_handles(ShardHandles { run: handles[..last].to_vec().into(), meta: handles[last].clone() });
     let timers = tokio::spawn(Pausable::new(faults.clone(), runner.timers.clone().run()));
     let peer_loops = if plan.servers > 1 { spawn_peer_loops(context, &faults, &runner, &statuses) } else { Vec::new() };
     Ok(ServerProcess {

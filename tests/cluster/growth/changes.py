@@ -123,7 +123,7 @@ class Changes:
             try:
                 return status_at(server.address).server
             except grpc.RpcError:
-                # It restarts for new shards.
+                # It may be starting.
                 assert is_running(server), server.log()[-2000:]
                 time.sleep(POLL_SECONDS)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import nullcontext
 from itertools import pairwise
 from pathlib import Path
 from types import SimpleNamespace
@@ -47,7 +48,7 @@ def copy_provider(path: Path, *, lacks: bool = False) -> CopyProvider:
     row: Row = (0, 1, 1, [1, 2, 3], [], False, 9, 9, [], lacks)
     engine: Any = SimpleNamespace(group_statuses=lambda: [row])
     stores: Any = [OneTable(), OneTable()]
-    return CopyProvider(DataDir(path, 1), engine, lambda: stores)
+    return CopyProvider(DataDir(path, 1), engine, lambda: nullcontext(stores))
 
 
 def test_one_server_gets_a_copy_at_a_time(tmp_path: Path, move: Clock) -> None:

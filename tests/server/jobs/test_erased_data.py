@@ -49,7 +49,7 @@ def test_stores_are_compacted_before_the_log() -> None:
     """The log has the erasures, which count again after a restart. If it is in use, only this step is repeated."""
     files = Files()
     stores = [Tables(files, b"", b"k"), Tables(files, b"")]
-    remover = ErasedDataRemover(files, 2, lambda: stores)
+    remover = ErasedDataRemover(files, lambda: 2, lambda: stores)
     assert remover.step() is None
     files.erasures = 1
     assert [remover.step() for _ in range(2)] == [DELAY_SECONDS, SPACE_SECONDS]

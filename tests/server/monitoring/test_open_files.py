@@ -21,9 +21,9 @@ INFINITE = resource.RLIM_INFINITY
         (1_024, 1 << 20, 1, OpenFiles(512, 10_000), 11_536),
         (1_024, INFINITE, 1, OpenFiles(512, 10_000), 11_536),
         (INFINITE, INFINITE, SHARDS_MAX, OpenFiles(512, 10_000), None),
-        (1_024, 4_096, 1, OpenFiles(512, 2_560), 4_096),
-        (1_024, 1_024, 1, OpenFiles(128, 256), None),
-        (20_000, 20_000, 37, OpenFiles(256, 9_760), None),
+        (1_024, 4_096, 1, OpenFiles(384, 2_560), 3_840),
+        (1_024, 1_024, 1, OpenFiles(96, 256), None),
+        (20_000, 20_000, 37, OpenFiles(233, 9_760), None),
         (1_024, 4_096, SHARDS_MAX, OpenFiles(32, 1_504), 4_096),
     ],
 )
@@ -45,11 +45,31 @@ def test_shares(
 
 @pytest.mark.parametrize("hard", [640, 1_024, 2_000])
 def test_largest_number_of_shards(monkeypatch: pytest.MonkeyPatch, hard: int) -> None:
-    """A server starts with as many shards as it accepts in a split."""
+    """A server starts with that number, and with no greater one."""
     monkeypatch.setattr(resource, "getrlimit", lambda _: (hard, hard))
     assert open_files.divide(10_000, open_files.shards_max()).connections >= open_files.CONNECTIONS_MIN
     with pytest.raises(OSError, match="raise the hard limit"):
         open_files.divide(10_000, open_files.shards_max() + 1)
+
+
+@pytest.mark.parametrize(
+    ("hard", "first", "last"),
+    [(INFINITE, 1, SHARDS_MAX), (20_000, 1, SHARDS_MAX), (20_000, 37, SHARDS_MAX), (1_024, 1, 3)],
+)
+def test_files_for_added_shards(monkeypatch: pytest.MonkeyPatch, hard: int, first: int, last: int) -> None:
+    """A running server adds stores within its limit, and can start again with all of them."""
+    limits = [(1_024, hard)]
+    monkeypatch.setattr(resource, "getrlimit", lambda _: limits[-1])
+    monkeypatch.setattr(resource, "setrlimit", lambda _, new: limits.append(new))
+    in_use = open_files.divide(10_000, first).total(first)
+    for run_shards in range(first, last):
+        in_use += open_files.reserve_for_store(in_use, run_shards)
+        assert in_use <= limits[-1][0]
+    assert hard == INFINITE or in_use <= hard
+    assert last <= open_files.shards_max()
+    if last < SHARDS_MAX:
+        with pytest.raises(OSError, match="leaves none for another store"):
+            open_files.reserve_for_store(in_use, last)
 
 
 def limited(files: int) -> tuple[str, ...]:

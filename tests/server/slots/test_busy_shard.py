@@ -14,7 +14,7 @@ from littlehorse.server.rpc.identity import DEFAULT_TENANT
 from littlehorse.server.server import Server
 from littlehorse.server.settings.config import from_arguments
 from littlehorse.server.slots import shard_needs, slot_mover
-from littlehorse.server.slots.slot_plan import SLOTS
+from littlehorse.server.slots.slot_plan import SLOTS, owners_of
 from tests.wire.driver import DEADLINE_SECONDS, eventually
 
 # Each is a log entry, so that five of them are sampled.
@@ -43,13 +43,10 @@ def test_a_busy_shard_gives_away_one_of_its_two_busy_runs(tmp_path: Path, monkey
         assert sorted(server._replicas.slot_load(0)) == slots
         load = server._replicas.own_report().loads[0]
         assert load > 0
-        assert server.restart.requested is None
+        assert len(server._replicas.run_stores) == 1
         monkeypatch.setattr(shard_needs, "BUSY_LOAD", load / 100)
-        eventually(lambda: server.restart.requested is not None, "the server restarts with another shard")
-        table = server._cluster.slot_table()
-        assert (table.wanted_shards, table.split_shard) == (2, 0)
-        assert len(set(slots) & set(table.split_slots)) == 1
+        eventually(lambda: len(server._cluster.slots()) == 2, "another shard has slots")
+        owners = owners_of(server._cluster.slot_table())
+        assert {owners[slot] for slot in slots} == {0, 1}
     finally:
-        # No server follows that could take over the listening socket.
-        server.restart.requested = None
         assert server.stop() is None

@@ -1,4 +1,4 @@
-"""A cluster gets more shards by a rolling restart, while its runs continue (decision 036)."""
+"""A cluster gets more shards while its runs continue (decision 036)."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_a_rolling_restart_adds_shards(tmp_path: Path) -> None:
 
 @pytest.mark.timeout(400)
 def test_a_cluster_splits_a_shard_on_demand(tmp_path: Path) -> None:
-    """The servers restart by themselves, one after another, and no run is lost or executed twice."""
+    """No server restarts, no run is lost or executed twice, and the new shard survives a kill of all servers."""
     with cluster(tmp_path) as servers:
         servers.start_first()
         servers.grow()
@@ -48,12 +48,17 @@ def test_a_cluster_splits_a_shard_on_demand(tmp_path: Path) -> None:
             notes.work("before")
             assert "gets half of the runs" in servers.command(servers.servers[1], "split", 0)
             eventually(lambda: servers.shards().get("1", {}).get("slots") == 512, "shard 1 has runs", JOIN_SECONDS)
+            assert [server.log().count("serving at") for server in servers.servers] == [1, 1, 1]
             notes.work("after")
+            for server in servers.servers:
+                server.kill()
+            servers.start_all()
+            notes.work("killed")
             notes.check()
 
 
-def test_clients_of_a_single_server_wait_while_it_splits_a_shard(tmp_path: Path) -> None:
-    """No call fails: the server keeps its port while it restarts."""
+def test_a_single_server_serves_while_it_splits_a_shard(tmp_path: Path) -> None:
+    """No call fails."""
     with cluster(tmp_path, size=1) as servers:
         servers.start_first()
         server = servers.servers[0]
@@ -70,7 +75,7 @@ def test_clients_of_a_single_server_wait_while_it_splits_a_shard(tmp_path: Path)
             servers.call_admin(server, "SplitShard", shard="7")
 
 
-def test_a_server_does_not_restart_with_more_shards_than_it_can_open(tmp_path: Path) -> None:
+def test_a_server_adds_no_store_without_open_files_for_it(tmp_path: Path) -> None:
     """It keeps serving with its present shards, and the status says why the split waits."""
     with cluster(tmp_path, size=1) as servers:
         servers.start_first()

@@ -99,7 +99,7 @@ def test_a_shard_splits_when_it_has_been_busy_for_long() -> None:
 def test_a_busy_shard_splits_only_if_that_helps(
     size: ClusterSize, slot_load: dict[int, int], wanted: int | None
 ) -> None:
-    """Each split restarts all servers."""
+    """A shard is never removed again."""
     policy = GrowthPolicy(lambda _shard: slot_load)
     policy.wanted(TWO, size, 0.0)
     table = policy.wanted(TWO, size, BUSY_SECONDS)

@@ -46,7 +46,7 @@ def test_a_move_ends_on_a_slow_server_after_a_failure(server: FakeServer, monkey
     engine: Any = SimpleNamespace(
         meta_write=lambda expects, writes, ms, _: server.engine.meta_write(expects, writes, ms)
     )
-    mover = SlotMover(server.services, engine, cluster, cluster, 0, is_automatic=False)
+    mover = SlotMover(server.services, engine, cluster, 0, is_automatic=False)
     monkeypatch.setattr(mover, "_view", slow_view)
     monkeypatch.setattr(mover, "_propose", propose)
     assert [mover.step(), mover.step()] == [RETRY_SECONDS, 0.0]

@@ -40,16 +40,17 @@ class ArchiveService:
         self._engine = engine
         self._definitions = definitions
         self._cluster = cluster
+        self._replicas = replicas
         self._archiver = LogArchiver(
             data_dir,
             engine,
             identity,
             settings=self.settings,
-            back_up=lambda target: back_up(target, replicas.own_stores),
+            back_up=lambda target: back_up(target, lambda _check_cancelled: replicas.own_stores()),
             clock_ms=engine.wall_ms,
             has_everything=self._has_everything,
         )
-        self.job = JobThread("archive", self._archiver.step, lambda: True)
+        self.job = JobThread("archive", self._step, lambda: True)
         replicas.calls.offer(GetArchiveRequest, lambda _request: self._status([self._archiver.status()]))
 
     @property
@@ -106,6 +107,11 @@ class ArchiveService:
         """Stops the archiver. The next start continues."""
         self.job.stop()
         self._archiver.stop()
+
+    def _step(self) -> float | None:
+        with self._replicas.own_stores() as stores:
+            self._archiver.set_run_shards(len(stores) - 1)
+            return self._archiver.step()
 
     def _has_everything(self) -> list[bool]:
         """Returns for each shard whether this server gets all acknowledged entries."""

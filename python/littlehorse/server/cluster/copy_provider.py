@@ -16,6 +16,7 @@ import shutil
 import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 
 import zstandard
 
@@ -46,13 +47,12 @@ class CopyProvider:
         self,
         directory: DataDir,
         engine: Engine,
-        stores: Callable[[], Sequence[Store | None]],
+        stores: Callable[[], AbstractContextManager[Sequence[Store | None]]],
         has_plan: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`stores` returns those of this server in the order of `directory.stores`. `has_plan`: not every server stores
+        """`stores` provides those of this server in the order of `directory.stores`. `has_plan`: not every server has
         every shard, so a new one gets metadata only. Deletes the leftovers of a killed server."""
         self._has_plan = has_plan
-        self._directory = directory
         self._engine = engine
         self._stores = stores
         self._copies_dir = directory.path / "copies"
@@ -94,13 +94,11 @@ class CopyProvider:
     def _prepare(self, server: int, *, with_log: bool) -> dict[str, int]:
         if with_log:
             self._wait_until_member(server)
-        with self._prepare_lock:
+        with self._prepare_lock, self._stores() as own:
             self._delete(server)
-            copy = DataDir(self._copies_dir / str(server), self._directory.run_shards)
+            copy = DataDir(self._copies_dir / str(server), len(own) - 1)
             log_target = copy.path if with_log else None
-            stores = self._stores()
-            if self._has_plan():
-                stores = [None] * (len(stores) - 1) + list(stores[-1:])
+            stores = [*[None] * copy.run_shards, own[-1]] if self._has_plan() else own
             checkpoint_stores(self._engine, stores, copy, log_target=log_target, for_member=True)
         files = (path for path in copy.path.rglob("*") if path.is_file())
         return {path.relative_to(copy.path).as_posix(): path.stat().st_size for path in files}

@@ -79,7 +79,7 @@ def join(data_dir: Path, request: JoinRequest, numbers: list[int] | None = None)
                 cluster=bytes.fromhex(response.cluster),
                 copy_of=bytes.fromhex(response.copy_of) or None,
                 server=server,
-                # The member may have restarted with more shards between two calls.
+                # The member may have got more shards between two calls.
                 run_shards=max(response.run_shards, len({path.stem for path in (copy / "shards").iterdir()})),
             )
         except BaseException:

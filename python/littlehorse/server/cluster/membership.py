@@ -86,7 +86,7 @@ class Membership:
             lambda: self._needed,
         )
         self._needed: set[int] = set()
-        self.readiness = Readiness(this.number, self.groups, self._catch_up)
+        self.readiness = Readiness(this.number, self._groups_in_use, self._catch_up)
         self.threads = threads
         self.wanted_shards: Callable[[], int] = lambda: 0
         """Returns the number of run shards that the servers are getting; 0 = they have all."""
@@ -199,6 +199,11 @@ class Membership:
         shards = len(self.replicas.run_stores) if self.replicas else 1
         stored = self._engine.known_metadata(self._definitions.prefix(Kind.SLOT_TABLE, CLUSTER_SCOPE))
         return SlotTable.FromString(stored[0]) if stored else SlotTable(shards=shards)
+
+    def _groups_in_use(self) -> list[GroupStatus]:
+        """Returns the groups except those of new shards, which all servers open at once and no call needs yet."""
+        shards = self.slot_table().shards
+        return [group for group in self.groups() if group.shard < shards or group.shard == METADATA_SHARD]
 
     def slots(self) -> Counter[int]:
         """Returns the number of hash slots of each run shard in that table."""

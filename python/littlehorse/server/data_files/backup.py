@@ -62,11 +62,11 @@ class BackupRunner:
         self._directory = directory
         self._engine = engine
         self._stores = stores
-        self._checkpoint = DataDir(directory.path / "checkpoint", directory.run_shards)
+        self._checkpoint = directory.path / "checkpoint"
         self._lock = threading.Lock()
         self._stopping = threading.Event()
-        if self._checkpoint.path.exists():
-            shutil.rmtree(self._checkpoint.path)
+        if self._checkpoint.exists():
+            shutil.rmtree(self._checkpoint)
 
     def create(self, target: Path, stores: StoresForBackup | None = None) -> int:
         """Writes a backup to the new directory `target`; returns its bytes. Raises CopyError, and leaves no files
@@ -96,21 +96,22 @@ class BackupRunner:
     def _write(self, target: Path, own_stores: StoresForBackup | None) -> None:
         try:
             with (own_stores or self._stores)(self._check_cancelled) as stores:
+                checkpoint = DataDir(self._checkpoint, len(stores) - 1)
                 if own_stores is None and self._has_peers():
-                    self._checkpoint_and_replay(stores, target)
+                    self._checkpoint_and_replay(stores, checkpoint, target)
                 else:
                     self._wait_for_commits()
-                    checkpoint_stores(self._engine, stores, self._checkpoint, log_target=target)
-            copy_stores(self._checkpoint, DataDir(target, self._directory.run_shards), self._check_cancelled)
+                    checkpoint_stores(self._engine, stores, checkpoint, log_target=target)
+            copy_stores(checkpoint, DataDir(target, checkpoint.run_shards), self._check_cancelled)
         finally:
-            shutil.rmtree(self._checkpoint.path, ignore_errors=True)
+            shutil.rmtree(self._checkpoint, ignore_errors=True)
 
-    def _checkpoint_and_replay(self, stores: Sequence[Store | None], target: Path) -> None:
+    def _checkpoint_and_replay(self, stores: Sequence[Store | None], checkpoint: DataDir, target: Path) -> None:
         """Makes checkpoints whose shards fit each other, and writes the identity and an empty log to `target`."""
         with ExitStack() as stack:
             log = self._engine.pin_log()
             stack.callback(log.release)
-            checkpoint_stores(self._engine, stores, self._checkpoint, log_target=None)
+            checkpoint_stores(self._engine, stores, checkpoint, log_target=None)
             # The first wait brings every entry that the checkpoints depend on, and the second one those that the
             # entries up to these indexes depend on.
             self._wait_for_commits()
@@ -118,7 +119,7 @@ class BackupRunner:
             self._wait_for_commits()
             memory = StoreMemory.share(REPLAY_BYTES, len(stores))
             checkpoints = []
-            for path in self._checkpoint.stores:
+            for path in checkpoint.stores:
                 checkpoints.append(Store(path, memory))
                 stack.callback(checkpoints[-1].close)
             log.replay(checkpoints, str(target), indexes)

@@ -19,7 +19,7 @@ import os
 import shutil
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Protocol
 
@@ -126,7 +126,7 @@ class LogArchiver:
         self._clock_ms = clock_ms
         self._has_everything = has_everything
         self._part: ArchivePart | None = None
-        self._copying: Future[StoresCopy] | None = None
+        self._copying: tuple[ArchivePart, Future[StoresCopy]] | None = None
         self._copier = ThreadPoolExecutor(max_workers=1, thread_name_prefix="archive-stores")
         self._problem = ""
         # Whether this server had the store of each shard in the previous step.
@@ -149,6 +149,11 @@ class LogArchiver:
                 status.first_ms, status.last_ms = copies[0].first_ms, last_ms
             status.bytes = size_of(part.path)
         return status
+
+    def set_run_shards(self, run_shards: int) -> None:
+        """Sets the number of run shards, between two steps. A part has one number, so another number begins a part."""
+        if run_shards != self._identity.run_shards:
+            self._identity, self._part = replace(self._identity, run_shards=run_shards), None
 
     def step(self) -> float | None:
         """Archives what is new; returns the seconds to pause, or None if the log is not archived."""
@@ -280,11 +285,14 @@ class LogArchiver:
                 _delete_unlisted(part)
                 extent = self._engine.retain_log(part.manifest.last)
                 first = part.manifest.last if extent is None else extent[0]
-                self._copying = self._copier.submit(self._write_stores, part, first)
-        elif self._copying.done():
-            finished, self._copying = self._copying, None
+                self._copying = part, self._copier.submit(self._write_stores, part, first)
+        elif self._copying[1].done():
+            (owner, finished), self._copying = self._copying, None
             copy = finished.result()
-            if (part.path / copy.name).exists():
+            if owner.path != part.path:
+                # The copy may have more shards than that part.
+                shutil.rmtree(owner.path / copy.name, ignore_errors=True)
+            elif (part.path / copy.name).exists():
                 copies.append(copy)
                 part.write()
 

@@ -25,7 +25,7 @@ from littlehorse.server.jobs.job_thread import JobRetries
 from littlehorse.server.search.run_index import Index, RunIndex, decode, time_range
 from littlehorse.server.search.store_views import SEARCH_SECONDS
 from littlehorse.server.services import Services
-from littlehorse.server.slots.tree_lookup import receiving_shard
+from littlehorse.server.slots.tree_lookup import count_shards_with_runs, receiving_shards
 
 # Runs that are deleted at once: this takes some milliseconds of a shard's time.
 RUNS_PER_STEP = 100
@@ -63,11 +63,11 @@ class BulkJobRunner:
         A shard that receives runs of another one comes later, since it is searched only once.
         """
         known = {part.id for part in job.subprocesses}
-        new = [shard for shard in range(len(self._services.stores)) if shard not in known]
+        new = [shard for shard in range(count_shards_with_runs(self._services)) if shard not in known]
         job.subprocesses.extend(BulkJob.Subprocess(id=shard) for shard in new)
         job.total_subprocesses = len(job.subprocesses)
-        receiving = receiving_shard(self._services)
-        return [part for part in job.subprocesses if part.status == BULK_JOB_RUNNING and part.id != receiving]
+        receiving = receiving_shards(self._services)
+        return [part for part in job.subprocesses if part.status == BULK_JOB_RUNNING and part.id not in receiving]
 
     def _run_step(self, tenant: str, stored: StoredDefinition, job: BulkJob) -> None:
         for part in self._parts_with_work(job):

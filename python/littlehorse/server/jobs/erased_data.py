@@ -48,10 +48,10 @@ class ErasedDataRemover:
     def __init__(
         self,
         engine: ErasureEngine,
-        run_shards: int,
+        run_shards: Callable[[], int],
         stores: Callable[[], Sequence[CompactedStore]],
     ) -> None:
-        """`stores` returns those that this server has now."""
+        """`run_shards` returns their present number, `stores` those that this server has now."""
         self._engine = engine
         self._run_shards = run_shards
         self._stores = stores
@@ -74,7 +74,7 @@ class ErasedDataRemover:
             return SPACE_SECONDS
         if self._position == (0, b""):
             self._removing = erasures
-            for shard in range(self._run_shards):
+            for shard in range(self._run_shards()):
                 self._engine.flush(shard)
         number, start = self._position
         stores = self._stores()

@@ -45,7 +45,7 @@ from littlehorse.server.rpc.definitions.wf_spec import resolve
 from littlehorse.server.rpc.runs.search_wf_run import WfRunSearch
 from littlehorse.server.search.run_index import RunIndex, decode, open_index
 from littlehorse.server.services import Call, Services
-from littlehorse.server.slots.tree_lookup import shards_of_tree
+from littlehorse.server.slots.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.shard.scan import Position
 from littlehorse.story.error_causes import has_cause, node_title
 
@@ -215,7 +215,7 @@ class RepairRunner:
         found = list(self._active())
         if found:
             # Once for all repairs: the stores must have the effects of the previous step.
-            for shard in range(len(self._services.stores)):
+            for shard in range(count_shards_with_runs(self._services)):
                 self._services.engine.flush(shard)
         for tenant, stored, repair in found:
             self._retries.run(f"repair {repair.id} of tenant {tenant}", partial(self._run_step, tenant, stored, repair))

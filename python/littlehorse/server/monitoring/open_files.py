@@ -8,6 +8,7 @@ import resource
 import sys
 from dataclasses import dataclass
 
+from littlehorse.server.settings.setting import SHARDS_MAX
 from littlehorse.shard.store import OPEN_FILES_MAX, OPEN_FILES_MIN
 
 logger = logging.getLogger(__name__)
@@ -16,6 +17,10 @@ logger = logging.getLogger(__name__)
 CONNECTIONS_MIN = 64
 # Log segments, locks, listening sockets, pipes, and connections that are being rejected.
 FILES_OF_PROCESS = 512
+# If the limit is low, the stores leave up to this share of their files to those of shards that are added later.
+RESERVED_SHARE = 0.25
+# A store that is added gets this share of the files that no other one needs.
+ADDED_STORE_SHARE = 0.125
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +29,10 @@ class OpenFiles:
 
     per_store: int
     connections: int
+
+    def total(self, run_shards: int) -> int:
+        """Returns the files that a server with these shards may need."""
+        return FILES_OF_PROCESS + (run_shards + 1) * self.per_store + self.connections
 
 
 def shards_max() -> int:
@@ -56,11 +65,31 @@ def divide(wanted_connections: int, run_shards: int) -> OpenFiles:
             "and the log may need %d",
             connections, wanted_connections, limit, limit - connections,
         )  # fmt: skip
-    needed = FILES_OF_PROCESS + stores * per_store + connections
+    for_stores = available - connections
+    reserved = min((SHARDS_MAX - run_shards) * OPEN_FILES_MIN, int(for_stores * RESERVED_SHARE))
+    files = OpenFiles(max(OPEN_FILES_MIN, min(per_store, (for_stores - reserved) // stores)), connections)
+    _raise_soft_limit(files.total(run_shards))
+    return files
+
+
+def reserve_for_store(in_use: int, run_shards: int) -> int:
+    """Returns the files for the store of a shard that is added to `run_shards`, and raises the soft limit by them.
+
+    `in_use` are the shares of all other parts: an open store cannot give any back. Raises OSError if too few are left.
+    """
+    left = _hard_limit() - in_use
+    if left < OPEN_FILES_MIN:
+        raise OSError(errno.EMFILE, "its limit of open files (`ulimit -Hn`) leaves none for another store")
+    spare = max(0, left - (SHARDS_MAX - run_shards) * OPEN_FILES_MIN)
+    files = min(OPEN_FILES_MIN + int(spare * ADDED_STORE_SHARE), OPEN_FILES_MAX)
+    _raise_soft_limit(in_use + files)
+    return files
+
+
+def _raise_soft_limit(needed: int) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != resource.RLIM_INFINITY and soft < needed:
         resource.setrlimit(resource.RLIMIT_NOFILE, (needed, hard))
-    return OpenFiles(per_store, connections)
 
 
 def _hard_limit() -> int:

@@ -252,8 +252,8 @@ class ReplicaKeeper:
             if not others:
                 return
             source = random.choice(others)
-        path = self._stores.directory.stores[shard]
-        copy = path.with_name(f"{shard}.copy")
+        directory = self._stores.directory
+        copy = directory.stores[shard].with_name(f"{shard}.copy")
         # Tables of another source may have the same names.
         shutil.rmtree(copy, ignore_errors=True)
         copy.mkdir(parents=True)
@@ -275,6 +275,18 @@ class ReplicaKeeper:
             # The present replica has caught up after all.
             shutil.rmtree(copy)
             return
+        with self._stores.keep_shards():
+            if self._stores.directory != directory:
+                # A directory that has got shards needs a slot table in every store, which the copy may lack.
+                self._fetch_round(progress, copy)
+            self._install(shard, copy)
+        call(self._engine, source, FinishReplicaRequest(shard=shard, server=self._this), FinishReplicaResponse)
+        size = progress.copied_bytes / 2**20
+        logger.info("shard %d: this server has a replica now (%.1f MiB from server %d)", shard, size, source)
+
+    def _install(self, shard: int, copy: Path) -> None:
+        """Opens a replica with a complete copy, in place of the present one."""
+        path = self._stores.directory.stores[shard]
         if self._stores.get(shard) is not None:
             logger.info("shard %d: this replica lacks entries that the others no longer keep", shard)
             self._delete(shard)
@@ -289,9 +301,6 @@ class ReplicaKeeper:
             store.close()
             raise
         self._stores.add(shard, store)
-        call(self._engine, source, FinishReplicaRequest(shard=shard, server=self._this), FinishReplicaResponse)
-        size = progress.copied_bytes / 2**20
-        logger.info("shard %d: this server has a replica now (%.1f MiB from server %d)", shard, size, source)
 
     def _fetch_round(self, progress: CopyProgress, copy: Path) -> int:
         """Updates the files of `copy` to the present state of the leader's store; returns the bytes copied."""

@@ -6,6 +6,7 @@ import contextlib
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 
 from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
 from littlehorse.server.cluster.groups import GroupStatus, parse_groups
@@ -55,9 +56,7 @@ class ReplicaService:
     def __init__(self, stores: ShardStores, engine: Engine, definitions: Definitions, threads: int) -> None:
         """The engine need not run yet; it has this number of threads."""
         self.calls = ServerCalls()
-        self.run_stores: Sequence[ShardStore] = [
-            ShardStore(shard, stores, engine) for shard in range(stores.directory.run_shards)
-        ]
+        self.run_stores = [ShardStore(shard, stores, engine) for shard in range(stores.directory.run_shards)]
         self._stores = stores
         self._threads = threads
         self._meter = LoadMeter()
@@ -95,6 +94,10 @@ class ReplicaService:
     def latest_plan(self) -> PlannedRound | None:
         """The latest round of planning on this server, which may have been long ago."""
         return self._planner.latest if self._planner else None
+
+    def add_run_store(self) -> None:
+        """Lets readers use the next run shard, which the engine has opened."""
+        self.run_stores.append(ShardStore(len(self.run_stores), self._stores, self._engine))
 
     def set_cluster(self, cluster: bytes) -> None:
         """Sets the identity of the cluster, before the plan is read."""
@@ -143,10 +146,10 @@ class ReplicaService:
             finally:
                 self._backup_lock.release()
 
-    @contextlib.contextmanager
-    def own_stores(self, _check_cancelled: Callable[[], None]) -> Iterator[Sequence[Store | None]]:
-        """Yields the stores that this server has now, run shards in order, then metadata, for its archive."""
-        yield self._stores.in_order()
+    def own_stores(self) -> AbstractContextManager[Sequence[Store | None]]:
+        """Provides the stores that this server has now, run shards in order, then metadata. No shard is added during
+        the block."""
+        return self._stores.keep_shards()
 
     @contextlib.contextmanager
     def all_stores(self, check_cancelled: Callable[[], None]) -> Iterator[Sequence[Store | None]]:
@@ -157,10 +160,11 @@ class ReplicaService:
         example for lack of space.
         """
         if not self.plan():
-            yield self._stores.in_order()
+            with self.own_stores() as stores:
+                yield stores
             return
         this = self._source.this
-        with self._backup_lock, contextlib.ExitStack() as stack:
+        with self._backup_lock, self.own_stores(), contextlib.ExitStack() as stack:
             self._registry.store_learner(this, is_learner=True)
             stack.callback(self._registry.store_learner, this, is_learner=False)
             healthy_at = time.monotonic()

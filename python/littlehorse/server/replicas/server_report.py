@@ -16,7 +16,7 @@ from littlehorse.server.replicas.server_calls import CallingEngine, Response, ca
 from littlehorse.server.replicas.shard_stores import ShardStores
 
 REPORT_TIMEOUT_MS = 4_000
-"""A server at full load may need seconds. Without its report, neither replicas move nor servers restart."""
+"""A server at full load may need seconds. Without its report, no replica moves."""
 CALLS_AT_ONCE = 16
 
 

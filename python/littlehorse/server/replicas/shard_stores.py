@@ -7,7 +7,8 @@ import math
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from littlehorse.server.cluster.groups import METADATA_SHARD
@@ -29,6 +30,9 @@ class ShardStores:
         """Closes the views of these shards that other servers have opened: a server that has failed never does."""
         self._is_ending = False
         self._memory = memory
+        self._open_files: dict[int, int] = {}
+        self._users_of_directory = 0
+        self._is_growing = False
         self._stores: dict[int, Store] = {}
         self._added: dict[int, float] = {}
         self._views: Counter[int] = Counter()
@@ -66,7 +70,64 @@ class ShardStores:
 
     def open_new(self, shard: int) -> Store:
         """Opens the store of a new replica, which nothing else uses before `add`. Raises OSError."""
-        return Store(self.directory.stores[shard], self._memory)
+        return self._open(self.directory, shard)
+
+    def _open(self, directory: DataDir, shard: int) -> Store:
+        open_files = self._open_files.get(shard, self._memory.open_files)
+        return Store(directory.stores[shard], replace(self._memory, open_files=open_files))
+
+    @contextlib.contextmanager
+    def keep_shards(self) -> Iterator[Sequence[Store | None]]:
+        """Yields `in_order()`, and keeps the number of shards during the block. Blocks of this kind may overlap."""
+        with self._changed:
+            self._changed.wait_for(lambda: not self._is_growing)
+            self._users_of_directory += 1
+        try:
+            yield self.in_order()
+        finally:
+            with self._changed:
+                self._users_of_directory -= 1
+                self._changed.notify_all()
+
+    @contextlib.contextmanager
+    def growing(self, timeout: float) -> Iterator[None]:
+        """Excludes `keep_shards` during the block. Raises TimeoutError if such a block does not end in time."""
+        with self._changed:
+            if not self._changed.wait_for(lambda: not self._is_growing and not self._users_of_directory, timeout):
+                raise TimeoutError
+            self._is_growing = True
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._is_growing = False
+                self._changed.notify_all()
+
+    def open_next(self) -> Store:
+        """Opens the store of the run shard after the last one, which nothing else uses before `add_next`."""
+        shard = self.directory.run_shards
+        return self._open(DataDir(self.directory.path, shard + 1), shard)
+
+    def add_next(self, store: Store | None) -> None:
+        """Adds the run shard after the last one; None = only other servers store it."""
+        with self._changed:
+            if store is not None:
+                self.add(self.directory.run_shards, store)
+            self.directory = DataDir(self.directory.path, self.directory.run_shards + 1)
+
+    def make_room_for_next(self, write_buffer_bytes: int, open_files: int) -> None:
+        """Sets the write buffers of all stores, and the open files of the next run shard. Raises OSError."""
+        self._open_files[self.directory.run_shards] = open_files
+        self._memory = replace(self._memory, write_buffer_bytes=write_buffer_bytes)
+        for _, store in self.each_in_use():
+            store.resize_buffers(write_buffer_bytes)
+
+    def each_in_use(self) -> Iterator[tuple[int, Store]]:
+        """Yields the shards that this server stores; none is closed while the caller works with it."""
+        for shard in self._paths():
+            with self._use(shard) as store:
+                if store is not None:
+                    yield shard, store
 
     def add(self, shard: int, store: Store) -> None:
         """Adds the store of a replica that runs."""
@@ -104,16 +165,18 @@ class ShardStores:
     @contextlib.contextmanager
     def view(self, shard: int, until: float) -> Iterator[View | None]:
         """Opens a view of a store, see `Store.view`; yields None if this server does not have it."""
+        with self._use(shard) as store, contextlib.nullcontext() if store is None else store.view(until) as view:
+            yield view
+
+    @contextlib.contextmanager
+    def _use(self, shard: int) -> Iterator[Store | None]:
+        """Yields the store of a shard, and counts as one of its views; None if this server does not have it."""
         with self._changed:
             store = None if self._is_ending else self._stores.get(shard)
             self._views[shard] += store is not None
-        if store is None:
-            yield None
-            return
         try:
-            with store.view(until) as view:
-                yield view
+            yield store
         finally:
             with self._changed:
-                self._views[shard] -= 1
+                self._views[shard] -= store is not None
                 self._changed.notify_all()

@@ -26,6 +26,7 @@ from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.rpc.definitions.paging import by_name, limit_of, start_of
 from littlehorse.server.search.run_index import time_range
 from littlehorse.server.services import Call, Services
+from littlehorse.server.slots.tree_lookup import count_shards_with_runs
 from littlehorse.shard.scan import Position, encode_position
 
 
@@ -42,8 +43,8 @@ def create(services: Services, call: Call, request: CreateBulkJobRequest) -> Bul
         _check(request.bulk_delete_wf_run)
         job = BulkJob(id=BulkJobId(id=name), bulk_delete_wf_run=request.bulk_delete_wf_run)
         job.created_at.FromMilliseconds(services.clock_ms())
-        job.subprocesses.extend(BulkJob.Subprocess(id=shard) for shard in range(len(services.stores)))
-        job.total_subprocesses = len(services.stores)
+        job.subprocesses.extend(BulkJob.Subprocess(id=shard) for shard in range(count_shards_with_runs(services)))
+        job.total_subprocesses = len(job.subprocesses)
         change = MetadataChange(job)
         key = services.definitions.key(Kind.BULK_JOB, call.tenant, name)
         change.put(key, job.SerializeToString(deterministic=True), seen=None)

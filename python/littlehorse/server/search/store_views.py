@@ -45,13 +45,17 @@ def open_stores(services: Services, *, is_exact: bool) -> Iterator[dict[int, Vie
 
         try:
             while True:
+                opened = len(services.stores)
                 before = services.definitions.get(Kind.SLOT_TABLE, CLUSTER_SCOPE, "")
-                views = {shard: open_view(shard, is_flushed=is_exact) for shard in range(len(services.stores))}
-                if before is None:
-                    break
-                table = SlotTable.FromString(before.value)
-                if table.shards > len(views):
+                # Shards that are not in the table yet have no runs, and perhaps no leader.
+                table = SlotTable.FromString(before.value) if before else SlotTable(shards=opened)
+                if table.shards > len(services.stores):
                     raise RpcError(Code.UNAVAILABLE, "This server lacks the newest shards: ask another one.")
+                views = {shard: open_view(shard, is_flushed=is_exact) for shard in range(table.shards)}
+                if before is None:
+                    if opened == len(services.stores):
+                        break
+                    continue
                 is_current = partial(_has_table, services, before.version)
                 if _align(views, table, open_view, is_current) and is_current():
                     break

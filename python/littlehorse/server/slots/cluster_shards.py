@@ -2,21 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Sequence
 
 from littlehorse.server.cluster.groups import METADATA_SHARD
 from littlehorse.server.cluster.member_registry import LEAVING_STATES
 from littlehorse.server.cluster.membership import Membership
 from littlehorse.server.cluster.placement_plan import first_servers
+from littlehorse.server.errors import RpcError
 from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING
+from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest, AddShardsResponse
 from littlehorse.server.replicas.replica_service import ReplicaService
+from littlehorse.server.replicas.server_calls import CallingEngine, call
 from littlehorse.server.slots.shard_needs import ClusterSize, ReplicaLoad
 
 
 class ClusterShards:
     """The shards of all servers. Methods raise RpcError."""
 
-    def __init__(self, cluster: Membership, replicas: ReplicaService) -> None:
+    def __init__(
+        self,
+        cluster: Membership,
+        replicas: ReplicaService,
+        engine: CallingEngine,
+        add_own: Callable[[AddShardsRequest], AddShardsResponse],
+    ) -> None:
+        """`add_own` adds shards to this server."""
+        self._engine = engine
+        self._add_own = add_own
         self._cluster = cluster
         self._replicas = replicas
         self._run_shards: dict[int, int] = {}
@@ -38,6 +50,23 @@ class ClusterShards:
         lacking = {server for server in unknown if self._run_shards.get(server, 0) <= shard}
         # A server with an older release responds, but has no status.
         return sorted(lacking & responding), sorted(lacking - responding)
+
+    def add_shards(self, others: Sequence[int], silent: Sequence[int], request: AddShardsRequest) -> list[str]:
+        """Has this server and the `others` open the shards; returns what those still wait for."""
+        this, goal = self._cluster.this.number, f"the cluster gets {request.run_shards} shards when server"
+        problems = [
+            f"{goal} {server} answers: start it again, or remove it with `lh cluster remove {server}`"
+            for server in silent
+        ]
+        for server in (this, *others):
+            try:
+                if server != this:
+                    call(self._engine, server, request, AddShardsResponse)
+                elif len(self._replicas.run_stores) < request.run_shards:
+                    self._add_own(request)
+            except RpcError as error:
+                problems.append(f"{goal} {server} can open them: {error.message.rstrip('.')}")
+        return problems
 
     def are_known(self, servers: Collection[int]) -> bool:
         """Returns whether there are any, and all are or were members. A restored backup may name others."""

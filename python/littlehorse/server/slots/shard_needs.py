@@ -12,7 +12,7 @@ from littlehorse.server.settings.setting import SHARDS_MAX
 from littlehorse.server.slots.slot_plan import half_of_load, owners_of
 
 STORE_BYTES_MAX = 20 << 30
-"""A shard with a larger store gives half of its runs to a new one: copies of it, and restarts, would take too long."""
+"""A shard with a larger store gives half of its runs to a new one: copies of it would take too long."""
 STABLE_SECONDS = 1800.0
 """How long the servers must have needed more shards for their threads or data before they get them."""
 BUSY_LOAD = 0.6

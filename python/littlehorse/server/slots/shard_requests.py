@@ -1,4 +1,4 @@
-"""Requests more run shards while the servers run. `slot_mover.py` adds them, and `shard_growth.py` opens them."""
+"""Requests more run shards while the servers run. `slot_mover.py` adds them, and `shard_opener.py` opens them."""
 
 from __future__ import annotations
 

@@ -21,7 +21,6 @@ from typing import Protocol
 
 from littlehorse.admin.admin_pb2 import RunMove
 from littlehorse.server.cluster.groups import shard_name
-from littlehorse.server.cluster.rolling_restart import RollingRestart
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, StoredDefinition
 from littlehorse.server.engine_port import EnginePort
 from littlehorse.server.errors import Code, RpcError
@@ -34,7 +33,7 @@ from littlehorse.server.internal.command_pb2 import (
     StoredRecord,
 )
 from littlehorse.server.internal.record_pb2 import ChangesKept, SlotMove, SlotTable
-from littlehorse.server.internal.server_calls_pb2 import RestartRequest
+from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest
 from littlehorse.server.services import Services
 from littlehorse.server.slots.cluster_shards import ClusterShards
 from littlehorse.server.slots.shard_needs import GrowthPolicy
@@ -86,7 +85,6 @@ class SlotMover:
         services: Services,
         engine: SlotEngine,
         cluster: ClusterShards,
-        restarts: RollingRestart,
         wanted_shards: int,
         *,
         is_automatic: bool,
@@ -100,7 +98,6 @@ class SlotMover:
         """Number of run shards that the servers are getting; 0 = they have all."""
         self._wanted_shards = wanted_shards
         self._cluster = cluster
-        self._restarts = restarts
         self._policy = GrowthPolicy(cluster.slot_load) if is_automatic else None
         self._failures = 0
         self._next_check = 0.0
@@ -129,7 +126,7 @@ class SlotMover:
         stored = self._services.definitions.get(Kind.SLOT_TABLE, CLUSTER_SCOPE, "")
         table = SlotTable.FromString(stored.value) if stored else self._table_of_store()
         self.wanted_shards = max(table.wanted_shards, self._wanted_shards, len(self._services.stores))
-        # A move in progress ends first: its frozen trees would wait for the restarts.
+        # A move in progress ends first: its frozen trees would wait for the slowest server.
         if self.wanted_shards > table.shards and not table.HasField("move"):
             return self._open_shards(stored, table)
         self.wanted_shards, self.problems = 0, []
@@ -172,7 +169,7 @@ class SlotMover:
 
     def _table_of_store(self) -> SlotTable:
         """Returns the table that the shards had before any slot moved."""
-        # Shards are added only while the server does not run.
+        # A running server adds shards only after the metadata have a table.
         if self._has_grown:
             with self._view(0) as view:
                 applied = read_applied(view)
@@ -208,10 +205,8 @@ class SlotMover:
         late, silent = self._cluster.servers_without(wanted - 1)
         if late or silent or run_shards < wanted:
             if table.wanted_shards == wanted and self._cluster.are_known(table.first_voters):
-                request = RestartRequest(run_shards=wanted, first_voters=table.first_voters)
-                self.problems = self._restarts.step(
-                    late, table.shards, request, silent, has_shards=run_shards >= wanted
-                )
+                request = AddShardsRequest(run_shards=wanted, first_voters=table.first_voters)
+                self.problems = self._cluster.add_shards(late, silent, request)
             elif voters := self._cluster.first_voters(table.shards):
                 table.wanted_shards, table.first_voters[:] = wanted, voters
                 self._write(stored, table)

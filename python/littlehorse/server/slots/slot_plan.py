@@ -9,7 +9,7 @@ from littlehorse.server.internal.record_pb2 import SlotMove, SlotTable
 SLOTS = 1024
 """Number of hash slots (`SLOTS` in rust/lh_machine/src/key.rs)."""
 LOAD_SHARE_MIN = 0.2
-"""A split that would take less of the load from a shard is not worth a restart of all servers."""
+"""A split that would take less of the load from a shard is not worth another shard."""
 
 
 def owners_of(table: SlotTable) -> list[int]:

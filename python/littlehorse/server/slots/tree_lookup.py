@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind
 from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.services import Services
-from littlehorse.server.slots.slot_plan import SLOTS, next_move, owners_of
+from littlehorse.server.slots.slot_plan import SLOTS, next_move, owners_of, settled, switched
 
 
 def slot_table(definitions: Definitions) -> SlotTable | None:
@@ -33,10 +33,18 @@ def shards_of_tree(services: Services, tenant: str, root_id: str) -> Iterator[in
         yield table.move.target if owner == table.move.source else table.move.source
 
 
-def receiving_shard(services: Services) -> int | None:
-    """Returns the shard that gets runs of another one now or next; None if all slots are where they belong."""
+def count_shards_with_runs(services: Services) -> int:
+    """Returns the number of shards that may have runs. The servers may have opened further ones, which are empty."""
+    # Without a table, the server has no shard that it did not have before the table was read.
+    opened, table = len(services.stores), slot_table(services.definitions)
+    return table.shards if table else opened
+
+
+def receiving_shards(services: Services) -> set[int]:
+    """Returns the shards that get runs of others, now or before all slots are where they belong."""
     table = slot_table(services.definitions)
-    if table is None:
-        return None
-    move = table.move if table.HasField("move") else next_move(table, 0)
-    return move.target if move else None
+    shards: set[int] = set()
+    while table and (move := table.move if table.HasField("move") else next_move(table, 0)):
+        shards.add(move.target)
+        table = settled(switched(SlotTable(shards=table.shards, owners=table.owners, move=move)))
+    return shards

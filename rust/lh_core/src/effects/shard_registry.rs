@@ -4,13 +4,13 @@
 use lh_machine::{Command, MachineConfig};
 use tokio::sync::{SetOnce, oneshot};
 
-use crate::ports::{ShardError, ShardHandle, ShardMessage};
+use crate::ports::{RunShards, ShardError, ShardHandle, ShardMessage};
 
 /// Handles of the run shards by number, and of the metadata group.
 #[derive(Debug)]
 pub struct ShardHandles {
-    /// Run shards; the index is the number.
-    pub run: Vec<ShardHandle>,
+    /// The run shards.
+    pub run: RunShards,
     /// The metadata group.
     pub meta: ShardHandle,
 }
@@ -29,8 +29,8 @@ impl ShardRegistry {
     }
 
     /// Returns the run shards, or none before [`ShardRegistry::set_handles`].
-    pub fn run(&self) -> &[ShardHandle] {
-        self.handles.get().map_or(&[], |handles| &handles.run)
+    pub fn run(&self) -> impl Iterator<Item = &ShardHandle> {
+        self.handles.get().into_iter().flat_map(|handles| handles.run.iter())
     }
 
     /// Waits for [`ShardRegistry::set_handles`].

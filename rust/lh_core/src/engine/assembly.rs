@@ -2,15 +2,17 @@
 
 use std::{
     io,
-    net::TcpListener,
     sync::{Arc, mpsc::SyncSender},
     time::Duration,
 };
 
-use tokio::{runtime::Handle, sync::oneshot, task::JoinHandle, time::timeout};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, oneshot},
+};
 
 use crate::{
-    effects::{EffectServices, shard_registry::ShardHandles},
+    effects::EffectServices,
     engine::{
         ColdPool, EngineSettings, StartedEngine,
         cluster_peers::{self, ClusterPeers},
@@ -18,30 +20,22 @@ use crate::{
         directory_lock::DataDirectoryLock,
         engine_threads::{self, EngineThreads},
         fatal_error::FatalError,
-        listeners::{self, ListenerParts},
+        listeners::{self, ListenerCertificates},
         memory,
+        running_shards::{RunningShards, ShardAddition},
     },
     environment,
     frontend::{
-        self, Frontend, FrontendParts,
-        caller::identity::Identities,
-        server::{RunningFrontend, Shutdown},
-        test_clock::TestClock,
+        self, Frontend, FrontendParts, caller::identity::Identities, server::RunningFrontend, test_clock::TestClock,
     },
     movable_clock::{self, OffsetClock},
     peers::{Peers, handshake::ServerIdentity, server_status::ServerStatuses},
-    ports::{
-        ClaimSource, ClusterMachineVersion, EffectExecutor, Environment, ServerMetrics, ShardError, ShardHandle,
-        ShardMessage, SharedDiskSpace, SharedSlotTable, Store,
-    },
-    shard::{self, ReplicationConfig, ShardsConfig, log::SegmentPins},
+    ports::{ClusterMachineVersion, Environment, ServerMetrics, SharedSlotTable, Store},
+    shard::{self, ReplicationConfig, ShardsConfig},
 };
 
 /// Environment variable with which tests reduce the size of log segments.
 const SEGMENT_BYTES_VARIABLE: &str = "LH_TEST_LOG_SEGMENT_BYTES";
-
-/// How long shards may take to stop after a fatal error.
-const STOP_AFTER_FAILURE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Everything that the first thread needs.
 pub(super) struct StartupParts {
@@ -52,8 +46,13 @@ pub(super) struct StartupParts {
     pub cold_pool: Arc<dyn ColdPool>,
     pub failure: Arc<FatalError>,
     pub metrics: Arc<ServerMetrics>,
-    /// Listening sockets of a former engine, or none.
-    pub sockets: Vec<TcpListener>,
+}
+
+/// Requests of the engine's owner to the first thread.
+pub(super) struct EngineRequests {
+    pub additions: mpsc::UnboundedReceiver<ShardAddition>,
+    /// Gets the limit of the time for calls in flight when the engine must stop.
+    pub stopping: oneshot::Receiver<Duration>,
 }
 
 /// A server that has started.
@@ -65,23 +64,11 @@ struct RunningServer {
     directory: DataDirectory,
 }
 
-/// Shards that run as tasks of the engine's threads.
-struct RunningShards {
-    /// Free space on the disk.
-    disk_space: SharedDiskSpace,
-    /// Run shards by number, then the metadata group.
-    handles: Vec<ShardHandle>,
-    segment_pins: SegmentPins,
-    /// Whether no other server has a replica of any shard.
-    is_single_server: bool,
-    task: JoinHandle<()>,
-}
-
 /// Runs the engine's first thread. It ends after `stopping`, or after a failed start, which is reported to `started`.
 pub(super) fn run(
     parts: StartupParts,
     started: &SyncSender<io::Result<StartedEngine>>,
-    stopping: oneshot::Receiver<Shutdown>,
+    EngineRequests { mut additions, mut stopping }: EngineRequests,
 ) {
     let result = engine_threads::runtime().and_then(|runtime| {
         let threads = EngineThreads::start(runtime.handle().clone(), parts.settings.threads)?;
@@ -97,9 +84,16 @@ pub(super) fn run(
         match open(parts, &threads).await {
             Ok((server, started_engine)) => {
                 report_start(started, Ok(started_engine));
-                // A dropped sender means that the engine's owner is gone: stop at once.
-                let shutdown = stopping.await.unwrap_or_default();
-                server.stop(shutdown, cold_pool, &threads).await;
+                let drain = loop {
+                    tokio::select! {
+                        // A dropped sender means that the engine's owner is gone: stop at once.
+                        drain = &mut stopping => break drain.unwrap_or_default(),
+                        Some(addition) = additions.recv() => server.shards.add(addition),
+                    }
+                };
+                // The stop waits for the cold threads, which must not wait for a new shard.
+                drop(additions);
+                server.stop(drain, cold_pool, &threads).await;
             }
             Err(error) => {
                 stop_cold_pool(cold_pool).await;
@@ -118,11 +112,11 @@ fn report_start(started: &SyncSender<io::Result<StartedEngine>>, outcome: io::Re
 }
 
 async fn open(parts: StartupParts, threads: &EngineThreads) -> io::Result<(RunningServer, StartedEngine)> {
-    let StartupParts { settings, lock, stores, cold_pool, failure, metrics, sockets } = parts;
+    let StartupParts { settings, lock, stores, cold_pool, failure, metrics } = parts;
     let (clock, entropy) = (environment::SystemClock::new(), environment::SystemEntropy);
     let segment_bytes = segment_bytes()?;
     // Errors in certificates are reported at once and not after the recovery.
-    let listener_parts = ListenerParts::new(&settings, sockets)?;
+    let certificates = listeners::read_certificates(&settings)?;
     let mut directory = DataDirectory::open(lock, settings.run_shards, segment_bytes, &clock, &entropy)?;
     let mut environment = environment::real(&directory.log_directory())?;
     let test_clock = test_clock(&settings)?;
@@ -164,7 +158,7 @@ async fn open(parts: StartupParts, threads: &EngineThreads) -> io::Result<(Runni
     tokio::spawn(memory::track_usage(config.metrics.memory.clone(), settings.process_memory_bytes));
     let shared_parts = SharedParts { effects: &effects, identities, cluster_peers, slots, threads };
     let outcome = tokio::select! {
-        outcome = serve(&settings, listener_parts, &environment, test_clock, &shards, shared_parts, cold_pool) => outcome,
+        outcome = serve(&settings, certificates, &environment, test_clock, &shards, shared_parts, cold_pool) => outcome,
         // If the log fails, no shard replies, so the recovery would never end.
         () = failure.wait_raised() => Err(io::Error::other("the server failed during its start")),
     };
@@ -238,7 +232,7 @@ struct SharedParts<'a> {
 /// listens at once, and its callers wait in the shards.
 async fn serve(
     settings: &EngineSettings,
-    listener_parts: ListenerParts,
+    certificates: ListenerCertificates,
     environment: &Environment,
     test_clock: Option<Arc<OffsetClock>>,
     shards: &RunningShards,
@@ -248,8 +242,7 @@ async fn serve(
     if shards.is_single_server {
         shards.wait_recovered().await.map_err(io::Error::other)?;
     }
-    let (listeners, addresses) = listeners::open(settings, listener_parts, environment).await?;
-    let sockets = listeners::duplicate(&listeners)?;
+    let (listeners, addresses) = listeners::open(settings, certificates, environment).await?;
     let (effects, peers) = (shared_parts.effects.clone(), shared_parts.cluster_peers.peers.clone());
     let threads = shared_parts.threads.runtimes().to_vec();
     let parts = frontend_parts(settings, environment, shards, shared_parts, cold_pool);
@@ -261,24 +254,16 @@ async fn serve(
     let running_frontend = frontend::server::serve_on(listeners, Arc::new(frontend), threads).await;
     Ok((
         running_frontend,
-        StartedEngine {
-            runtime,
-            effects,
-            peers,
-            call_metrics,
-            segment_pins: shards.segment_pins.clone(),
-            addresses,
-            sockets,
-        },
+        StartedEngine { runtime, effects, peers, call_metrics, segment_pins: shards.segment_pins.clone(), addresses },
     ))
 }
 
 impl RunningServer {
     /// Stops the parts in the opposite order of the start, so that no part sends requests to one that has stopped.
-    async fn stop(self, shutdown: Shutdown, cold_pool: Arc<dyn ColdPool>, threads: &EngineThreads) {
+    async fn stop(self, drain: Duration, cold_pool: Arc<dyn ColdPool>, threads: &EngineThreads) {
         tokio::select! {
             // Streams end a little later than their connections, and their claims are undone in the shards.
-            () = async { self.frontend.stop(shutdown).await; threads.run_pending().await } => {}
+            () = async { self.frontend.stop(drain).await; threads.run_pending().await } => {}
             // After a fatal error, calls in flight get no response.
             () = self.failure.wait_raised() => {}
         }
@@ -286,99 +271,6 @@ impl RunningServer {
         if !self.shards.stop(&self.failure).await {
             leak_lock(self.directory);
         }
-    }
-}
-
-impl RunningShards {
-    /// Opens log and stores, starts the shards, and connects the effects with them. The log keeps its segments from the
-    /// given one on for the archive.
-    fn open(
-        environment: &Environment,
-        stores: Vec<Option<Arc<dyn Store>>>,
-        effects: &Arc<EffectServices>,
-        peers: &Peers,
-        config: &ShardsConfig,
-        (threads, log_retained_from): (&EngineThreads, Option<u64>),
-    ) -> io::Result<Self> {
-        let executor: Arc<dyn EffectExecutor> = effects.clone();
-        let polls: Arc<dyn ClaimSource> = effects.dispatcher.clone();
-        let shards = shard::open(environment, stores, &executor, &polls, config).map_err(|error| {
-            let kind = if error.is_permanent() { io::ErrorKind::InvalidData } else { io::ErrorKind::Other };
-            io::Error::new(kind, error)
-        })?;
-        shards.segment_pins().retain(log_retained_from);
-        let numbers = shards.handles().iter().map(|handle| handle.shard);
-        peers.set_inboxes(numbers.zip(shards.peer_inboxes()).collect());
-        let opened = Self {
-            disk_space: config.metrics.disk_space.clone(),
-            handles: shards.handles().to_vec(),
-            segment_pins: shards.segment_pins(),
-            is_single_server: shards.is_single_server(),
-            task: tokio::spawn(shards.run_on(threads.runtimes().to_vec())),
-        };
-        effects.shards.set_handles(ShardHandles { run: opened.run().to_vec(), meta: opened.meta().clone() });
-        tokio::spawn(effects.timers.clone().run());
-        tokio::spawn(effects.dispatcher.clone().run_maintenance());
-        Ok(opened)
-    }
-
-    /// Returns the run shards by number.
-    fn run(&self) -> &[ShardHandle] {
-        &self.handles[..self.handles.len() - 1]
-    }
-
-    /// Returns the metadata group, which [`shard::open`] puts last.
-    fn meta(&self) -> &ShardHandle {
-        &self.handles[self.handles.len() - 1]
-    }
-
-    /// Waits until every shard has applied its log, because each replies only then.
-    async fn wait_recovered(&self) -> Result<(), ShardError> {
-        let stopped = |_| ShardError::Unavailable("a shard stopped during recovery".to_owned());
-        let mut flushes = Vec::new();
-        for shard in self.run() {
-            let (sender, receiver) = oneshot::channel();
-            // A shard that has failed drops the message, which closes the channel.
-            let _ = shard.inbox.send(ShardMessage::Flush { reply: sender });
-            flushes.push(receiver);
-        }
-        let (sender, receiver) = oneshot::channel();
-        let _ = self.meta().inbox.send(ShardMessage::Metadata { reply: sender });
-        receiver.await.map_err(stopped)??;
-        for receiver in flushes {
-            match receiver.await.map_err(stopped)? {
-                // A full disk is no reason not to serve the existing data.
-                Ok(()) | Err(ShardError::DiskFull(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
-    }
-
-    /// Lets every shard finish proposed commands and flush. After a fatal error the time for this is limited, because
-    /// no shard can finish without a log. Returns false if shards are still running.
-    async fn stop(self, failure: &FatalError) -> bool {
-        let mut finish = std::pin::pin!(self.finish());
-        tokio::select! {
-            () = &mut finish => return true,
-            () = failure.wait_raised() => {}
-        }
-        timeout(STOP_AFTER_FAILURE_TIMEOUT, finish).await.is_ok()
-    }
-
-    async fn finish(self) {
-        let mut stopped = Vec::new();
-        for shard in &self.handles {
-            let (sender, receiver) = oneshot::channel();
-            let _ = shard.inbox.send(ShardMessage::Stop { reply: sender });
-            stopped.push(receiver);
-        }
-        for receiver in stopped {
-            // A closed channel means that the shard has failed earlier and reported why.
-            let _ = receiver.await;
-        }
-        // A panic was reported by the failure hook.
-        let _ = self.task.await;
     }
 }
 
@@ -403,7 +295,7 @@ fn frontend_parts(
     let SharedParts { effects, identities, cluster_peers, slots, .. } = shared_parts;
     FrontendParts {
         slots,
-        run_shards: shards.run().to_vec(),
+        run_shards: shards.run.clone(),
         clock: environment.clock.clone(),
         entropy: environment.entropy.clone(),
         polls: effects.dispatcher.clone(),

@@ -176,7 +176,7 @@ pub fn log_directory(path: &Path) -> PathBuf {
     path.join(LOG_DIRECTORY)
 }
 
-/// Increases the number of run shards of a directory without a running server. The identity stays as it is, because the
+/// Increases the number of run shards of a directory. The identity stays as it is, because the
 /// age of its file shows whether the directory was copied.
 ///
 /// # Errors

@@ -22,13 +22,15 @@ mod listeners;
 pub mod log_copy;
 mod memory;
 pub mod metrics;
+mod replicas;
+mod running_shards;
 mod settings;
 #[cfg(target_os = "linux")]
 mod writeback;
 
 use std::{
     io,
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering, mpsc},
     thread::JoinHandle,
@@ -40,23 +42,28 @@ use lh_machine::{
     internal::{MetaWrite, command},
 };
 pub use settings::{AuthenticationKind, EngineSettings, ListenerSettings, PeerSettings};
-use tokio::{runtime::Handle, sync::oneshot};
+use tokio::{
+    runtime::Handle,
+    sync::{
+        mpsc::{UnboundedSender, unbounded_channel},
+        oneshot,
+    },
+};
 
 use crate::{
     allocator,
     effects::EffectServices,
-    engine::{directory_lock::DataDirectoryLock, fatal_error::FatalError, metrics::Sample},
+    engine::{
+        directory_lock::DataDirectoryLock, fatal_error::FatalError, metrics::Sample, running_shards::ShardAddition,
+    },
     environment,
-    frontend::{call_metrics::CallMetrics, caller::audit::AuditQueue, cold_handler::ColdHandler, server::Shutdown},
+    frontend::{call_metrics::CallMetrics, caller::audit::AuditQueue, cold_handler::ColdHandler},
     peers::Peers,
     ports::{
-        CommitReplica, GroupRequest, GroupStatus, MemberChange, MetaSnapshot, QueueLength, ServerCallHandler,
-        ServerMetrics, ShardError, ShardMessage, Store, StoredReplica,
+        GroupRequest, GroupStatus, MemberChange, MetaSnapshot, QueueLength, ServerCallHandler, ServerMetrics,
+        ShardError, ShardMessage, Store,
     },
-    shard::{
-        self,
-        log::{SegmentPin, SegmentPins, SyncedExtent},
-    },
+    shard::log::{SegmentPin, SegmentPins, SyncedExtent},
 };
 
 /// Timeout for replies that Python waits for and the engine itself does not limit.
@@ -98,8 +105,6 @@ pub struct Engine {
     state: Mutex<Option<RunningEngine>>,
     /// Lock of the data directory, until the engine's thread takes it.
     directory_lock: Mutex<Option<DataDirectoryLock>>,
-    /// Handles of the listening sockets, in the order of the settings. Before the start, they are those of a former engine.
-    sockets: Mutex<Vec<TcpListener>>,
 }
 
 /// A started engine.
@@ -110,11 +115,12 @@ struct RunningEngine {
     peers: Arc<Peers>,
     call_metrics: Arc<CallMetrics>,
     segment_pins: SegmentPins,
+    additions: UnboundedSender<ShardAddition>,
     /// Stop signal and handle of the first thread; taken by the call that stops the engine.
-    shutdown: Option<(oneshot::Sender<Shutdown>, JoinHandle<()>)>,
+    shutdown: Option<(oneshot::Sender<Duration>, JoinHandle<()>)>,
     /// Runs until it is dropped.
     #[cfg(target_os = "linux")]
-    _writeback: Option<writeback::Writeback>,
+    writeback: Option<writeback::Writeback>,
 }
 
 /// Data that the engine's first thread reports once it serves.
@@ -126,8 +132,6 @@ struct StartedEngine {
     segment_pins: SegmentPins,
     /// Addresses of the listeners, in the order of the settings.
     addresses: Vec<SocketAddr>,
-    /// Further handles of their sockets.
-    sockets: Vec<TcpListener>,
 }
 
 impl Engine {
@@ -152,17 +156,7 @@ impl Engine {
             metrics,
             state: Mutex::default(),
             directory_lock: Mutex::new(lock),
-            sockets: Mutex::default(),
         })
-    }
-
-    /// Makes this engine, which has not started, listen on the sockets of a former one that has kept them.
-    pub fn continue_listening(&self, former: &Self) {
-        self.replace_sockets(former.replace_sockets(Vec::new()));
-    }
-
-    fn replace_sockets(&self, sockets: Vec<TcpListener>) -> Vec<TcpListener> {
-        std::mem::replace(&mut self.sockets.lock().unwrap_or_else(PoisonError::into_inner), sockets)
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<RunningEngine>> {
@@ -179,7 +173,8 @@ impl Engine {
         let lock = lock.map_or_else(|| DataDirectoryLock::acquire_exclusive(&self.settings.data_dir), Ok)?;
         allocator::configure_for_server();
         let (start_sender, start_receiver) = mpsc::sync_channel(1);
-        let (stop, stopping) = oneshot::channel();
+        let ((stop, stopping), (additions, added)) = (oneshot::channel(), unbounded_channel());
+        let requests = assembly::EngineRequests { additions: added, stopping };
         let parts = assembly::StartupParts {
             settings: self.settings.clone(),
             lock,
@@ -187,24 +182,25 @@ impl Engine {
             cold_pool: self.cold_pool.clone(),
             failure: self.failure.clone(),
             metrics: self.metrics.clone(),
-            sockets: self.replace_sockets(Vec::new()),
         };
         let name = std::thread::Builder::new().name("lh-engine".to_owned());
-        let thread = name.spawn(move || assembly::run(parts, &start_sender, stopping))?;
+        let thread = name.spawn(move || assembly::run(parts, &start_sender, requests))?;
         let outcome: io::Result<StartedEngine> =
             start_receiver.recv().unwrap_or_else(|_| Err(io::Error::other("the engine's thread ended during start")));
         match outcome {
-            Ok(StartedEngine { runtime, effects, peers, call_metrics, segment_pins, addresses, sockets }) => {
-                self.replace_sockets(sockets);
+            Ok(StartedEngine { runtime, effects, peers, call_metrics, segment_pins, addresses }) => {
                 *running = Some(RunningEngine {
                     runtime,
                     effects,
                     peers,
                     call_metrics,
                     segment_pins,
+                    additions,
                     shutdown: Some((stop, thread)),
                     #[cfg(target_os = "linux")]
-                    _writeback: self.write_back(),
+                    writeback: writeback::Writeback::start(&self.settings.store_directories)
+                        .inspect_err(writeback::warn)
+                        .ok(),
                 });
                 Ok(addresses.iter().map(SocketAddr::to_string).collect())
             }
@@ -216,30 +212,14 @@ impl Engine {
         }
     }
 
-    #[cfg(target_os = "linux")]
-    fn write_back(&self) -> Option<writeback::Writeback> {
-        let writeback = writeback::Writeback::start(&self.settings.store_directories);
-        let log_error = |error: &io::Error| {
-            environment::warn(format_args!(
-                "answers may have to wait for compactions, because the engine cannot watch \
-            them: {error}"
-            ));
-        };
-        writeback.inspect_err(log_error).ok()
-    }
-
     /// Stops the engine and waits until all threads have ended, except those that a fatal error blocks; `drain` limits
-    /// the time for calls in flight. Before a restart, it keeps the listening sockets for the next engine. Blocks.
-    /// Harmless if the engine is not running.
-    pub fn stop(&self, drain: Duration, is_restart: bool) {
+    /// the time for calls in flight. Blocks. Harmless if the engine is not running.
+    pub fn stop(&self, drain: Duration) {
         // Calls in progress use the engine until they end, so `state` is kept until then.
         let shutdown = self.lock().as_mut().and_then(|running| running.shutdown.take());
         let Some((stop, thread)) = shutdown else { return self.cold_pool.stop() };
-        if !is_restart {
-            self.replace_sockets(Vec::new());
-        }
         // If the thread has ended already, the signal has no receiver.
-        let _ = stop.send(Shutdown { drain, is_restart });
+        let _ = stop.send(drain);
         if thread.join().is_err() {
             self.failure.report("the engine's thread panicked".to_owned());
         }
@@ -271,7 +251,7 @@ impl Engine {
     /// Returns the non-empty task queues of all shards.
     pub fn queue_lengths(&self, timeout: Duration) -> Result<Vec<QueueLength>, EngineError> {
         let mut queues = Vec::new();
-        for shard in 0..self.settings.run_shards {
+        for shard in 0..self.run_shards()? {
             queues.extend(self.send_to_shard_within(timeout, shard, |reply| ShardMessage::QueueLengths { reply })?);
         }
         Ok(queues)
@@ -279,7 +259,7 @@ impl Engine {
 
     /// Returns the group status of each shard, as this server sees it: run shards by number, then the metadata group.
     pub fn group_statuses(&self) -> Result<Vec<(u32, GroupStatus)>, EngineError> {
-        let shards = (0..self.settings.run_shards).chain([MachineConfig::META_SHARD]);
+        let shards = (0..self.run_shards()?).chain([MachineConfig::META_SHARD]);
         shards
             .map(|shard| Ok((shard, self.send_group_request(shard, |reply| GroupRequest::Status { reply })?)))
             .collect()
@@ -314,29 +294,9 @@ impl Engine {
         self.send_group_request(shard, |reply| GroupRequest::Transfer { to, reply })
     }
 
-    /// Opens a replica of a run shard that this server does not store, with a copy of the store of another replica.
-    ///
-    /// `commit` records that the server stores the shard; it is called after the log has the beginning of the replica,
-    /// and before the replica confirms anything.
-    ///
-    /// # Errors
-    /// The store cannot be read, or `commit` has failed.
-    pub fn open_replica(
-        &self,
-        shard: u32,
-        store: Arc<dyn Store>,
-        commit: impl FnOnce() -> io::Result<()> + Send + 'static,
-    ) -> Result<(), EngineError> {
-        let config = MachineConfig { shard, run_shards: self.settings.run_shards };
-        let unavailable = |error: shard::OpenError| ShardError::Unavailable(error.to_string());
-        let state = shard::load(config, &store).map_err(unavailable)?;
-        let (replica, commit) = (Box::new(StoredReplica { state, store }), CommitReplica(Box::new(commit)));
-        self.send_to_shard(shard, |reply| ShardMessage::Group(GroupRequest::OpenReplica { replica, commit, reply }))
-    }
-
-    /// Closes the replica of a run shard that this server does not lead. Its store is not used any more then.
-    pub fn close_replica(&self, shard: u32) -> Result<(), EngineError> {
-        self.send_to_shard(shard, |reply| ShardMessage::Group(GroupRequest::CloseReplica { reply }))
+    /// Returns the number of run shards.
+    fn run_shards(&self) -> Result<u32, EngineError> {
+        Ok(self.lock().as_ref().ok_or(EngineError::NotRunning)?.effects.shards.run().count() as u32)
     }
 
     /// Calls a procedure of another server, and returns its response.

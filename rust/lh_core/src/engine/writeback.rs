@@ -13,7 +13,7 @@ use std::{
     mem::MaybeUninit,
     os::{fd::OwnedFd, unix::ffi::OsStrExt},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread::JoinHandle,
 };
 
@@ -29,10 +29,20 @@ const TABLE_EXTENSION: &str = "sst";
 /// Buffer for some tens of events; more wait in the kernel, which merges equal ones.
 const EVENT_BYTES: usize = 4096;
 
+/// Directories by their watch descriptor.
+#[derive(Clone, Default)]
+struct WatchedDirectories(Arc<Mutex<HashMap<i32, PathBuf>>>);
+
+impl WatchedDirectories {
+    fn lock(&self) -> MutexGuard<'_, HashMap<i32, PathBuf>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Thread that syncs the tables which are written in some directories, until this is dropped.
 pub struct Writeback {
     events: Arc<OwnedFd>,
-    watches: Vec<i32>,
+    watched: WatchedDirectories,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -48,22 +58,33 @@ impl Writeback {
 
     fn start_with(directories: &[PathBuf], on_write: impl FnMut(&Path) + Send + 'static) -> io::Result<Self> {
         let events = Arc::new(inotify::init(CreateFlags::CLOEXEC)?);
-        let mut watched = HashMap::new();
-        for directory in directories {
-            watched.insert(inotify::add_watch(&events, directory, WatchFlags::MODIFY)?, directory.clone());
-        }
-        let watches = watched.keys().copied().collect();
-        let thread = std::thread::Builder::new().name("writeback".to_owned()).spawn({
-            let events = events.clone();
-            move || run_on_each_write(&events, watched, on_write)
-        })?;
-        Ok(Self { events, watches, thread: Some(thread) })
+        let watched = WatchedDirectories::default();
+        let mut writeback = Self { events: events.clone(), watched: watched.clone(), thread: None };
+        directories.iter().try_for_each(|directory| writeback.watch(directory))?;
+        let thread = std::thread::Builder::new().name("writeback".to_owned());
+        writeback.thread = Some(thread.spawn(move || run_on_each_write(&events, &watched, on_write))?);
+        Ok(writeback)
     }
+
+    /// Watches another directory, until it is deleted. Errors: as [`Writeback::start`].
+    pub fn watch(&self, directory: &Path) -> io::Result<()> {
+        // The lock keeps the thread from reading an event of the directory before it is listed.
+        let mut watched = self.watched.lock();
+        watched.insert(inotify::add_watch(&self.events, directory, WatchFlags::MODIFY)?, directory.to_owned());
+        Ok(())
+    }
+}
+
+/// Logs that a directory cannot be watched.
+pub fn warn(error: &io::Error) {
+    environment::warn(format_args!(
+        "answers may have to wait for compactions, because the engine cannot watch them: {error}"
+    ));
 }
 
 impl Drop for Writeback {
     fn drop(&mut self) {
-        for watch in &self.watches {
+        for watch in self.watched.lock().keys() {
             // Fails if the directory is gone, which has ended the watch already.
             let _ = inotify::remove_watch(&self.events, *watch);
         }
@@ -73,18 +94,21 @@ impl Drop for Writeback {
 }
 
 /// Calls `on_write` for each write to a table, until the last watch has ended.
-fn run_on_each_write(events: &OwnedFd, mut watched: HashMap<i32, PathBuf>, mut on_write: impl FnMut(&Path)) {
+fn run_on_each_write(events: &OwnedFd, watched: &WatchedDirectories, mut on_write: impl FnMut(&Path)) {
     let mut buffer = [MaybeUninit::uninit(); EVENT_BYTES];
     let mut events = Reader::new(events, &mut buffer);
-    while !watched.is_empty() {
+    while !watched.lock().is_empty() {
         let event = match events.next() {
             Ok(event) => event,
             Err(Errno::INTR) => continue,
             Err(error) => return environment::warn(format_args!("tables are no longer written back early: {error}")),
         };
         if event.events().contains(ReadFlags::IGNORED) {
-            watched.remove(&event.wd());
-        } else if let (Some(directory), Some(name)) = (watched.get(&event.wd()), event.file_name()) {
+            watched.lock().remove(&event.wd());
+            continue;
+        }
+        let directory = watched.lock().get(&event.wd()).cloned();
+        if let (Some(directory), Some(name)) = (directory, event.file_name()) {
             let file = directory.join(OsStr::from_bytes(name.to_bytes()));
             if file.extension().is_some_and(|extension| extension == TABLE_EXTENSION) {
                 on_write(&file);
@@ -108,7 +132,9 @@ mod tests {
         let stores = [path.join("shard-0"), path.join("meta")];
         stores.iter().for_each(|store| fs::create_dir_all(store).unwrap());
         let (sender, receiver) = mpsc::channel();
-        let writeback = Writeback::start_with(&stores, move |table| sender.send(table.to_owned()).unwrap()).unwrap();
+        let writeback =
+            Writeback::start_with(&stores[..1], move |table| sender.send(table.to_owned()).unwrap()).unwrap();
+        writeback.watch(&stores[1]).unwrap();
         for file in ["shard-0/LOG", "shard-0/000007.sst", "meta/000003.sst"] {
             fs::write(path.join(file), b"table").unwrap();
         }

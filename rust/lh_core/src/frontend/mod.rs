@@ -63,7 +63,7 @@ use crate::{
         test_clock::TestClock,
     },
     ports::{
-        Clock, Entropy, EventWaitRegistry, PeerHosts, PollService, ShardError, ShardHandle, ShardMessage,
+        Clock, Entropy, EventWaitRegistry, PeerHosts, PollService, RunShards, ShardError, ShardHandle, ShardMessage,
         SharedDiskSpace, SharedSlotTable,
     },
 };
@@ -71,7 +71,7 @@ use crate::{
 /// Components that a [`Frontend`] is built from.
 pub struct FrontendParts {
     /// The run shards, by number.
-    pub run_shards: Vec<ShardHandle>,
+    pub run_shards: RunShards,
     /// The run shard of each hash slot.
     pub slots: SharedSlotTable,
     /// Clock for generated ids, quotas and overload checks.
@@ -123,7 +123,7 @@ pub struct Frontend {
 impl Frontend {
     /// Creates a frontend; `parts` must have at least one run shard.
     pub fn new(parts: FrontendParts) -> Self {
-        assert!(!parts.run_shards.is_empty(), "a server has at least one run shard");
+        assert!(parts.run_shards.count() > 0, "a server has at least one run shard");
         let call_memory = CallMemory::new(parts.call_memory_bytes);
         let outgoing_responses = Arc::new(OutgoingResponses::new(call_memory.clone()));
         let refused_request_permits = Arc::new(Semaphore::new(limits::MAX_REFUSED_REQUESTS));
@@ -153,9 +153,8 @@ impl Frontend {
     }
 
     /// Refuses all new RPCs except those of running tasks (08/F-1), and ends waiting polls and event waits (04/TW-34i).
-    /// Before a restart, it only refuses those that would wait.
-    pub fn begin_shutdown(&self, is_restart: bool) {
-        self.stopping.store(!is_restart, Ordering::Release);
+    pub fn begin_shutdown(&self) {
+        self.stopping.store(true, Ordering::Release);
         self.parts.polls.close_all(status::SHUTTING_DOWN);
         self.parts.event_waits.close_all();
         self.ends_watches.send_replace(true);
@@ -169,12 +168,12 @@ impl Frontend {
     /// Returns whether every shard would refuse a new run now.
     fn rejects_new_runs(&self) -> bool {
         let now_ns = self.parts.clock.monotonic_ns();
-        self.parts.run_shards.iter().all(|shard| shard.new_runs.is_closed(now_ns))
+        self.shards_with_runs().all(|shard| shard.new_runs.is_closed(now_ns))
     }
 
     /// Returns the shard of the tree with this root id.
     fn shard_of_tree(&self, tenant: &str, root_id: &str) -> &ShardHandle {
-        self.run_shard(self.parts.slots.owner(tenant, root_id))
+        self.parts.run_shards.get_or_first(self.parts.slots.owner(tenant, root_id))
     }
 
     /// Returns the shard that owns a correlation key of an ExternalEventDef.
@@ -189,14 +188,14 @@ impl Frontend {
 
     /// Returns the shard that stores the worker group of a TaskDef.
     fn shard_of_task_def(&self, tenant: &str, name: &str) -> &ShardHandle {
-        self.run_shard(self.parts.slots.owner_of_task_def(tenant, name))
+        self.parts.run_shards.get_or_first(self.parts.slots.owner_of_task_def(tenant, name))
     }
 
-    /// Returns the run shard with this number. If this server was not restarted since the shard was added, another one
-    /// sends the requests on.
-    fn run_shard(&self, number: usize) -> &ShardHandle {
-        let shards = &self.parts.run_shards;
-        shards.get(number).unwrap_or(&shards[0])
+    /// Returns the shards that may have runs. A new shard has none before it has a leader, and callers must not wait for
+    /// its election. The slot table alone is not sufficient, because this server may have an outdated one.
+    fn shards_with_runs(&self) -> impl Iterator<Item = &ShardHandle> {
+        let in_table = self.parts.slots.shards();
+        self.parts.run_shards.iter().filter(move |shard| shard.shard < in_table || shard.leader.get().is_some())
     }
 
     /// Proposes a command and returns the reply after it was committed and applied. A rejection becomes its gRPC

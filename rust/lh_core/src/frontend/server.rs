@@ -84,23 +84,13 @@ async fn update_health_from_disk_space(health: HealthReporter, space: SharedDisk
     }
 }
 
-/// How a server stops.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Shutdown {
-    /// Limit of the time for calls in flight.
-    pub drain: Duration,
-    /// Another engine of this process goes on with the same sockets. So calls are served until their clients have left
-    /// the connections, and clients that connect meanwhile only wait.
-    pub is_restart: bool,
-}
-
 impl RunningFrontend {
     /// Stops gracefully: refuses new RPCs, ends poll streams (04/TW-34i), waits for reports of outstanding tasks,
     /// accepts no more connections, sends GOAWAY and waits for unary calls in flight. After `drain`, closes all
     /// connections (08/F-1).
-    pub async fn stop(mut self, Shutdown { drain, is_restart }: Shutdown) {
+    pub async fn stop(mut self, drain: Duration) {
         let deadline = Instant::now() + drain;
-        self.frontend.begin_shutdown(is_restart);
+        self.frontend.begin_shutdown();
         self.health_updates.abort();
         for (service, _) in HEALTH_SERVICES {
             self.health.set_service_status(service, ServingStatus::NotServing).await;

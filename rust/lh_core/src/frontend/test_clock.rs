@@ -179,7 +179,7 @@ impl TestClock {
 /// Returns the activity of all run shards.
 async fn shard_activities(frontend: &Frontend) -> Result<Vec<ShardActivity>, Status> {
     let mut replies = Vec::new();
-    for shard in &frontend.parts.run_shards {
+    for shard in frontend.parts.run_shards.iter() {
         let (reply_sender, reply) = oneshot::channel();
         send(shard, ShardMessage::Activity { reply: reply_sender })?;
         replies.push(reply);

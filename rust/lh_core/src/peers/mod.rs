@@ -36,7 +36,7 @@ use std::{
     io,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -62,16 +62,14 @@ pub trait PeerStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for S {}
 
-/// Inboxes of the shards of this server, by shard number.
-pub type PeerInboxes = BTreeMap<u32, Arc<dyn PeerInbox>>;
-
 /// Connections to and from the other servers. A single server has none.
 pub struct Peers {
     identity: ServerIdentity,
     security: PeerSecurity,
     /// Status of this server and of the others.
     pub statuses: Arc<ServerStatuses>,
-    inboxes: OnceLock<PeerInboxes>,
+    /// Inboxes of the shards of this server, by shard number.
+    inboxes: RwLock<BTreeMap<u32, Arc<dyn PeerInbox>>>,
     call_handler: OnceLock<Arc<dyn ServerCallHandler>>,
     /// Whether the cluster has removed this server.
     is_removed: AtomicBool,
@@ -96,7 +94,7 @@ impl Peers {
             identity,
             security,
             statuses,
-            inboxes: OnceLock::new(),
+            inboxes: RwLock::default(),
             call_handler: OnceLock::new(),
             is_removed: AtomicBool::new(false),
             state: Mutex::default(),
@@ -116,10 +114,9 @@ impl Peers {
         }
     }
 
-    /// Makes these shards reachable for other servers. Only the first call has an effect.
-    pub fn set_inboxes(&self, inboxes: PeerInboxes) {
-        let first = self.inboxes.set(inboxes).is_ok();
-        debug_assert!(first, "the shards are opened once");
+    /// Makes a shard reachable for other servers.
+    pub fn add_inbox(&self, shard: u32, inbox: Arc<dyn PeerInbox>) {
+        self.inboxes.write().unwrap_or_else(PoisonError::into_inner).insert(shard, inbox);
     }
 
     /// Handles calls of other servers with this handler. Only the first call has an effect.
@@ -137,8 +134,8 @@ impl Peers {
         receiver
     }
 
-    fn inbox(&self, shard: u32) -> Option<&Arc<dyn PeerInbox>> {
-        self.inboxes.get()?.get(&shard)
+    fn inbox(&self, shard: u32) -> Option<Arc<dyn PeerInbox>> {
+        self.inboxes.read().unwrap_or_else(PoisonError::into_inner).get(&shard).cloned()
     }
 
     /// Starts to listen for other servers on HOST:PORT. Returns the address that they get: `advertised`, or that of the
@@ -203,7 +200,8 @@ impl Peers {
 
     /// Notifies the shards that the latest Raft stream of another server has ended.
     fn on_disconnected(&self, server: u64) {
-        self.inboxes.get().into_iter().flat_map(BTreeMap::values).for_each(|inbox| inbox.on_disconnected(server));
+        let inboxes = self.inboxes.read().unwrap_or_else(PoisonError::into_inner);
+        inboxes.values().for_each(|inbox| inbox.on_disconnected(server));
     }
 
     fn connect(self: &Arc<Self>, state: &mut PeersState, server: u64) {

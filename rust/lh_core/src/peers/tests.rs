@@ -74,7 +74,7 @@ impl Server {
         let statuses = Arc::new(ServerStatuses::new(clock, metrics));
         let peers = Arc::new(Peers::new(ServerIdentity { cluster: CLUSTER, server }, PeerSecurity::Loopback, statuses));
         let (items, shard) = unbounded_channel();
-        peers.set_inboxes(BTreeMap::from([(SHARD, Arc::new(Shard(items)) as Arc<dyn PeerInbox>)]));
+        peers.add_inbox(SHARD, Arc::new(Shard(items)));
         let address = peers.listen("127.0.0.1:0", None).await.unwrap();
         Self { peers, shard, address, space }
     }

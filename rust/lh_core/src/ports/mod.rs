@@ -15,6 +15,7 @@ mod memory;
 mod metrics;
 mod peers;
 mod polls;
+mod run_shards;
 mod shard;
 mod slots;
 mod watches;
@@ -32,6 +33,7 @@ pub use peers::{
     ServerCallHandler, SharedLeader, supported_machine_version,
 };
 pub use polls::{ClaimSource, Delivery, ForwardedPoll, ForwardedPollResult, PollDemand, PollService, TaskBacklog};
+pub use run_shards::RunShards;
 pub use shard::{
     CommitReplica, GroupRequest, MetaSnapshot, NewRunGate, QueueLength, ReplySender, ShardActivity, ShardError,
     ShardHandle, ShardMessage, StoredReplica,

@@ -26,6 +26,11 @@ impl SharedSlotTable {
         }
     }
 
+    /// Returns the number of run shards that may own slots.
+    pub fn shards(&self) -> u32 {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).shards()
+    }
+
     /// Returns the run shard that owns the tree with this root id.
     pub fn owner(&self, tenant: &str, root_id: &str) -> usize {
         self.0.read().unwrap_or_else(PoisonError::into_inner).owner(tenant, root_id) as usize

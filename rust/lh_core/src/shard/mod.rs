@@ -9,6 +9,7 @@
 //!   remote_polls.rs      asks other servers for polls        retry_cache.rs     records for callers that will retry
 //!   flush_scheduler.rs   when to flush and compact the log   fetch.rs flush.rs  background jobs that use the store
 //!   moving_trees.rs      sends requests on whose tree moves to another shard
+//!   shard_adder.rs       adds a run shard while the others run
 //!   replication/         consensus: raft-rs, membership, read index
 //!   log/                 one log for all shards              open.rs            start-up and its checks
 //!   doctor/              examines log and stores of a stopped server
@@ -42,6 +43,7 @@ mod replica_core;
 mod replica_opener;
 pub mod replication;
 mod retry_cache;
+mod shard_adder;
 mod shard_host;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -58,15 +60,14 @@ use std::{
 use lh_machine::{MachineConfig, State};
 pub use open::{OpenError, load, load_applied_entry, stopped_consensus};
 pub use replication::compatibility::UnsupportedVersion;
+pub use shard_adder::ShardAdder;
 use tokio::{runtime::Handle, sync::mpsc, task::JoinSet};
 
 use self::{
-    event::ShardInbox,
-    log::{ClusterId, Log, LogConfig, LogEntry, LogHandle, SegmentPins},
-    remote_shard::ShardChannels,
-    replica_opener::{FormerReplica, ReplicaOpener, WrapConsensus},
-    replication::{consensus::Consensus, raft::Raft, vote_transfer},
-    shard_host::{HostRole, ShardHost},
+    log::{ClusterId, Log, LogConfig, LogHandle, SegmentPins},
+    replica_opener::{ReplicaOpener, WrapConsensus},
+    replication::{consensus::Consensus, raft::Raft},
+    shard_host::ShardHost,
 };
 use crate::ports::{
     ClaimSource, ClusterMachineVersion, DiskSpace, EffectExecutor, Environment, PeerInbox, PeerNetwork, ServerMetrics,
@@ -80,7 +81,7 @@ pub struct ShardsConfig {
     pub cluster: ClusterId,
     /// Number of this data copy; 0 = the original.
     pub copy_number: u32,
-    /// Number of run shards; fixed when the data directory is created.
+    /// Number of run shards when the server starts.
     pub run_shards: u32,
     /// Bytes of runs that may be in memory, over all shards.
     pub memory_bytes: usize,
@@ -150,6 +151,8 @@ pub type ShardFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub struct Shards<C = Raft> {
     handles: Vec<ShardHandle>,
     hosts: Vec<ShardHost<C>>,
+    adder: ShardAdder<C>,
+    added_hosts: mpsc::UnboundedReceiver<ShardHost<C>>,
     log: LogHandle,
     disk_space: SharedDiskSpace,
     failure: Arc<dyn Fn(String) + Send + Sync>,
@@ -226,30 +229,12 @@ fn open_with_consensus<C: Consensus>(
         log: log.clone(),
         wrap,
     });
-    let mut hosts = Vec::new();
-    for (shard, checked) in checked_replicas {
-        let ((inbox_end, inbox), events) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-        let handle = ShardHandle::new(shard, inbox_end);
-        let peer_inbox = Arc::new(ShardInbox::new(events.0.clone()));
-        let channels = ShardChannels { inbox, events };
-        let role = match checked {
-            Ok(checked) => {
-                let (new_runs, leader) = (handle.new_runs.clone(), handle.leader.clone());
-                HostRole::Replica(Box::new(opener.create(checked, channels, new_runs, leader)?))
-            }
-            Err(left_over) => {
-                if let Some(LogEntry { index, term, .. }) = left_over.entries.last() {
-                    // The server was stopped between closing the replica and recording that.
-                    log.append(vec![replica_opener::end_of_log(shard, *index, *term)], None);
-                }
-                let last_entry = vote_transfer::last_entry(&left_over);
-                HostRole::Remote(channels, FormerReplica { hard_state: left_over.hard_state, last_entry })
-            }
-        };
-        hosts.push(ShardHost { handle, peer_inbox, opener: opener.clone(), role });
-    }
+    let hosts = checked_replicas.into_iter().map(|(shard, checked)| ShardHost::new(&opener, shard, checked));
+    let hosts = hosts.collect::<Result<Vec<_>, _>>()?;
     let handles = hosts.iter().map(|host| host.handle.clone()).collect();
-    Ok(Shards { handles, hosts, log, disk_space, failure: config.failure.clone() })
+    let (sender, added_hosts) = mpsc::unbounded_channel();
+    let adder = ShardAdder { opener, hosts: sender };
+    Ok(Shards { handles, hosts, adder, added_hosts, log, disk_space, failure: config.failure.clone() })
 }
 
 /// Creates the metrics of a shard from its loaded state and the last index of its log.
@@ -284,6 +269,11 @@ impl<C: Consensus + Send + 'static> Shards<C> {
         self.hosts.iter().map(|host| host.peer_inbox.clone() as Arc<dyn PeerInbox>).collect()
     }
 
+    /// Returns the means to add shards while these run. It keeps the log open, so it must be dropped before they stop.
+    pub fn adder(&self) -> ShardAdder<C> {
+        ShardAdder { opener: self.adder.opener.clone(), hosts: self.adder.hosts.clone() }
+    }
+
     /// Runs all shards on the thread of the caller, see [`Shards::run_on`].
     pub async fn run(self) {
         self.run_on(vec![Handle::current()]).await;
@@ -301,17 +291,26 @@ impl<C: Consensus + Send + 'static> Shards<C> {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let Self { handles, hosts, log, disk_space, failure } = self;
-        drop(handles);
+        let Self { handles, hosts, adder, mut added_hosts, log, disk_space, failure } = self;
+        drop((handles, adder));
         let mut tasks = JoinSet::new();
-        let run_shards = hosts.len() - 1;
-        for (number, host) in hosts.into_iter().enumerate() {
-            let thread = if number == run_shards { 0 } else { threads.len() - 1 - number % threads.len() };
+        let spawn = |tasks: &mut JoinSet<()>, host: ShardHost<C>| {
+            let thread = match host.handle.shard {
+                MachineConfig::META_SHARD => 0,
+                shard => threads.len() - 1 - shard as usize % threads.len(),
+            };
             tasks.spawn_on(wrap(Box::pin(host.run())), &threads[thread]);
-        }
-        while let Some(ended) = tasks.join_next().await {
-            if let Err(error) = ended {
-                failure(format!("a shard has panicked: {error}"));
+        };
+        hosts.into_iter().for_each(|host| spawn(&mut tasks, host));
+        loop {
+            tokio::select! {
+                biased;
+                Some(host) = added_hosts.recv() => spawn(&mut tasks, host),
+                ended = tasks.join_next() => match ended {
+                    Some(Ok(())) => {}
+                    Some(Err(error)) => failure(format!("a shard has panicked: {error}")),
+                    None => break,
+                },
             }
         }
         // The log job ends with its last handle. Records that it still has to write were not acknowledged. On a full

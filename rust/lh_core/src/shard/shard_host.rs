@@ -5,11 +5,16 @@ use std::sync::Arc;
 use tokio::sync::mpsc::unbounded_channel;
 
 use super::{
+    OpenError,
     event::{ShardEvent, ShardInbox},
+    log::{LogEntry, RecoveredShard},
     remote_shard::{OpenRequest, RemoteShard, ShardChannels},
     replica::{ClosedReplica, Replica},
-    replica_opener::{FormerReplica, ReplicaOpener},
-    replication::consensus::{Consensus, EntryId},
+    replica_opener::{CheckedReplica, FormerReplica, ReplicaOpener, end_of_log},
+    replication::{
+        consensus::{Consensus, EntryId},
+        vote_transfer,
+    },
 };
 use crate::{
     environment::warn,
@@ -31,6 +36,34 @@ pub enum HostRole<C> {
 }
 
 impl<C: Consensus> ShardHost<C> {
+    /// Creates a shard with its replica. For a shard that this server does not store, `checked` has the records that the
+    /// log still contains.
+    pub fn new(
+        opener: &Arc<ReplicaOpener<C>>,
+        shard: u32,
+        checked: Result<CheckedReplica<C>, RecoveredShard>,
+    ) -> Result<Self, OpenError> {
+        let ((inbox_end, inbox), events) = (unbounded_channel(), unbounded_channel());
+        let handle = ShardHandle::new(shard, inbox_end);
+        let peer_inbox = Arc::new(ShardInbox::new(events.0.clone()));
+        let channels = ShardChannels { inbox, events };
+        let role = match checked {
+            Ok(checked) => {
+                let (new_runs, leader) = (handle.new_runs.clone(), handle.leader.clone());
+                HostRole::Replica(Box::new(opener.create(checked, channels, new_runs, leader)?))
+            }
+            Err(left_over) => {
+                if let Some(LogEntry { index, term, .. }) = left_over.entries.last() {
+                    // The server was stopped between closing the replica and recording that.
+                    opener.log.append(vec![end_of_log(shard, *index, *term)], None);
+                }
+                let last_entry = vote_transfer::last_entry(&left_over);
+                HostRole::Remote(channels, FormerReplica { hard_state: left_over.hard_state, last_entry })
+            }
+        };
+        Ok(Self { handle, peer_inbox, opener: opener.clone(), role })
+    }
+
     /// Returns whether this server has the only voter of the shard.
     pub fn is_sole_voter(&self) -> bool {
         matches!(&self.role, HostRole::Replica(replica) if replica.is_sole_voter())

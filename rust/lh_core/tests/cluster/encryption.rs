@@ -53,7 +53,7 @@ async fn start(server: u64, certificate: &str) -> (Arc<Peers>, String, Unbounded
     let statuses = Arc::new(ServerStatuses::new(clock.clone(), Arc::new(ServerMetrics::new(clock))));
     let peers = Arc::new(Peers::new(ServerIdentity { cluster: [7; 16], server }, security, statuses));
     let (sender, receiver) = unbounded_channel();
-    peers.set_inboxes(BTreeMap::from([(SHARD, Arc::new(Shard(sender)) as Arc<dyn PeerInbox>)]));
+    peers.add_inbox(SHARD, Arc::new(Shard(sender)));
     let address = peers.listen("127.0.0.1:0", None).await.unwrap();
     (peers, address, receiver)
 }

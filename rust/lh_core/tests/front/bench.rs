@@ -15,7 +15,7 @@ use lh_core::{
         caller::identity::{Authentication, Identities, IdentitySnapshot},
         cold_handler::{ColdHandler, ColdRequest},
         connection::listener::{Listener, ListenerContext},
-        server::{self, RunningFrontend, Shutdown},
+        server::{self, RunningFrontend},
     },
     ports::{
         ClaimSource, NewRunGate, PollDemand, ShardError, ShardHandle, ShardMessage, SharedDiskSpace, SharedSlotTable,
@@ -72,7 +72,7 @@ impl Bench {
         }
         let registry = Arc::new(ShardRegistry::default());
         let meta = ShardHandle::new(MachineConfig::META_SHARD, unbounded_channel().0);
-        registry.set_handles(ShardHandles { run: run.clone(), meta });
+        registry.set_handles(ShardHandles { run: run.clone().into(), meta });
         let dispatcher = Arc::new(Dispatcher::new(registry, usize::MAX));
         let event_waits = Arc::<LocalEventWaits>::default();
         let (cold_sender, cold) = unbounded_channel();
@@ -96,7 +96,7 @@ impl Bench {
         let new_run_gates = run.iter().map(|shard| shard.new_runs.clone()).collect();
         let frontend = Frontend::new(FrontendParts {
             slots: SharedSlotTable::modulo(run.len() as u32),
-            run_shards: run,
+            run_shards: run.into(),
             clock: Arc::new(SystemClock::new()),
             entropy: Arc::new(SystemEntropy),
             polls: dispatcher.clone(),
@@ -131,7 +131,7 @@ impl Bench {
 
     /// Starts the shutdown; the task ends when it is complete.
     pub fn stop(&mut self, drain: Duration) -> JoinHandle<()> {
-        tokio::spawn(self.frontend.take().unwrap().stop(Shutdown { drain, ..Shutdown::default() }))
+        tokio::spawn(self.frontend.take().unwrap().stop(drain))
     }
 
     /// Waits until a shard is notified that a poll waits; returns its tenant and TaskDef.

@@ -10,6 +10,7 @@ import json
 import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import count, takewhile
 
 from google.protobuf.message import Message
 
@@ -35,7 +36,7 @@ from littlehorse.server.rpc.runs.equal_scalars import equal_scalars
 from littlehorse.server.search.run_index import Index, decode, open_index, whole_record
 from littlehorse.server.search.store_views import SEARCH_SECONDS, open_stores
 from littlehorse.server.services import Call, Services
-from littlehorse.server.slots.tree_lookup import shards_of_tree
+from littlehorse.server.slots.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.shard.scan import FORMAT, View
 
 # A page of the search ends after this time or this number of runs, at the end of a tree of runs.
@@ -71,7 +72,8 @@ def find(services: Services, call: Call, request: FindWfRunsByValueRequest) -> F
     if not request.bookmark:
         found_schedules = _schedules(services, call.tenant)
         response.schedules.extend(id for id, inputs in found_schedules if name in inputs and matches(inputs[name]))
-    for number in range(shard, len(services.stores)):
+    # A shard may be added meanwhile, and get runs before their present shard is read.
+    for number in takewhile(lambda number: number < count_shards_with_runs(services), count(shard)):
         services.engine.flush(number)
         found: set[str] = set()
         with services.stores[number].view(time.monotonic() + SEARCH_SECONDS) as view:
@@ -106,7 +108,7 @@ def erase(services: Services, call: Call, request: EraseWfRunsRequest) -> EraseW
         _propose(services, shard, [Command(tenant=call.tenant, delete_wf_run=DeleteWfRunRequest(id=id)) for id in ids])
     _wait_for_deletion(services, call.tenant, list(request.wf_runs))
     # A run that has moved has changes in the feeds of several shards.
-    shards = range(len(services.stores))
+    shards = range(count_shards_with_runs(services))
     removed = sum(_erase_changes(services, call.tenant, shard, request.wf_runs) for shard in shards)
     # The notices come last: a reader that gets one finds no older change of the run.
     for shard, ids in by_shard.items():

@@ -48,7 +48,7 @@ impl Dispatcher {
             self.shards.send(shard, poll_waiting(&tenant, &task_def));
         };
         match subscribers {
-            Subscribers::All => self.shards.run().iter().for_each(|handle| send(handle.shard)),
+            Subscribers::All => self.shards.run().for_each(|handle| send(handle.shard)),
             Subscribers::Only(shards) => shards.into_iter().for_each(send),
         }
     }

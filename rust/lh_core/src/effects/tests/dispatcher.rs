@@ -27,7 +27,7 @@ impl Bench {
             inboxes.push(receiver);
         }
         let meta = ShardHandle::new(MachineConfig::META_SHARD, unbounded_channel().0);
-        shards.set_handles(ShardHandles { run, meta });
+        shards.set_handles(ShardHandles { run: Vec::into(run), meta });
         Self { dispatcher: Dispatcher::new(shards, POLL_BYTES_MAX), inboxes }
     }
 

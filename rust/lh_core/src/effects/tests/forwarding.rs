@@ -38,7 +38,7 @@ impl Server {
             })
             .unzip();
         let meta = ShardHandle::new(MachineConfig::META_SHARD, unbounded_channel().0);
-        shards.set_handles(ShardHandles { run, meta });
+        shards.set_handles(ShardHandles { run: Vec::into(run), meta });
         let dispatcher = Dispatcher::new(shards, usize::MAX);
         let results = dispatcher.forward_results.receiver().unwrap();
         Self { dispatcher, inboxes, results }

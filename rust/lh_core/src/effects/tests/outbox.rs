@@ -35,7 +35,7 @@ impl Bench {
             let on_undeliverable = Arc::new(move |reason| sink.lock().unwrap().push(reason));
             Arc::new(Outbox::new(shards.clone(), on_undeliverable, ClusterMachineVersion::default()))
         };
-        let handles = Some(ShardHandles { run: vec![zero, one], meta: meta_handle });
+        let handles = Some(ShardHandles { run: vec![zero, one].into(), meta: meta_handle });
         Self { shards, handles, outbox, run: vec![run_zero, run_one], meta, failures }
     }
 

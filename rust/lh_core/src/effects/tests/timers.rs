@@ -39,7 +39,7 @@ impl Bench {
         let shards = Arc::new(ShardRegistry::default());
         let (sender, inbox) = unbounded_channel();
         let meta = ShardHandle::new(MachineConfig::META_SHARD, unbounded_channel().0);
-        shards.set_handles(ShardHandles { run: vec![ShardHandle::new(0, sender)], meta });
+        shards.set_handles(ShardHandles { run: vec![ShardHandle::new(0, sender)].into(), meta });
         let timers = Arc::new(Timers::new(clock.clone(), shards));
         tokio::spawn(timers.clone().run());
         Self { clock, timers, inbox }

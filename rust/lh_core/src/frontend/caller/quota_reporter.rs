@@ -29,7 +29,7 @@ use crate::{
         },
         status,
     },
-    ports::{Clock, PeerHosts, ShardError, ShardHandle, ShardMessage, SharedSlotTable},
+    ports::{Clock, PeerHosts, RunShards, ShardError, ShardMessage, SharedSlotTable},
 };
 
 /// Interval between reports. If it were shorter, quotas would cost more; if it were longer, callers that move to
@@ -42,7 +42,7 @@ pub struct QuotaReporter {
     clock: Arc<dyn Clock>,
     peer_hosts: Arc<dyn PeerHosts>,
     /// The run shards by number, and the one of each hash slot.
-    shards: (Vec<ShardHandle>, SharedSlotTable),
+    shards: (RunShards, SharedSlotTable),
     is_reporting: AtomicBool,
 }
 
@@ -58,7 +58,7 @@ impl QuotaReporter {
         identities: Arc<Identities>,
         clock: Arc<dyn Clock>,
         peer_hosts: Arc<dyn PeerHosts>,
-        shards: (Vec<ShardHandle>, SharedSlotTable),
+        shards: (RunShards, SharedSlotTable),
     ) -> Self {
         Self { identities, clock, peer_hosts, shards, is_reporting: AtomicBool::new(false) }
     }
@@ -119,7 +119,7 @@ impl QuotaReporter {
                 let command = Box::new(Command { tenant: tenant.clone(), kind });
                 let (reply_sender, reply) = oneshot::channel();
                 let (run_shards, slots) = &self.shards;
-                let shard = run_shards.get(slots.owner(tenant, "")).unwrap_or(&run_shards[0]);
+                let shard = run_shards.get_or_first(slots.owner(tenant, ""));
                 // A shard that has stopped drops the message, which closes the reply channel.
                 let _ = shard.inbox.send(ShardMessage::Propose { command, reply: Some(reply_sender.into()) });
                 PendingReport {

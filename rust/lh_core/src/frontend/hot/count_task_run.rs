@@ -17,7 +17,7 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         return Err(status::invalid("Only TASK_SCHEDULED can be counted"));
     }
     let mut total = pb::Count::default();
-    for shard in &frontend.parts.run_shards {
+    for shard in frontend.shards_with_runs() {
         let part = frontend.read(shard, caller, Read::CountTaskRun(request.clone())).await?;
         total.value += pb::Count::decode(&part[..]).map_err(|_| status::unexpected_reply())?.value;
     }

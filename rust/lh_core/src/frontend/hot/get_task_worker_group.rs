@@ -14,7 +14,7 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     let home = frontend.shard_of_task_def(&caller.tenant, name).clone();
     let mut outcome = frontend.read(&home, caller, Read::TaskWorkerGroup(request.clone())).await;
     // If the hash slot of the TaskDef has moved, the group stays where it was until a worker registers again.
-    for shard in frontend.parts.run_shards.iter().filter(|shard| shard.shard != home.shard) {
+    for shard in frontend.shards_with_runs().filter(|shard| shard.shard != home.shard) {
         if !outcome.as_ref().is_err_and(|status| status.code() == Code::NotFound) {
             break;
         }

@@ -42,7 +42,7 @@ pub async fn list_limit_use(frontend: &Frontend, caller: &Caller, request: Bytes
     }
     let request = LimitUseRead { limit, count: if count == 0 { USES_DEFAULT } else { count.min(USES_MAX) } };
     let mut uses = Vec::new();
-    for shard in &frontend.parts.run_shards {
+    for shard in frontend.shards_with_runs() {
         let part = frontend.read(shard, caller, limit_read(Kind::LimitUse(request.clone()))).await?;
         uses.extend(ListLimitUseResponse::decode(&*part).map_err(|_| status::unexpected_reply())?.uses);
     }
