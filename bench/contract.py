@@ -66,7 +66,7 @@ class Contract:
             "PutTaskDef", PutTaskDefRequest(name=name, input_vars=[value], return_type=ReturnType(return_type=_text()))
         )
 
-    def put_wf_spec(self, name: str, nodes: Sequence[Node]) -> None:
+    def put_wf_spec(self, name: str, nodes: Sequence[Node], *, is_searchable: bool = True) -> None:
         """Registers a WfSpec with these nodes in a row between ENTRYPOINT and EXIT."""
         chain = [Node(entrypoint=EntrypointNode()), *nodes, Node(exit=ExitNode())]
         names = [f"{index}-{node.WhichOneof('node')}" for index, node in enumerate(chain)]
@@ -74,7 +74,7 @@ class Contract:
             node.outgoing_edges.append(Edge(sink_node_name=following))
         variable = ThreadVarDef(
             var_def=VariableDef(name=INPUT, type_def=_text()),
-            searchable=True,
+            searchable=is_searchable,
             access_level=WfRunVariableAccessLevel.PRIVATE_VAR,
         )
         thread = ThreadSpec(nodes=dict(zip(names, chain, strict=True)), variable_defs=[variable])

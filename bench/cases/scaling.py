@@ -22,6 +22,7 @@ from littlehorse.admin.client import AdminClient
 from littlehorse.model import RunWfRequest, VariableValue
 
 WAITING = "bench-waiting"
+LARGE = "bench-large"
 MONTH_S = 30 * 86400
 BALLAST_BYTES = 1_000_000
 PROBE_INTERVAL_S = 0.005
@@ -63,6 +64,7 @@ def _filled_server(name: str, shards: int, setting: Setting) -> Iterator[Server]
     data, log = setting.out / f"{name}-data", setting.out / f"{name}.log"
     with running_server(data, shards, log, setting.lh) as server, Contract(server.address) as contract:
         contract.put_wf_spec(WAITING, [sleep(MONTH_S)])
+        contract.put_wf_spec(LARGE, [sleep(MONTH_S)], is_searchable=False)
         options = {"server": server.address, "wf-spec": WAITING, "count": setting.sizes.dormant_runs}
         if not drive("start", options, setting.driver)["sound"]:
             raise BenchError("the waiting runs could not be started")
@@ -75,7 +77,7 @@ def _filled_server(name: str, shards: int, setting: Setting) -> Iterator[Server]
 def _start_large_run(contract: Contract) -> None:
     """Starts a run with a large value. The server refuses such runs while its store is behind."""
     value = VariableValue(str=os.urandom(BALLAST_BYTES // 2).hex())
-    request, until = RunWfRequest(wf_spec_name=WAITING, variables={INPUT: value}), time.monotonic() + TIMEOUT_S
+    request, until = RunWfRequest(wf_spec_name=LARGE, variables={INPUT: value}), time.monotonic() + TIMEOUT_S
     while True:
         try:
             contract.call("RunWf", request)
