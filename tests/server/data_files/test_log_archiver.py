@@ -95,7 +95,7 @@ class Fixture:
         (target / "shards").mkdir(parents=True)
         for marker in self.data_dir.glob("shards/*.remote"):
             (target / "shards" / marker.name).touch()
-        return 0
+        return self.now_ms
 
     def archived(self) -> bytes:
         """Returns the content of the latest part, without the unused ends of segments."""

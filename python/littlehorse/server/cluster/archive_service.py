@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict, replace
 from pathlib import Path
 
@@ -19,6 +20,7 @@ from littlehorse.server.errors import CopyError
 from littlehorse.server.jobs.job_thread import JobThread
 from littlehorse.server.replicas.replica_service import ReplicaService
 from littlehorse.server.replicas.server_report import responses_of
+from littlehorse.shard.store import Store
 
 
 class ArchiveService:
@@ -41,12 +43,13 @@ class ArchiveService:
         self._definitions = definitions
         self._cluster = cluster
         self._replicas = replicas
+        self._back_up = back_up
         self._archiver = LogArchiver(
             data_dir,
             engine,
             identity,
             settings=self.settings,
-            back_up=lambda target: back_up(target, lambda _check_cancelled: replicas.own_stores()),
+            back_up=self._copy_stores,
             clock_ms=engine.wall_ms,
             has_everything=self._has_everything,
         )
@@ -112,6 +115,19 @@ class ArchiveService:
         with self._replicas.own_stores() as stores:
             self._archiver.set_run_shards(len(stores) - 1)
             return self._archiver.step()
+
+    def _copy_stores(self, target: Path) -> int:
+        """Copies the stores; returns when their checkpoints were made. The copy of the files may end much later."""
+        moments_ms = []
+
+        @contextmanager
+        def timed_stores(_check_cancelled: Callable[[], None]) -> Iterator[Sequence[Store | None]]:
+            with self._replicas.own_stores() as stores:
+                yield stores
+            moments_ms.append(self._engine.wall_ms())
+
+        self._back_up(target, timed_stores)
+        return moments_ms[0]
 
     def _has_everything(self) -> list[bool]:
         """Returns for each shard whether this server gets all acknowledged entries."""

@@ -116,8 +116,9 @@ class LogArchiver:
         clock_ms: Callable[[], int],
         has_everything: Callable[[], list[bool]],
     ) -> None:
-        """`settings` returns those of the cluster. `has_everything` returns for each shard, run shards in order, then
-        metadata, whether this server gets all acknowledged entries."""
+        """`settings` returns those of the cluster. `back_up` copies the stores, and returns a moment after which the
+        copy has nothing. `has_everything` returns for each shard, run shards in order, then metadata, whether this
+        server gets all acknowledged entries."""
         self._data_dir = data_dir
         self._engine = engine
         self._identity = identity
@@ -302,8 +303,7 @@ class LogArchiver:
 
     def _write_stores(self, part: ArchivePart, log_from: int) -> StoresCopy:
         name = f"stores-{moment_name(self._clock_ms())}"
-        self._back_up(part.path / name)
-        return StoresCopy(name, self._clock_ms() + CLOCK_MARGIN_MS, log_from)
+        return StoresCopy(name, self._back_up(part.path / name) + CLOCK_MARGIN_MS, log_from)
 
     def _delete_old(self, part: ArchivePart, before_ms: int) -> None:
         """Deletes what only moments before `before_ms` need."""
