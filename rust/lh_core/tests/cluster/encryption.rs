@@ -1,6 +1,6 @@
 //! Tests encrypted streams: a server without a certificate of the same signer can neither send nor receive messages.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use lh_core::{
     environment::SystemClock,
