@@ -18,6 +18,8 @@ logger = logging.getLogger(__name__)
 
 RECONCILE_SECONDS = 0.5
 """Interval between rounds: operators wait for the effect of their commands, and a round costs very little."""
+LEAVING_SECONDS = 0.1
+"""Interval of the monitor on a server that leaves: once it is removed, its callers wait until it notices and ends."""
 ROUNDS_BETWEEN_TRANSFERS = 4
 """Rounds after a transfer of a leadership, in which the new leader becomes known."""
 ROUNDS_BEFORE_BALANCING = 120
@@ -64,6 +66,8 @@ class GroupController:
         self._plan = plan
         self._needed = needed
         self._this = this
+        self.is_leaving = False
+        """Whether this server is being removed from the cluster."""
         self._known: Mapping[int, MemberState] = {}
         self._uneven = 0
         self._first_seen: dict[str, float] = {}
@@ -71,8 +75,10 @@ class GroupController:
         self._has_failed = False
         self._stopping = threading.Event()
         self._threads = [
-            threading.Thread(target=self._repeat, args=(self.reconcile,), name="cluster", daemon=True),
-            threading.Thread(target=self._repeat, args=(self.monitor,), name="group-monitor", daemon=True),
+            threading.Thread(target=self._repeat, args=(self.reconcile, lambda: False), name="cluster", daemon=True),
+            threading.Thread(
+                target=self._repeat, args=(self.monitor, lambda: self.is_leaving), name="group-monitor", daemon=True
+            ),
         ]
 
     @property
@@ -94,8 +100,8 @@ class GroupController:
         if is_running:
             self.transfer_leadership()
 
-    def _repeat(self, run_round: Callable[[], None]) -> None:
-        while not self._stopping.wait(RECONCILE_SECONDS):
+    def _repeat(self, run_round: Callable[[], None], is_urgent: Callable[[], bool]) -> None:
+        while not self._stopping.wait(LEAVING_SECONDS if is_urgent() else RECONCILE_SECONDS):
             try:
                 run_round()
             except (RpcError, RuntimeError) as error:

@@ -104,14 +104,13 @@ class Membership:
         self._peers = peers
         self._prefix = definitions.prefix(Kind.SERVER, CLUSTER_SCOPE)
         self._join_lock = threading.Lock()
-        self._is_leaving = False
         if replicas is not None:
             replicas.calls.offer(ClusterStatusRequest, self._on_status_request)
 
     @property
     def problems(self) -> list[str]:
         """Problems that need attention, for `littlehorse.server.monitoring.server_status`."""
-        if self._is_leaving:
+        if self.controller.is_leaving:
             return ["this server is being removed from the cluster, and stops when the others have all its shards"]
         return self.controller.problems + self._finder.problems
 
@@ -321,10 +320,10 @@ class Membership:
     def _resync_if_needed(self, needs_data_copy: bool) -> None:
         self.copy_provider.delete_if_idle()
         entry = self.known_servers().get(self.this.number)
-        self._is_leaving = entry is not None and entry.state in LEAVING_STATES
+        self.controller.is_leaving = entry is not None and entry.state in LEAVING_STATES
         if self.samples().total("lh_removed"):
             self._end_removed()
-        self._start_resync(self, needs_data_copy and not self._is_leaving)
+        self._start_resync(self, needs_data_copy and not self.controller.is_leaving)
 
     def _end_removed(self) -> None:
         others = [
