@@ -103,6 +103,8 @@ pub struct Engine {
     failure: Arc<FatalError>,
     metrics: Arc<ServerMetrics>,
     state: Mutex<Option<RunningEngine>>,
+    /// The parts of a running engine that have metrics. They are not in `state`, whose lock `start` holds for long.
+    measured_parts: Mutex<Option<(Arc<CallMetrics>, Arc<Peers>)>>,
     /// Lock of the data directory, until the engine's thread takes it.
     directory_lock: Mutex<Option<DataDirectoryLock>>,
 }
@@ -113,7 +115,6 @@ struct RunningEngine {
     runtime: Handle,
     effects: Arc<EffectServices>,
     peers: Arc<Peers>,
-    call_metrics: Arc<CallMetrics>,
     segment_pins: SegmentPins,
     additions: UnboundedSender<ShardAddition>,
     /// Stop signal and handle of the first thread; taken by the call that stops the engine.
@@ -155,12 +156,17 @@ impl Engine {
             failure: Arc::default(),
             metrics,
             state: Mutex::default(),
+            measured_parts: Mutex::default(),
             directory_lock: Mutex::new(lock),
         })
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<RunningEngine>> {
         self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+    }
+
+    fn measured_parts(&self) -> MutexGuard<'_, Option<(Arc<CallMetrics>, Arc<Peers>)>> {
+        self.measured_parts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Recovers every shard, then listens. Returns HOST:PORT of each listener, in the order of the settings.
@@ -189,11 +195,11 @@ impl Engine {
             start_receiver.recv().unwrap_or_else(|_| Err(io::Error::other("the engine's thread ended during start")));
         match outcome {
             Ok(StartedEngine { runtime, effects, peers, call_metrics, segment_pins, addresses }) => {
+                *self.measured_parts() = Some((call_metrics, peers.clone()));
                 *running = Some(RunningEngine {
                     runtime,
                     effects,
                     peers,
-                    call_metrics,
                     segment_pins,
                     additions,
                     shutdown: Some((stop, thread)),
@@ -226,6 +232,7 @@ impl Engine {
         if let Some(audit) = self.audit_queue() {
             audit.close();
         }
+        self.measured_parts().take();
         self.lock().take();
     }
 
@@ -238,12 +245,10 @@ impl Engine {
     pub fn metrics(&self) -> Vec<Sample> {
         let mut samples = Vec::new();
         metrics::shard_samples(&self.metrics, &mut samples);
-        // `start` and `stop` may hold the lock for a long time.
-        if let Ok(running) = self.state.try_lock()
-            && let Some(running) = running.as_ref()
-        {
-            metrics::frontend_samples(&running.call_metrics, &mut samples);
-            metrics::peer_samples(&running.peers, &mut samples);
+        let parts = self.measured_parts().clone();
+        if let Some((call_metrics, peers)) = parts {
+            metrics::frontend_samples(&call_metrics, &mut samples);
+            metrics::peer_samples(&peers, &mut samples);
         }
         samples
     }
