@@ -35,6 +35,8 @@ from rocksdict import (
     WriteOptions,
 )
 
+from littlehorse.shard.close_guard import CloseGuard
+
 # A bloom filter of this size has about one per cent false positives.
 BLOOM_BITS_PER_KEY = 10
 # Size of a compressed block: a few finished runs. Blocks of 4 KiB would need a fifth more disk space.
@@ -51,6 +53,8 @@ OPEN_FILES_MIN = 32
 # Smallest useful write buffer and block cache.
 BUFFER_BYTES_MIN = 4 << 20
 CACHE_BYTES_MIN = 8 << 20
+# Factor by which a write buffer may exceed its share after shards were added: a change syncs a file with the GIL held.
+BUFFER_EXCESS_MAX = 1.25
 # File of a large batch before it is ingested by RocksDB.
 NEXT_TABLE = "next-table"
 # Free space that such a table must leave. With less, the log needs the space, and a batch in memory needs none at once.
@@ -227,6 +231,7 @@ class Store:
     def __init__(self, path: Path, memory: StoreMemory, *, read_only: bool = False, in_place: bool = False) -> None:
         self.path = path
         self._buffer_bytes = memory.write_buffer_bytes
+        self._maintenance = CloseGuard()
         self._links = _links_to(path) if read_only and not in_place else None
         if not read_only:
             path.mkdir(parents=True, exist_ok=True)
@@ -308,13 +313,16 @@ class Store:
         except Exception as error:
             self._raise(error)
 
-    def resize_buffers(self, write_buffer_bytes: int) -> None:
-        """Sets the size of further write buffers."""
+    def shrink_buffers(self, write_buffer_bytes: int) -> bool:
+        """Reduces further write buffers to this size if they are much larger; returns whether it has done so."""
+        if self._buffer_bytes <= write_buffer_bytes * BUFFER_EXCESS_MAX:
+            return False
         try:
             self._rocks.set_options({"write_buffer_size": str(write_buffer_bytes)})
         except Exception as error:
             self._raise(error)
         self._buffer_bytes = write_buffer_bytes
+        return True
 
     def persist(self) -> None:
         """Makes all previous writes durable."""
@@ -328,8 +336,13 @@ class Store:
     def remove_deleted(self, start: bytes) -> bytes | None:
         """Removes deleted entries and former values of some tables from the files, from the key `start` on.
 
-        Returns where to continue; None = the end. Other threads can use the store and the interpreter meanwhile.
+        Returns where to continue; None = the end, or the store is closed. Other threads can use the store and the
+        interpreter meanwhile.
         """
+        with self._maintenance.use() as is_open:
+            return self._compact_part(start) if is_open else None
+
+    def _compact_part(self, start: bytes) -> bytes | None:
         options = CompactOptions()
         # RocksDB goes on compacting new tables, which writes may wait for.
         options.set_exclusive_manual_compaction(False)
@@ -353,8 +366,12 @@ class Store:
     def verify(self, start: bytes, limit_bytes: int) -> bytes | None:
         """Reads some entries from `start` on and verifies the checksums of their tables; returns where to continue.
 
-        None = the end. Raises StoreUnavailable for damage, which is recorded in `damage`.
+        None = the end, or the store is closed. Raises StoreUnavailable for damage, which is recorded in `damage`.
         """
+        with self._maintenance.use() as is_open:
+            return self._verify_part(start, limit_bytes) if is_open else None
+
+    def _verify_part(self, start: bytes, limit_bytes: int) -> bytes | None:
         options = ReadOptions()
         # The argument is missing in the stub of the package.
         options.fill_cache(False)  # type: ignore[call-arg]
@@ -376,6 +393,12 @@ class Store:
 
     def checkpoint(self, path: Path) -> None:
         """Copies the present state of the store to the new directory `path`; quick, because files are hard links."""
+        with self._maintenance.use() as is_open:
+            if not is_open:
+                raise OSError(f"the store in {self.path} was closed: its replica has left this server")
+            self._link_tables(path)
+
+    def _link_tables(self, path: Path) -> None:
         try:
             Checkpoint(self._rocks).create_checkpoint(str(path))
         except Exception as error:
@@ -410,6 +433,7 @@ class Store:
 
     def close(self) -> None:
         """Releases the directory. Writes that were not persisted are lost, and are replayed from the shard's log."""
+        self._maintenance.close()
         try:
             self._rocks.close()
         except Exception as error:

@@ -18,6 +18,8 @@ from littlehorse.shard.store import Store, StoreMemory
 
 VIEWS_TIMEOUT = 5.0
 """How long open views may delay the end of a store."""
+SHRINK_PAUSE_SECONDS = 0.05
+"""Pause after the change of a store's options, in which calls that need a store can use the interpreter."""
 
 
 class ShardStores:
@@ -120,7 +122,8 @@ class ShardStores:
         self._open_files[self.directory.run_shards] = open_files
         self._memory = replace(self._memory, write_buffer_bytes=write_buffer_bytes)
         for _, store in self.each_in_use():
-            store.resize_buffers(write_buffer_bytes)
+            if store.shrink_buffers(write_buffer_bytes):
+                time.sleep(SHRINK_PAUSE_SECONDS)
 
     def each_in_use(self) -> Iterator[tuple[int, Store]]:
         """Yields the shards that this server stores; none is closed while the caller works with it."""

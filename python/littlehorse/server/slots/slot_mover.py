@@ -135,7 +135,7 @@ class SlotMover:
             move = next_move(table, stored.version if stored else 1)
             if move is None:
                 return self._grow(stored, table)
-            self._began, self._next_check = time.monotonic(), 0.0
+            self._next_check = 0.0
             logger.info("shard %d gives %d of %d slots to shard %d", move.source, len(move.slots), SLOTS, move.target)
             self._write(stored, SlotTable(shards=table.shards, owners=owners_of(table), move=move))
         elif not table.move.is_switching:
@@ -232,7 +232,7 @@ class SlotMover:
         """Moves parts for some time; returns whether all trees have moved."""
         source, target = shard_name(move.source), shard_name(move.target)
         if self.run_move is None or (self.run_move.source, self.run_move.target) != (source, target):
-            self.run_move = RunMove(source=source, target=target)
+            self.run_move, self._began = RunMove(source=source, target=target), time.monotonic()
         with self._view(move.source) as view:
             progress = tree_move(view, move)
             moved_until, end = progress.moved_until or TREES, progress.frozen_until
