@@ -62,3 +62,15 @@ def test_stores_are_compacted_before_the_log() -> None:
     assert remover.step() == PAUSE_SECONDS
     assert files.steps == ["flush 0", "flush 1", "store from ''", "store from 'k'", "store from ''", "log"]
     assert remover.step() == DELAY_SECONDS, "another erasure came after the flush"
+
+
+def test_no_store_is_skipped_when_a_replica_leaves() -> None:
+    """The pass does not depend on the position of a store among the others."""
+    files = Files()
+    files.erasures, files.disk_space, files.log_is_in_use = 1, 0.0, False
+    stores = [Tables(files, b""), Tables(files, b"", b"second")]
+    remover = ErasedDataRemover(files, lambda: 0, lambda: stores)
+    assert [remover.step() for _ in range(2)] == [DELAY_SECONDS, 0.0]
+    del stores[0]
+    assert [remover.step() for _ in range(3)] == [0.0, 0.0, PAUSE_SECONDS]
+    assert files.steps == ["store from ''", "store from ''", "store from 'second'", "log"]

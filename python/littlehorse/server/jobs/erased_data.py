@@ -58,31 +58,30 @@ class ErasedDataRemover:
         # Number of erasures whose data has left the files, and of those that the present pass removes.
         self._removed = 0
         self._removing = 0
-        # Store and key where the present pass continues; None = there is no pass.
-        self._position: tuple[int, bytes] | None = None
+        # By store: the key where the present pass continues, or None at its end. None = there is no pass.
+        self._positions: dict[CompactedStore, bytes | None] | None = None
 
     def step(self) -> float | None:
         """Compacts a part; returns the seconds to pause, or None if there is nothing to do."""
         erasures = self._engine.applied_erasures()
-        if self._position is None:
+        if self._positions is None:
             if erasures == self._removed:
                 return None
-            self._position = (0, b"")
+            self._positions = {}
             return DELAY_SECONDS
         if MetricSamples(self._engine.metrics()).total("lh_disk_space") > 0:
             # New tables and log segments exist beside the old ones at first.
             return SPACE_SECONDS
-        if self._position == (0, b""):
+        if not self._positions:
             self._removing = erasures
             for shard in range(self._run_shards()):
                 self._engine.flush(shard)
-        number, start = self._position
-        stores = self._stores()
-        if number < len(stores):
-            end = stores[number].remove_deleted(start)
-            self._position = (number + 1, b"") if end is None else (number, end)
-            return 0.0
+        # Replicas may come and go between two steps.
+        for store in self._stores():
+            if (start := self._positions.get(store, b"")) is not None:
+                self._positions[store] = store.remove_deleted(start)
+                return 0.0
         self._engine.expire_log(LOG_TIMEOUT_MS)
-        self._removed, self._position = self._removing, None
+        self._removed, self._positions = self._removing, None
         logger.info("erased data has left the files of this server")
         return PAUSE_SECONDS
