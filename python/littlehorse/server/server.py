@@ -32,6 +32,7 @@ from littlehorse.server.errors import EngineFailed, RpcError, StartError
 from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest
 from littlehorse.server.jobs.erased_data import ErasedDataRemover
 from littlehorse.server.jobs.job_thread import JobThread
+from littlehorse.server.jobs.obsolete_tables import delete_obsolete_tables
 from littlehorse.server.jobs.server_jobs import create_jobs
 from littlehorse.server.jobs.webhooks import WebhookSender
 from littlehorse.server.monitoring import access_notice, open_files
@@ -259,7 +260,7 @@ class Server:
         leads_metadata = self._cluster.leads_metadata
         erased_data = ErasedDataRemover(self._engine, lambda: len(services.stores), lambda: self._open_stores)
         self._jobs = create_jobs(services, webhooks, notifier, slot_mover, erased_data, leads_metadata)
-        self._jobs.append(self._archive.job)
+        self._jobs += [self._archive.job, JobThread("obsolete-tables", self._delete_obsolete_tables, lambda: True)]
         for job in self._jobs:
             job.start()
         self._listeners = [
@@ -279,6 +280,9 @@ class Server:
         cluster.run_move = lambda: slot_mover.run_move
         cluster.wanted_shards = lambda: slot_mover.wanted_shards
         return slot_mover
+
+    def _delete_obsolete_tables(self) -> float:
+        return delete_obsolete_tables(MetricSamples(self._engine.metrics()), self._open_stores)
 
     def _has_disk_space(self) -> bool:
         return self.lifecycle.status().samples.total("lh_disk_space") == 0

@@ -55,6 +55,8 @@ BUFFER_BYTES_MIN = 4 << 20
 CACHE_BYTES_MIN = 8 << 20
 # Factor by which a write buffer may exceed its share after shards were added: a change syncs a file with the GIL held.
 BUFFER_EXCESS_MAX = 1.25
+# Key after those of all tables of the machine.
+UNUSED_KEY = b"\xff"
 # File of a large batch before it is ingested by RocksDB.
 NEXT_TABLE = "next-table"
 # Free space that such a table must leave. With less, the log needs the space, and a batch in memory needs none at once.
@@ -227,6 +229,8 @@ class Store:
     _no_flush_until = -math.inf
     # Time (s of `time.monotonic`) from which a slow read may cause another flush.
     _next_early_flush = -math.inf
+    # Tables outside the store's list, as of the latest `delete_obsolete_tables`.
+    _unlisted: frozenset[str] = frozenset()
 
     def __init__(self, path: Path, memory: StoreMemory, *, read_only: bool = False, in_place: bool = False) -> None:
         self.path = path
@@ -388,8 +392,31 @@ class Store:
 
     def has_unlisted_tables(self) -> bool:
         """Returns whether the directory has tables that are not in the store's list of tables."""
+        return bool(self._unlisted_tables())
+
+    def _unlisted_tables(self) -> frozenset[str]:
         listed = {file["name"].lstrip("/") for file in self._rocks.live_files()}
-        return any(path.name not in listed for path in self.path.glob("*.sst"))
+        return frozenset(path.name for path in self.path.glob("*.sst")) - listed
+
+    def delete_obsolete_tables(self) -> None:
+        """Makes RocksDB delete the inputs of a compaction that a read has used until after its end.
+
+        RocksDB does so only after its next flush or compaction, which never comes while the server refuses writes.
+        Only tables that the previous call has found as well count, because the others may be in use.
+        """
+        with self._maintenance.use() as is_open:
+            if not is_open or time.monotonic() < self._no_flush_until:
+                return
+            names = "num-running-compactions", "num-running-flushes", "cur-size-all-mem-tables"
+            compactions, flushes, buffered = (self._rocks.property_int_value(f"rocksdb.{name}") or 0 for name in names)
+            has_space = shutil.disk_usage(self.path).free > buffered + BUFFER_BYTES_MIN
+            before, self._unlisted = self._unlisted, self._unlisted_tables()
+            if has_space and not compactions and not flushes and before & self._unlisted:
+                # An empty write buffer is not flushed.
+                batch = WriteBatch(raw_mode=True)
+                batch.delete(UNUSED_KEY)
+                self.write(batch)
+                self.persist()
 
     def checkpoint(self, path: Path) -> None:
         """Copies the present state of the store to the new directory `path`; quick, because files are hard links."""
