@@ -190,12 +190,18 @@ def test_a_server_that_fills_its_disk_refuses_in_time(disk: Path, server: Server
     check_data_dir(server)
 
 
-def test_deletions_free_space(server: ServerProcess, script: Script) -> None:
-    """Users can delete runs that they do not need, and start new ones."""
+def test_deletions_free_space(disk: Path, script: Script) -> None:
+    """Users can delete runs that they do not need, and start new ones.
+
+    Another file takes the rest of the disk: a store that fills it alone may lack the space to compact its tables.
+    """
 
     def one_more() -> bool:
         return is_refused(lambda: start_padded(script, incompressible(script.next_number, RUN_BYTES)))
 
+    for _ in range(2 * RUNS):
+        assert not one_more()
+    fill(disk, RESERVE_BYTES - 4 * MIB)
     eventually(one_more, "the disk is full", ROOM_SECONDS)
     while script.started:
         assert not is_refused(lambda: delete(script, next(iter(script.started))))

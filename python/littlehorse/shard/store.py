@@ -399,10 +399,10 @@ class Store:
         return frozenset(path.name for path in self.path.glob("*.sst")) - listed
 
     def delete_obsolete_tables(self) -> None:
-        """Makes RocksDB delete the inputs of a compaction that a read has used until after its end.
+        """Flushes if that frees space: RocksDB has no other reason to do so while the server refuses writes.
 
-        RocksDB does so only after its next flush or compaction, which never comes while the server refuses writes.
-        Only tables that the previous call has found as well count, because the others may be in use.
+        It compacts deletions only once they are in a table. And it keeps the inputs of a compaction that a read has
+        outlasted until its next flush; only those count that the previous call has found as well.
         """
         with self._maintenance.use() as is_open:
             if not is_open or time.monotonic() < self._no_flush_until:
@@ -410,8 +410,9 @@ class Store:
             names = "num-running-compactions", "num-running-flushes", "cur-size-all-mem-tables"
             compactions, flushes, buffered = (self._rocks.property_int_value(f"rocksdb.{name}") or 0 for name in names)
             has_space = shutil.disk_usage(self.path).free > buffered + BUFFER_BYTES_MIN
+            has_deletions = self._rocks.property_int_value("rocksdb.num-deletes-active-mem-table")
             before, self._unlisted = self._unlisted, self._unlisted_tables()
-            if has_space and not compactions and not flushes and before & self._unlisted:
+            if has_space and not compactions and not flushes and (has_deletions or before & self._unlisted):
                 # An empty write buffer is not flushed.
                 batch = WriteBatch(raw_mode=True)
                 batch.delete(UNUSED_KEY)
