@@ -229,7 +229,7 @@ class Store:
     _no_flush_until = -math.inf
     # Time (s of `time.monotonic`) from which a slow read may cause another flush.
     _next_early_flush = -math.inf
-    # Tables outside the store's list, as of the latest `delete_obsolete_tables`.
+    # Tables outside the store's list, as of the latest `reclaim_space`.
     _unlisted: frozenset[str] = frozenset()
 
     def __init__(self, path: Path, memory: StoreMemory, *, read_only: bool = False, in_place: bool = False) -> None:
@@ -398,11 +398,11 @@ class Store:
         listed = {file["name"].lstrip("/") for file in self._rocks.live_files()}
         return frozenset(path.name for path in self.path.glob("*.sst")) - listed
 
-    def delete_obsolete_tables(self) -> None:
+    def reclaim_space(self) -> None:
         """Flushes if that frees space: RocksDB has no other reason to do so while the server refuses writes.
 
-        It compacts deletions only once they are in a table. And it keeps the inputs of a compaction that a read has
-        outlasted until its next flush; only those count that the previous call has found as well.
+        RocksDB compacts deletions only once they are in a table. If a read outlasts a compaction, the obsolete tables
+        also stay until the next flush. A table counts as obsolete if two calls in a row find it unlisted.
         """
         with self._maintenance.use() as is_open:
             if not is_open or time.monotonic() < self._no_flush_until:

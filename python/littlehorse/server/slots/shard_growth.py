@@ -8,7 +8,7 @@ from littlehorse.server import engine
 from littlehorse.server.data_files.data_copy import sync
 from littlehorse.server.internal.record_pb2 import AppliedRecord, SlotTable
 from littlehorse.server.replicas.shard_stores import ShardStores
-from littlehorse.server.slots.stored_state import KEY, conf_state, parse_applied, write_applied
+from littlehorse.server.slots.stored_state import conf_state, load_applied, write_applied
 
 logger = logging.getLogger(__name__)
 
@@ -28,7 +28,7 @@ def grow_before_start(stores: ShardStores, wanted: int) -> None:
     assert identity is not None, "an existing directory has one"
     table = SlotTable(shards=stored)
     for store in stores:
-        applied = parse_applied(store.get_many([KEY])[0])
+        applied = load_applied(store)
         if not applied.HasField("slot_table"):
             applied.slot_table.CopyFrom(table)
             applied.machine_version = max(applied.machine_version, engine.machine_version())

@@ -8,14 +8,14 @@ from weakref import WeakSet
 from littlehorse.server.cluster.groups import METADATA_SHARD
 from littlehorse.server.engine import Engine, stored_identity
 from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.record_pb2 import AppliedRecord, SlotTable
+from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest, AddShardsResponse
 from littlehorse.server.monitoring import open_files
 from littlehorse.server.replicas.replica_service import ReplicaService
 from littlehorse.server.replicas.shard_stores import ShardStores
 from littlehorse.server.slots import shard_growth
-from littlehorse.server.slots.stored_state import KEY, conf_state, parse_applied
-from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.server.slots.stored_state import conf_state, load_applied
+from littlehorse.shard.store import StoreMemory
 
 COPY_TIMEOUT = 2.0
 """How long a request waits for a copy of the stores. The leader repeats it."""
@@ -43,7 +43,7 @@ class ShardOpener:
         self._files_in_use = files_in_use
         self._has_space = has_space
         # A store that was just opened has only what is on the disk.
-        self._with_durable_table = WeakSet(store for store in stores if _applied(store).HasField("slot_table"))
+        self._with_durable_table = WeakSet(store for store in stores if load_applied(store).HasField("slot_table"))
 
     def add_shards(self, request: AddShardsRequest) -> AddShardsResponse:
         """Opens the shards that this server lacks. Raises RpcError, whose message continues a sentence about it."""
@@ -81,17 +81,13 @@ class ShardOpener:
         """
         table = SlotTable()
         for shard, store in self._stores.each_in_use():
-            if shard == METADATA_SHARD or not _applied(store).HasField("slot_table"):
+            if shard == METADATA_SHARD or not load_applied(store).HasField("slot_table"):
                 self._engine.flush(shard)
-            if not _applied(store).HasField("slot_table"):
+            if not load_applied(store).HasField("slot_table"):
                 raise RpcError(Code.UNAVAILABLE, "it has not caught up with the other servers")
             if store not in self._with_durable_table:
                 store.persist()
                 self._with_durable_table.add(store)
             if shard == METADATA_SHARD:
-                table.shards = _applied(store).slot_table.shards
+                table.shards = load_applied(store).slot_table.shards
         return table
-
-
-def _applied(store: Store) -> AppliedRecord:
-    return parse_applied(store.get_many([KEY])[0])

@@ -26,6 +26,11 @@ def read_applied(view: View) -> AppliedRecord:
     return parse_applied(view.get(KEY))
 
 
+def load_applied(store: Store) -> AppliedRecord:
+    """Returns the progress of a shard as its store has it now."""
+    return parse_applied(store.get_many([KEY])[0])
+
+
 def tree_move(view: View, move: SlotMove) -> TreeMove:
     """Returns the progress of a move at one of its shards."""
     progress = read_applied(view).tree_move

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.jobs.obsolete_tables import delete_obsolete_tables
+from littlehorse.server.jobs.reclaimed_space import reclaim_space
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.shard.store import Store, StoreMemory
 
@@ -24,7 +24,7 @@ def test_a_lasting_obsolete_table_causes_a_flush(
     counts = []
     for _ in flushes:
         sequence = store._rocks.latest_sequence_number()
-        delete_obsolete_tables(MetricSamples([("lh_disk_space", [], disk_space)]), [store])
+        reclaim_space(MetricSamples([("lh_disk_space", [], disk_space)]), [store])
         counts.append(store._rocks.latest_sequence_number() - sequence)
         assert store._rocks.property_int_value("rocksdb.num-entries-active-mem-table") == 0
     assert (counts, store.scan(b"", b"\xff\xff", 1)) == (flushes, [])

@@ -1,4 +1,4 @@
-"""Frees the space of obsolete tables while the disk is nearly full."""
+"""Frees the space of deleted records and obsolete tables while the disk is nearly full."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ REFUSING_LEVEL = 2
 """Value of `lh_disk_space` from which the server refuses new runs."""
 
 
-def delete_obsolete_tables(samples: MetricSamples, stores: Iterable[Store]) -> float:
+def reclaim_space(samples: MetricSamples, stores: Iterable[Store]) -> float:
     """Executes a step of the job; returns the seconds to pause."""
     for store in stores if samples.total("lh_disk_space") >= REFUSING_LEVEL else ():
         try:
-            store.delete_obsolete_tables()
+            store.reclaim_space()
         except OSError as error:
             # The server reports the full disk already, and the next step tries again.
-            logger.debug("obsolete tables cannot be deleted yet: %s", error)
+            logger.debug("no space can be reclaimed yet: %s", error)
     return INTERVAL_SECONDS
