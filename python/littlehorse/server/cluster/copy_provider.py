@@ -18,17 +18,14 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 
-import zstandard
-
 from littlehorse.server.cluster.groups import METADATA_SHARD, parse_groups
 from littlehorse.server.data_files.data_copy import checkpoint_stores
 from littlehorse.server.data_files.data_dir import DataDir
+from littlehorse.server.data_files.file_chunks import read_chunk
 from littlehorse.server.engine import Engine
 from littlehorse.server.errors import Code, CopyError, RpcError
 from littlehorse.shard.store import Store
 
-CHUNK_BYTES = 1 << 20
-"""Size of a chunk before compression. Larger responses would delay others on the same connection or thread."""
 MEMBERSHIP_TIMEOUT = 30.0
 """How long the leaders of all shards may take to add the new server to their groups."""
 POLL_SECONDS = 0.05
@@ -111,9 +108,7 @@ class CopyProvider:
         path = copy / name
         if not path.resolve().is_relative_to(copy.resolve()) or not path.is_file():
             raise CopyError(f"There is no file {name!r} in the copy for server {server}: start the copy again.")
-        with path.open("rb") as file:
-            file.seek(offset)
-            return zstandard.ZstdCompressor(write_checksum=True).compress(file.read(CHUNK_BYTES))
+        return read_chunk(path, offset)
 
     def delete(self, server: int) -> None:
         """Deletes the copy for a server, if there is one, so that the next server can be served."""

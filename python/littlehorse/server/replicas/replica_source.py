@@ -7,9 +7,8 @@ import threading
 import time
 from pathlib import Path
 
-import zstandard
-
 from littlehorse.server.cluster.groups import GroupEngine, GroupStatus, parse_groups
+from littlehorse.server.data_files.file_chunks import read_chunk
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.server_calls_pb2 import (
     FinishReplicaRequest,
@@ -23,8 +22,6 @@ from littlehorse.server.internal.server_calls_pb2 import (
 )
 from littlehorse.server.replicas.shard_stores import ShardStores
 
-CHUNK_BYTES = 1 << 20
-"""Size of a chunk before compression. Larger responses would delay others on the same connection."""
 IDLE_SECONDS = 60.0
 """After this time without a request a copy is deleted: its links would keep old tables on the disk."""
 
@@ -78,10 +75,7 @@ class ReplicaSource:
         if path.parent != copy or not path.is_file():
             raise RpcError(Code.NOT_FOUND, f"There is no file {request.name!r} in this copy: start it again.")
         self._last_requests[copy] = time.monotonic()
-        with path.open("rb") as file:
-            file.seek(request.offset)
-            content = file.read(CHUNK_BYTES)
-        return ReadReplicaResponse(chunk=zstandard.ZstdCompressor(write_checksum=True).compress(content))
+        return ReadReplicaResponse(chunk=read_chunk(path, request.offset))
 
     def finish(self, request: FinishReplicaRequest) -> FinishReplicaResponse:
         """Deletes a copy."""
