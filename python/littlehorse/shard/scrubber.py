@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 import threading
+import time
 from collections.abc import Iterable
 
 from littlehorse.shard.store import Store, StoreUnavailable
@@ -16,6 +17,9 @@ logger = logging.getLogger(__name__)
 # Size of each read, and the pause after it: a MiB a second, some 0.5 % of a processor. 80 GB take a day.
 SLICE_BYTES = 64 << 10
 PAUSE_SECONDS = 0.0625
+# Largest share of a processor. A read covers at least one entry on each level of the store, so large values make it
+# much longer than `SLICE_BYTES`.
+PROCESSOR_SHARE = 0.01
 # Delay between two passes, and between the start of a server and the first one.
 INTERVAL_SECONDS = 24 * 3600.0
 FIRST_DELAY_SECONDS = 600.0
@@ -56,5 +60,8 @@ class StoreScrubber:
 
     def _read(self, store: Store) -> None:
         start: bytes | None = b""
-        while start is not None and not self._stopping.wait(PAUSE_SECONDS):
+        pause_seconds = PAUSE_SECONDS
+        while start is not None and not self._stopping.wait(pause_seconds):
+            began = time.thread_time()
             start = store.verify(start, SLICE_BYTES)
+            pause_seconds = max(PAUSE_SECONDS, (time.thread_time() - began) / PROCESSOR_SHARE)
