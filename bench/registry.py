@@ -120,6 +120,7 @@ CASES: dict[str, Case] = {
     "split": Case(
         scaling.split, (Figure("ratio_to_created", "", True), Figure("longest_call_ms", "ms")), is_quick=False
     ),
+    "move": Case(scaling.move, (Figure("longest_call_ms", "ms"), Figure("move_s", "s")), is_quick=False),
     "six_servers": Case(scaling.six_servers, (Figure("cpu_ratio_to_three", ""), *SPEED), is_quick=False),
     "peers": Case(peers.peers, SPEED, is_quick=False),
     "growth": Case(growth.growth, (Figure("step_cost_ratio", ""), Figure("stored_cost_ratio", "")), is_quick=False),

@@ -43,6 +43,7 @@ def running_server(
     is_kept: bool = False,
     ends_by_kill: bool = False,
     flags: Sequence[str] = (),
+    ready_timeout_s: float = READY_TIMEOUT_S,
 ) -> Iterator[Server]:
     """Runs `lh server start` in `folder`. Stops it with SIGTERM and removes the folder at the end.
 
@@ -55,6 +56,7 @@ def running_server(
         is_kept: whether to keep the folder for another server.
         ends_by_kill: whether to stop it with SIGKILL, so that it cannot flush anything.
         flags: additional options of the server.
+        ready_timeout_s: how long the start may take.
 
     Raises:
         BenchError: the server did not become ready, or did not stop cleanly.
@@ -72,7 +74,7 @@ def running_server(
         except FileNotFoundError:
             raise BenchError(f"{program} is missing: run `make build` first") from None
         try:
-            address = _address(process, log)
+            address = _address(process, log, ready_timeout_s)
             yield Server(address, process.pid, shards, time.monotonic() - start)
         finally:
             code = _stop(process, signal.SIGKILL if ends_by_kill else signal.SIGTERM)
@@ -82,10 +84,10 @@ def running_server(
         shutil.rmtree(folder)
 
 
-def _address(process: subprocess.Popen[str], log: Path) -> str:
+def _address(process: subprocess.Popen[str], log: Path, timeout_s: float) -> str:
     """Returns the address after `ready`. A server that hangs is killed, which ends the blocking read."""
     assert process.stdout is not None
-    watchdog = threading.Timer(READY_TIMEOUT_S, process.kill)
+    watchdog = threading.Timer(timeout_s, process.kill)
     watchdog.start()
     try:
         line = process.stdout.readline()

@@ -1,11 +1,13 @@
-"""Runs the cases `split` and `six_servers`: what it costs to add shards, and to add servers."""
+"""Runs the cases `split`, `move` and `six_servers`: what it costs to add shards, and to add servers."""
 
 import contextlib
+import filecmp
 import os
 import threading
 import time
 from collections.abc import Iterator, Sequence
 from functools import partial
+from pathlib import Path
 
 import grpc
 
@@ -17,7 +19,13 @@ from bench.process import cpu_seconds, disk_bytes, wait_until_idle
 from bench.server import BenchError, Server, running_server
 from bench.setting import Setting
 from bench.summary import Durability, Summary, cpu_ratio, ratio, single_server, summarize
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse, SplitShardRequest
+from littlehorse.admin.admin_pb2 import (
+    ClusterStatusRequest,
+    ClusterStatusResponse,
+    ShardStatus,
+    SplitShardRequest,
+    TransferShardRequest,
+)
 from littlehorse.admin.client import AdminClient
 from littlehorse.model import RunWfRequest, VariableValue
 
@@ -31,6 +39,7 @@ CHANGE_TIMEOUT_S = 3600.0
 COPIES = 3
 CLUSTER_SHARDS = 6
 METADATA = "metadata"
+MOVE_FLAGS = ("--copies", str(COPIES), "--split", "off")
 
 
 def split(setting: Setting) -> Summary:
@@ -59,10 +68,10 @@ def split(setting: Setting) -> Summary:
 
 
 @contextlib.contextmanager
-def _filled_server(name: str, shards: int, setting: Setting) -> Iterator[Server]:
+def _filled_server(name: str, shards: int, setting: Setting, flags: Sequence[str] = ()) -> Iterator[Server]:
     """Starts a server with sleeping runs, some of which have large random values."""
     data, log = setting.out / f"{name}-data", setting.out / f"{name}.log"
-    with running_server(data, shards, log, setting.lh) as server, Contract(server.address) as contract:
+    with running_server(data, shards, log, setting.lh, flags=flags) as server, Contract(server.address) as contract:
         contract.put_wf_spec(WAITING, [sleep(MONTH_S)])
         contract.put_wf_spec(LARGE, [sleep(MONTH_S)], is_searchable=False)
         options = {"server": server.address, "wf-spec": WAITING, "count": setting.sizes.dormant_runs}
@@ -119,6 +128,94 @@ def _timed_calls(address: str) -> Iterator[list[float]]:
 def _is_split(status: ClusterStatusResponse) -> bool:
     slots = [shard.slots for shard in status.shards if shard.shard != METADATA]
     return len(slots) == 2 and slots[0] == slots[1] and not status.HasField("run_move")
+
+
+def move(setting: Setting) -> Summary:
+    """Grows a server with waiting runs to a cluster of five, while a client calls at each server.
+
+    The fourth server copies everything, and the cluster then drops a surplus replica. The fifth is in a new zone, so
+    the replica of the third one, which leads the shard, moves there.
+    """
+    with contextlib.ExitStack() as running:
+        servers = [running.enter_context(_filled_server("move-1", 1, setting, [*MOVE_FLAGS, "--zone", "a"]))]
+
+        def add_server(zone: str) -> None:
+            name = f"move-{len(servers) + 1}"
+            flags = [*MOVE_FLAGS, "--zone", zone, "--join", servers[0].address]
+            data, log = setting.out / f"{name}-data", setting.out / f"{name}.log"
+            server = running_server(data, 1, log, setting.lh, flags=flags, ready_timeout_s=CHANGE_TIMEOUT_S)
+            servers.append(running.enter_context(server))
+            progress(f"server {len(servers)} is ready after {servers[-1].ready_s:.0f} s")
+
+        add_server("b")
+        _share_tables(_store(1, setting), _store(2, setting))
+        add_server("b")
+        _await_replicas({1, 2, 3}, servers, setting)
+        with _longest_call(servers) as usual:
+            time.sleep(setting.effort.window_s)
+        with _longest_call(servers) as joining:
+            add_server("b")
+            _await_replicas({1, 2, 3}, servers, setting)
+        with grpc.insecure_channel(servers[0].address) as channel:
+            AdminClient(channel).call("TransferShard", TransferShardRequest(shard="0", to=3), TIMEOUT_S)
+        wait_until(lambda: _run_shard(servers[0]).leader == 3, "server 3 leads the shard")
+        began = time.monotonic()
+        with _longest_call(servers) as moving:
+            add_server("c")
+            with _longest_call(servers[-1:]) as moving_at_target:
+                _await_replicas({1, 2, 5}, servers, setting)
+                move_s = time.monotonic() - began
+                time.sleep(setting.effort.window_s)
+        moved_bytes = disk_bytes(_store(5, setting))
+        afterwards = drive_case("chain10", setting, servers[-1])
+    return summarize([afterwards], Durability(fsync=True, shards=1, replication_factor=COPIES)) | {
+        "move_s": round(move_s, 1),
+        "moved_bytes": moved_bytes,
+        "longest_call_ms": max(moving + moving_at_target),
+        "join_longest_call_ms": max(joining),
+        "usual_longest_call_ms": max(usual),
+    }
+
+
+@contextlib.contextmanager
+def _longest_call(servers: Sequence[Server]) -> Iterator[list[float]]:
+    """Calls at each server during the block; afterwards the yielded list has the longest duration at each, in ms."""
+    longest: list[float] = []
+    with contextlib.ExitStack() as callers:
+        durations = [callers.enter_context(_timed_calls(server.address)) for server in servers]
+        yield longest
+    longest += [round(max(of_server), 1) for of_server in durations]
+    progress(f"{sum(map(len, durations))} calls; the longest at each server took {longest} ms")
+
+
+def _store(server: int, setting: Setting) -> Path:
+    return setting.out / f"move-{server}-data" / "shards" / "0"
+
+
+def _share_tables(source: Path, copy: Path) -> None:
+    """Replaces the tables of a copied store by hard links to equal ones, which saves the disk space of one replica."""
+    link = copy.with_name("link")
+    for table in list(copy.glob("*.sst")):
+        # A compaction may delete either table at any time.
+        with contextlib.suppress(FileNotFoundError):
+            if filecmp.cmp(source / table.name, table, shallow=False):
+                link.hardlink_to(source / table.name)
+                link.replace(table)
+
+
+def _await_replicas(voters: set[int], servers: Sequence[Server], setting: Setting) -> None:
+    """Waits until these servers vote for the run shard, and the others have deleted their stores."""
+
+    def is_placed() -> bool:
+        shard = _run_shard(servers[0])
+        stored = {number for number in range(1, len(servers) + 1) if _store(number, setting).exists()}
+        return set(shard.voters) == stored == voters and not shard.learners and not shard.is_changing
+
+    wait_until(is_placed, f"only the servers {sorted(voters)} store the shard", CHANGE_TIMEOUT_S)
+
+
+def _run_shard(server: Server) -> ShardStatus:
+    return next(shard for shard in _status(server).shards if shard.shard != METADATA)
 
 
 def six_servers(setting: Setting) -> Summary:

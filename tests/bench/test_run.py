@@ -75,10 +75,20 @@ def test_cases_against_the_real_server(driver: Path, tmp_path: Path) -> None:
     assert not list(tmp_path.glob("*data")), "the data directories are removed"
 
 
+def test_the_case_move_moves_a_replica(driver: Path, tmp_path: Path) -> None:
+    """No call fails at any of the five servers, and the ballast arrives at the new one."""
+    out = tmp_path / "latest.json"
+    assert main(["--quick", "--driver", str(driver), "--out", str(out), "--only", "move", "--ballast-mb", "3"]) == 0
+    case = json.loads(out.read_text(encoding="utf-8"))["move"]
+    assert (case["problems"], case["errors"], case["replication_factor"]) == ([], 0, 3)
+    assert case["moved_bytes"] > 3_000_000
+    assert {figure.key for figure in registry.CASES["move"].figures} <= case.keys()
+
+
 def test_cases_are_chosen_by_name() -> None:
     """In the order of the table, without the slow ones unless they are named; an unknown name is an error."""
     assert registry.chosen("dormant,chain10", False) == ["chain10", "dormant"]
-    slow = {"abuse", "growth", "many_threads", "peers", "six_servers", "split", "tree", "unit_costs"}
+    slow = {"abuse", "growth", "many_threads", "move", "peers", "six_servers", "split", "tree", "unit_costs"}
     assert set(registry.CASES) - set(registry.chosen(None, False)) == slow
     assert registry.chosen(None, True) == list(registry.CASES)
     assert set(NAMES) <= set(registry.CASES)
