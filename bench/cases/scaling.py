@@ -156,9 +156,7 @@ def move(setting: Setting) -> Summary:
         with _longest_call(servers) as joining:
             add_server("b")
             _await_replicas({1, 2, 3}, servers, setting)
-        with grpc.insecure_channel(servers[0].address) as channel:
-            AdminClient(channel).call("TransferShard", TransferShardRequest(shard="0", to=3), TIMEOUT_S)
-        wait_until(lambda: _run_shard(servers[0]).leader == 3, "server 3 leads the shard")
+        _transfer_leadership(3, servers)
         began = time.monotonic()
         with _longest_call(servers) as moving:
             add_server("c")
@@ -212,6 +210,15 @@ def _await_replicas(voters: set[int], servers: Sequence[Server], setting: Settin
         return set(shard.voters) == stored == voters and not shard.learners and not shard.is_changing
 
     wait_until(is_placed, f"only the servers {sorted(voters)} store the shard", CHANGE_TIMEOUT_S)
+
+
+def _transfer_leadership(successor: int, servers: Sequence[Server]) -> None:
+    """Makes a server the leader of the run shard. The cluster may have chosen any leader while it grew."""
+    leader = _run_shard(servers[0]).leader
+    if leader != successor:
+        with grpc.insecure_channel(servers[leader - 1].address) as channel:
+            AdminClient(channel).call("TransferShard", TransferShardRequest(shard="0", to=successor), TIMEOUT_S)
+    wait_until(lambda: _run_shard(servers[0]).leader == successor, f"server {successor} leads the shard")
 
 
 def _run_shard(server: Server) -> ShardStatus:
