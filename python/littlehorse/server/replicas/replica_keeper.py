@@ -53,7 +53,7 @@ RETRY_SECONDS = 5.0
 FAILURES_REPORTED = 20
 """Failed calls in a row that are a problem: fewer are usual while a shard changes its leader or its members."""
 COPY_BYTES_PER_SECOND = 100 << 20
-"""Limit of a copy, so that disks and network have room for clients. A shard of 20 GB takes some three minutes."""
+"""Limit of a copy, so that disks and network have room for clients. A shard of 20 GB takes at least three minutes."""
 ROUNDS_MAX = 5
 """Each round copies what the shard has written during the previous one."""
 LAST_ROUND_BYTES = 16 << 20
