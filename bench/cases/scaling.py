@@ -134,7 +134,7 @@ def move(setting: Setting) -> Summary:
     """Grows a server with waiting runs to a cluster of five, while a client calls at each server.
 
     The fourth server copies everything, and the cluster then drops a surplus replica. The fifth is in a new zone, so
-    the replica of the third one, which leads the shard, moves there.
+    a replica moves there. The planner usually takes that of the latest voter, which therefore becomes the leader first.
     """
     with contextlib.ExitStack() as running:
         servers = [running.enter_context(_filled_server("move-1", 1, setting, [*MOVE_FLAGS, "--zone", "a"]))]
@@ -150,18 +150,18 @@ def move(setting: Setting) -> Summary:
         add_server("b")
         _share_tables(_store(1, setting), _store(2, setting))
         add_server("b")
-        _await_replicas({1, 2, 3}, servers, setting)
+        _await_replicas(3, servers, setting)
         with _longest_call(servers) as usual:
             time.sleep(setting.effort.window_s)
         with _longest_call(servers) as joining:
             add_server("b")
-            _await_replicas({1, 2, 3}, servers, setting)
-        _transfer_leadership(3, servers)
+            _await_replicas(1, servers, setting)
+        _transfer_leadership(max(_run_shard(servers[0]).voters), servers)
         began = time.monotonic()
         with _longest_call(servers) as moving:
             add_server("c")
             with _longest_call(servers[-1:]) as moving_at_target:
-                _await_replicas({1, 2, 5}, servers, setting)
+                _await_replicas(5, servers, setting)
                 move_s = time.monotonic() - began
                 time.sleep(setting.effort.window_s)
         moved_bytes = disk_bytes(_store(5, setting))
@@ -201,15 +201,16 @@ def _share_tables(source: Path, copy: Path) -> None:
                 link.replace(table)
 
 
-def _await_replicas(voters: set[int], servers: Sequence[Server], setting: Setting) -> None:
-    """Waits until these servers vote for the run shard, and the others have deleted their stores."""
+def _await_replicas(voter: int, servers: Sequence[Server], setting: Setting) -> None:
+    """Waits until this server and two others vote for the run shard, and the rest have deleted their stores."""
 
     def is_placed() -> bool:
         shard = _run_shard(servers[0])
         stored = {number for number in range(1, len(servers) + 1) if _store(number, setting).exists()}
-        return set(shard.voters) == stored == voters and not shard.learners and not shard.is_changing
+        is_settled = not shard.learners and not shard.is_changing
+        return is_settled and set(shard.voters) == stored and len(stored) == COPIES and voter in stored
 
-    wait_until(is_placed, f"only the servers {sorted(voters)} store the shard", CHANGE_TIMEOUT_S)
+    wait_until(is_placed, f"only server {voter} and two others store the shard", CHANGE_TIMEOUT_S)
 
 
 def _transfer_leadership(successor: int, servers: Sequence[Server]) -> None:
