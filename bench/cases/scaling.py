@@ -134,7 +134,7 @@ def move(setting: Setting) -> Summary:
     """Grows a server with waiting runs to a cluster of five, while a client calls at each server.
 
     The fourth server copies everything, and the cluster then drops a surplus replica. The fifth is in a new zone, so
-    a replica moves there. The planner usually takes that of the latest voter, which therefore becomes the leader first.
+    a replica moves there. The voter with the highest number leads the shard then, because it usually loses its replica.
     """
     with contextlib.ExitStack() as running:
         servers = [running.enter_context(_filled_server("move-1", 1, setting, [*MOVE_FLAGS, "--zone", "a"]))]
@@ -202,7 +202,7 @@ def _share_tables(source: Path, copy: Path) -> None:
 
 
 def _await_replicas(voter: int, servers: Sequence[Server], setting: Setting) -> None:
-    """Waits until this server and two others vote for the run shard, and the rest have deleted their stores."""
+    """Waits until `voter` and two other servers vote for the run shard, and the rest have deleted their stores."""
 
     def is_placed() -> bool:
         shard = _run_shard(servers[0])
