@@ -1,4 +1,4 @@
-//! Defines deliberate bugs that the simulator's tests switch on, to prove that its checker finds them. Builds without
+//! Defines deliberate bugs that tests switch on, to prove that their checkers find them. Builds without
 //! debug assertions, such as wheels and `make release`, contain none of them.
 
 /// A deliberate bug.
@@ -113,10 +113,48 @@ pub enum Mutant {
     TimerLostByMove,
     /// A task that waits for a worker is not queued at the new shard of its run.
     QueueLostByMove,
+    /// An attempt that waits for a worker stays in its queue when its thread is stopped.
+    QueuedAttemptSurvivesStop,
+    /// A stopped thread schedules the retry of its task.
+    RetrySurvivesStop,
+    /// The queued attempt of a thread that has lost a race stays in its queue.
+    RaceLoserContinues,
+    /// The task and the retries of a replaced run continue.
+    ReplacedRunContinues,
+    /// The child runs of a cancelled or replaced run continue.
+    ChildOutlivesCancel,
+    /// An attempt that is scheduled again after a stop has the inputs from before a correction.
+    StaleInputAfterCorrection,
+    /// A migration finds the result of a step by its name, not by the pairs of the plan.
+    OutputsByNodeName,
+    /// A run migrates although it then repeats a finished step or skips an open one.
+    ReorderedStepsMigrated,
+    /// A migration starts a sleep or the timeout of a wait again.
+    SleepRestartedByMigration,
+    /// A migration drops the owner and the draft of a user task.
+    FormResetByMigration,
+    /// A run that waits for a permit accepts a migration, and starts on the old version.
+    WaitingRunLeftBehind,
+    /// All lists and maps are one key of a limit.
+    CompoundKeysShared,
+    /// All missing values are one key of a limit.
+    MissingKeyShared,
+    /// A priority loses its fraction.
+    PriorityTruncated,
+    /// A new limit does not count the work that began before it.
+    RunningWorkNotCounted,
+    /// A run that is rescued through its child needs no permit.
+    ParentRescuedWithoutPermit,
+    /// A limit refuses a run that callers have already seen.
+    VisibleRunRefused,
+    /// A limit keeps the key of an erased run.
+    LimitKeyOutlivesErasure,
+    /// A value that is computed from a masked result is not masked.
+    MaskLostWithResult,
 }
 
 impl Mutant {
-    /// All mutants.
+    /// All mutants that the simulator finds.
     pub const ALL: [Self; 54] = [
         Self::AckBeforeSync,
         Self::FailedSyncIgnored,
@@ -200,6 +238,29 @@ impl Mutant {
         Self::ParkedMessageLost,
         Self::TimerLostByMove,
         Self::QueueLostByMove,
+    ];
+
+    /// Mutants that the generator of operations on runs finds (`tests/control`). They are not in [`Self::ALL`].
+    pub const OF_CONTROL: [Self; 19] = [
+        Self::QueuedAttemptSurvivesStop,
+        Self::RetrySurvivesStop,
+        Self::RaceLoserContinues,
+        Self::ReplacedRunContinues,
+        Self::ChildOutlivesCancel,
+        Self::StaleInputAfterCorrection,
+        Self::OutputsByNodeName,
+        Self::ReorderedStepsMigrated,
+        Self::SleepRestartedByMigration,
+        Self::FormResetByMigration,
+        Self::WaitingRunLeftBehind,
+        Self::CompoundKeysShared,
+        Self::MissingKeyShared,
+        Self::PriorityTruncated,
+        Self::RunningWorkNotCounted,
+        Self::ParentRescuedWithoutPermit,
+        Self::VisibleRunRefused,
+        Self::LimitKeyOutlivesErasure,
+        Self::MaskLostWithResult,
     ];
 }
 
