@@ -246,6 +246,8 @@ class LHConfig:
             ("grpc.keepalive_timeout_ms", self.grpc_keepalive_timeout_ms),
             ("grpc.keepalive_permit_without_calls", 1),
             ("grpc.http2.max_pings_without_data", 0),
+            # By default up to two minutes, for which a worker would get tasks but no leases after an outage.
+            ("grpc.max_reconnect_backoff_ms", 1000),
         ]
 
     @overload

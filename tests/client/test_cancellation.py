@@ -17,7 +17,7 @@ from littlehorse.client import AsyncClient, AsyncRun
 from littlehorse.config import LHConfig
 from littlehorse.model import DeleteWfRunRequest
 from littlehorse.testing import Server, async_until
-from littlehorse.worker import WorkerContext, Workers, attempt_watch
+from littlehorse.worker import LEASE_MARGIN_SECONDS, WorkerContext, Workers, attempt_watch
 from littlehorse.worker.failover import first_response
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.client.loop import with_client
@@ -118,20 +118,33 @@ def register(timeout: int) -> None:
         create_workflow_spec(Workflow("brief", brief), config)
 
 
+def end_leases(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lets leases end at their next renewal, although attempts time out only when the test moves the clock."""
+    monkeypatch.setattr(littlehorse.worker, "LEASE_MARGIN_SECONDS", HOUR_SECONDS)
+
+
+def restore_leases(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Undoes `end_leases`: an attempt does not begin without a lease."""
+    monkeypatch.setattr(littlehorse.worker, "LEASE_MARGIN_SECONDS", LEASE_MARGIN_SECONDS)
+
+
 def test_an_attempt_stops_before_its_timeout(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """04/TW-54a: the next attempt never runs at the same time."""
-    # The lease ends at once, and the timeout only when the test moves the clock.
-    monkeypatch.setattr(littlehorse.worker, "LEASE_MARGIN_SECONDS", HOUR_SECONDS)
+    task = Endless()
+
+    async def think() -> str:
+        end_leases(monkeypatch)
+        return await task.think()
 
     @with_client
     async def scenario(client: AsyncClient) -> None:
-        task = Endless()
-        async with Workers({"think": task.think}) as workers:
+        async with Workers({"think": think}) as workers:
             await workers.ready()
             await asyncio.to_thread(register, HOUR_SECONDS)
             run = await client.start("brief")
             await when(task.cancelled)
             assert (task.attempts, await attempt_statuses(run)) == (1, ["TASK_RUNNING"])
+            restore_leases(monkeypatch)
             await lh_server.async_skip(seconds=HOUR_SECONDS, patience=1)
             assert await run.result(str, timeout=SECONDS) == "attempt 2"
             assert await attempt_statuses(run) == ["TASK_TIMEOUT", "TASK_SUCCESS"]
@@ -167,12 +180,12 @@ def test_a_thread_that_continues_is_reported(
     lh_server: Server, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """It may work at the same time as the next attempt, which only its author can prevent."""
-    monkeypatch.setattr(littlehorse.worker, "LEASE_MARGIN_SECONDS", HOUR_SECONDS)
     release, attempts = threading.Event(), list[int]()
 
     def think(context: WorkerContext) -> str:
         attempts.append(context.attempt_number)
         if context.attempt_number == 0:
+            end_leases(monkeypatch)
             release.wait(2 * SECONDS)
         return "done"
 
@@ -186,6 +199,7 @@ def test_a_thread_that_continues_is_reported(
             await asyncio.to_thread(register, HOUR_SECONDS)
             run = await client.start("brief")
             await async_until(is_logged, seconds=SECONDS)
+            restore_leases(monkeypatch)
             await lh_server.async_skip(seconds=HOUR_SECONDS, patience=1)
             assert await run.result(str, timeout=SECONDS) == "done"
             release.set()
@@ -216,6 +230,7 @@ def test_a_worker_without_its_server_stops_by_its_own_clock(tmp_path: Path, monk
             await asyncio.to_thread(register, 2)
             run = await client.start("brief")
             await when(has_lease)
+            await when(task.started)
             server.process.send_signal(signal.SIGSTOP)
             try:
                 await when(task.cancelled)

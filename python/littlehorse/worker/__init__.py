@@ -44,7 +44,10 @@ DRAIN_TIMEOUT_SECONDS: float = 30
 """Time for running tasks to end and be reported after the worker was stopped."""
 
 HAND_BACK_SECONDS: float = 2
-"""Time for tasks that did not end while draining to be cancelled and reported as failed, so that others can retry."""
+"""Time for the reports of tasks that did not end while draining, once their functions have stopped."""
+
+HAND_BACKS_MAX: int = 10
+"""Number of times that workers hand a task back. After that its attempts fail, so that operators see the problem."""
 
 BLOCKED_LOOP_SECONDS: float = 1
 """How long a task may block the event loop before a warning is logged."""
@@ -63,6 +66,15 @@ WATCH_MAX_SECONDS: int = 20
 
 WATCH_RESPONSE_SECONDS: float = 5
 """Additional time for the response to such a call. Without one, another server is asked."""
+
+WATCH_RETRY_MAX_SECONDS: float = 1
+"""Maximum delay before such a call is repeated after an error, or while a function continues in a stopped run."""
+
+FIRST_LEASE_SECONDS: float = 0.4
+"""Minimum time for the first such call, before an attempt is cancelled by the estimate of its lease."""
+
+LATE_START_SECONDS: float = 0.5
+"""Age from which an attempt begins only after a server has confirmed it: it may have timed out or been stopped."""
 
 LEASE_MARGIN_SECONDS: float = 0.2
 """How long before its timeout an attempt is cancelled, so that it has stopped when the next one starts."""
@@ -88,6 +100,7 @@ PROGRESS_QUEUE_MAX_BYTES: int = 1024 * 1024
 USE_EXTENSION: bool = True
 """Whether workers use the extension to poll and report, if it is installed and the connection needs no TLS."""
 
+from littlehorse.worker.calling.hooks import TaskInfo  # noqa: E402
 from littlehorse.worker.connection import LHConnection  # noqa: E402  # reads the constants above
 from littlehorse.worker.context import CheckpointContext, WorkerContext  # noqa: E402
 from littlehorse.worker.health import (  # noqa: E402
@@ -109,6 +122,7 @@ __all__ = [
     "LHTaskWorker",
     "LHTaskWorkerHealth",
     "LHType",
+    "TaskInfo",
     "TaskWorkerHealthReason",
     "WorkerContext",
     "Workers",

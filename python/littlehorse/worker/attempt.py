@@ -1,21 +1,31 @@
-"""Holds the state of a running attempt: whether it is cancelled, and its progress."""
+"""Holds the state of a running attempt: its lease, whether it is cancelled, and its progress."""
 
 from __future__ import annotations
 
+import asyncio
 import enum
-from typing import TYPE_CHECKING
+import math
+import time
+from typing import TYPE_CHECKING, Any
 
+from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
 
 if TYPE_CHECKING:
+    from littlehorse.worker.attempt_watch import AttemptWatch
     from littlehorse.worker.progress import ProgressSender, TaskProgressStream
+
+_log = Log("worker.connection", former="LHConnection")
 
 
 class Cancellation(enum.Enum):
-    """The reason why the function of an attempt is cancelled."""
+    """The reason why the function of an attempt is cancelled. A later member replaces an earlier one."""
 
     STOPPED = "its run was stopped"
     """The task returns to the server, which schedules it again when the run resumes."""
+
+    SHUTDOWN = "the worker stopped before this task ended"
+    """The task returns to the server, which gives it to another worker."""
 
     LOST = "no server responds"
     """The attempt has perhaps timed out. If not, the server schedules another one when it gets the report."""
@@ -24,16 +34,85 @@ class Cancellation(enum.Enum):
     """The attempt has timed out, or its run was deleted. There is nothing to report."""
 
 
+_RANKS = {reason: rank for rank, reason in enumerate((None, *Cancellation))}
+
+
+class AttemptCancelled(Exception):
+    """The function of a cancelled attempt was not called, or its process was killed."""
+
+
 class RunningAttempt:
-    """An attempt whose function runs. `progress_sender` is that of its connection."""
+    """An attempt from its arrival until its function has ended. Times are those of `time.monotonic`.
 
-    __slots__ = ("_progress", "_progress_sender", "cancellation", "task")
+    Parameters: `progress_sender` and `watch` are those of its connection; unit tests of task functions have none.
 
-    def __init__(self, task: ScheduledTask, progress_sender: ProgressSender | None = None) -> None:
+    Attributes:
+        claimed_after, received: The server has assigned the attempt between these times.
+        lease_end: Time at which the function must have stopped; an estimate until `has_lease` is true.
+        work: The asyncio task that a cancellation interrupts; None while the function cannot be interrupted.
+        is_interrupted: Whether a cancellation has reached the function. Only then is its exception no failure.
+    """
+
+    __slots__ = (
+        "_progress", "_progress_sender", "_watch", "cancellation", "claimed_after", "has_begun", "has_lease",
+        "is_in_thread", "is_interrupted", "lease_end", "received", "task", "work",
+    )  # fmt: skip
+
+    def __init__(
+        self, task: ScheduledTask, progress_sender: ProgressSender | None = None, watch: AttemptWatch | None = None
+    ) -> None:
         self.task = task
         self.cancellation: Cancellation | None = None
+        self.claimed_after = self.received = time.monotonic()
+        self.lease_end = math.inf
+        self.has_lease = self.has_begun = self.is_in_thread = self.is_interrupted = False
+        self.work: asyncio.Task[Any] | None = None
+        self._watch = watch
         self._progress_sender = progress_sender
         self._progress: TaskProgressStream | None = None
+
+    def is_overdue(self) -> bool:
+        """Returns whether the lease has ended."""
+        return time.monotonic() >= self.lease_end
+
+    def expiry_reason(self) -> Cancellation:
+        """Returns the reason of a cancellation at the end of the lease."""
+        return Cancellation.ENDED if self.has_lease else Cancellation.LOST
+
+    def must_stop(self) -> bool:
+        """Returns whether the function must stop, which it then counts as knowing. May be called from any thread.
+
+        The end of the lease is noticed even while the event loop is blocked.
+        """
+        if self.cancellation is not None or self.is_overdue():
+            self.is_interrupted = True
+        return self.is_interrupted
+
+    def begin(self) -> None:
+        """Must be called right before the function. Raises AttemptCancelled if it must not be called any more."""
+        if self.must_stop():
+            raise AttemptCancelled
+        self.has_begun = True
+
+    def cancel(self, reason: Cancellation) -> None:
+        """Interrupts the function if that is possible, once for each reason. Must be called in the event loop."""
+        if _RANKS[reason] <= _RANKS[self.cancellation]:
+            return
+        self.cancellation = reason
+        if self.work is not None:
+            self.is_interrupted = True
+            self.work.cancel()
+        elif self.is_in_thread and reason in (Cancellation.LOST, Cancellation.ENDED):
+            _log.about(self.task).warning(
+                "%s, but the function still runs, perhaps at the same time as the next attempt. A function in a "
+                "thread should check `context.cancelled`",
+                reason.value,
+            )
+
+    async def confirm(self) -> None:
+        """Returns when a server has confirmed that the attempt may continue, or after its cancellation."""
+        if self._watch is not None:
+            await self._watch.confirm(self)
 
     def progress(self) -> TaskProgressStream | None:
         """Returns the stream for its progress; None without a connection, as in unit tests of task functions."""

@@ -1,13 +1,19 @@
 """Cancels the functions of attempts that must stop: their runs were stopped, or they are about to time out.
 
 A worker that is cut off from its servers stops an attempt by its own clock. The server tells how long the attempt may
-continue, and the worker counts that time from the moment of its request. So it never continues longer than the server
-assumes, and the next attempt starts after the previous one has stopped.
+continue, its lease, and the worker counts that time from the moment of its request. So it never continues longer than
+the server assumes, and the next attempt starts after the previous one has stopped.
+
+A delivered task does not contain its timeout, and most attempts end before a call for their lease would pay. Until that
+call, the lease is estimated from the timeouts of earlier attempts.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
+import time
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING
@@ -25,13 +31,23 @@ if TYPE_CHECKING:
 Work = asyncio.Task[None]
 
 _WATCHES_PER_CHANNEL = 500
+"""A server accepts a thousand calls on a connection. A call that waited for another would look like a lost server."""
+
+_TIMEOUTS_KEPT = 100
+"""Number of attempts whose timeouts count for an estimate. A short one that is no longer used is forgotten."""
+
+_MEASUREMENT_ERROR_MAX_SECONDS = 0.5
+"""Timeouts are whole seconds, so a measurement that is this precise gives the exact one."""
+
+_FIRST_RESPONSE_TURNS = 8
+"""Number of turns of the event loop that the first response gets, because a blocked loop is no lost server."""
 
 
 class AttemptWatch:
-    """Watches the attempts of one connection that take longer than a moment. Short ones cost nothing.
+    """Watches the attempts of one connection that take longer than a moment. Short ones need no call.
 
-    Parameters: `running` has the attempts by their asyncio task; `cancel` is called once for each that must stop;
-    `others` returns the servers to use while `server` is unavailable.
+    Parameters: `running` has the attempts by their asyncio task; `others` returns the servers to use while `server` is
+    unavailable.
     """
 
     def __init__(
@@ -40,46 +56,51 @@ class AttemptWatch:
         config: LHConfig,
         channel: str,
         running: Mapping[Work, RunningAttempt],
-        cancel: Callable[[Work, Cancellation], None],
         others: Callable[[], Iterable[str]] = tuple,
     ) -> None:
         self._server = server
         self._config = config
         self._channel = channel
         self._running = running
-        self._cancel = cancel
         self._others = others
         self._timer: asyncio.TimerHandle | None = None
         self._seen: set[Work] = set()
         self._watches: dict[Work, asyncio.Task[None]] = {}
         self._is_supported = True
-        self._shortest_lease = float("inf")
+        self._timeouts: deque[float] = deque(maxlen=_TIMEOUTS_KEPT)
+        self._shortest_timeout = math.inf
 
     def on_connected(self) -> None:
         """Must be called when the connection was opened again: the server may have another release now."""
         self._is_supported = True
 
-    def on_started(self) -> None:
-        """Must be called when an attempt has started."""
+    def on_received(self, attempt: RunningAttempt, polled: float) -> None:
+        """Estimates the lease of an attempt that has arrived. `polled` is the time at which its poll was sent."""
+        if not self._is_supported:
+            return
+        attempt.claimed_after = polled
+        if attempt.received - polled > settings.WATCH_INTERVAL_SECONDS:
+            # The poll has waited, so the time of scheduling may be the better bound. A clock that differs in either
+            # direction makes the attempt look older.
+            scheduled = attempt.task.created_at
+            age = abs(time.time() - scheduled.seconds - scheduled.nanos / 1e9)
+            attempt.claimed_after = max(polled, attempt.received - age)
+        attempt.lease_end = attempt.claimed_after + self._shortest_timeout - settings.LEASE_MARGIN_SECONDS
         if self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(settings.WATCH_INTERVAL_SECONDS, self._check)
+            self._schedule_check()
 
-    def _check(self) -> None:
-        """Starts to watch the attempts that were running at the last check, too."""
-        self._timer = None
-        for work in self._seen & self._running.keys() - self._watches.keys():
-            # A server accepts a thousand calls on a connection. A call that waited for another one to end would look
-            # like a lost server.
-            channel = f"{self._channel} {len(self._watches) // _WATCHES_PER_CHANNEL}"
-            watch = asyncio.create_task(self._watch(work, self._running[work], channel))
-            self._watches[work] = watch
-            work.add_done_callback(self._end)
-        self._seen = set(self._running)
-        if self._running and self._is_supported:
-            self.on_started()
+    def needs_confirmation(self, attempt: RunningAttempt) -> bool:
+        """Returns whether an attempt must not begin without `confirm`: it is late, or its lease has no estimate."""
+        is_late = time.monotonic() - attempt.claimed_after > settings.LATE_START_SECONDS
+        return self._is_supported and (is_late or not self._timeouts)
 
-    def _end(self, work: Work) -> None:
-        self._watches.pop(work).cancel()
+    async def confirm(self, attempt: RunningAttempt) -> None:
+        """See `RunningAttempt.confirm`."""
+        while self._is_supported and attempt.cancellation is None:
+            await self._update(attempt, f"{self._channel} 0", wait_ms=0)
+            if not attempt.is_overdue():
+                break
+        await asyncio.sleep(0)  # raises if the response has cancelled the current task
 
     def close(self) -> None:
         """Ends all watches."""
@@ -88,49 +109,92 @@ class AttemptWatch:
         for watch in self._watches.values():
             watch.cancel()
 
-    async def _watch(self, work: Work, attempt: RunningAttempt, channel: str) -> None:
-        """Renews the lease of an attempt until its work must stop."""
+    def _schedule_check(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(settings.WATCH_INTERVAL_SECONDS, self._check)
+
+    def _check(self) -> None:
+        """Starts to watch the attempts that were running at the last check, too."""
+        self._timer = None
+        for work in self._seen & self._running.keys() - self._watches.keys():
+            channel = f"{self._channel} {len(self._watches) // _WATCHES_PER_CHANNEL}"
+            self._watches[work] = asyncio.create_task(self._watch(self._running[work], channel))
+            work.add_done_callback(self._end)
+        self._seen = set(self._running)
+        if self._running and self._is_supported:
+            self._schedule_check()
+
+    def _end(self, work: Work) -> None:
+        self._watches.pop(work).cancel()
+
+    async def _watch(self, attempt: RunningAttempt, channel: str) -> None:
+        """Renews the lease of an attempt until it has ended. A function may continue after other cancellations."""
+        wait_ms = 0
+        while self._is_supported and attempt.cancellation is not Cancellation.ENDED:
+            expiry = asyncio.create_task(_cancel_when_overdue(attempt))
+            try:
+                if not await self._update(attempt, channel, wait_ms):
+                    await asyncio.sleep(settings.WATCH_RETRY_MAX_SECONDS)
+            finally:
+                expiry.cancel()
+            if attempt.has_lease:  # a checkpoint extends the lease, so it is renewed well before its end
+                half = (attempt.lease_end - time.monotonic()) / 2
+                wait_ms = int(min(max(half, 0), settings.WATCH_MAX_SECONDS) * 1000)
+
+    async def _update(self, attempt: RunningAttempt, channel: str, wait_ms: int) -> bool:
+        """Calls the servers until one responds, and applies the response. Returns whether the attempt is needed."""
         from littlehorse.admin.admin_pb2 import WatchTaskAttemptRequest, WatchTaskAttemptResponse
 
-        loop = asyncio.get_running_loop()
+        task = attempt.task
         request = WatchTaskAttemptRequest(
-            task_run_id=attempt.task.task_run_id, attempt_number=attempt.task.attempt_number
+            task_run_id=task.task_run_id, attempt_number=task.attempt_number, wait_ms=wait_ms
         )
-        # Without any response, the attempt may take as long as the shortest one so far.
-        end, reason = loop.time() + self._shortest_lease, Cancellation.LOST
         delay = settings.RECONNECT_MIN_SECONDS
         while True:
-            sent = loop.time()
+            sent = time.monotonic()
             try:
-                async with asyncio.timeout_at(end):
-                    lease = await self._renew(request, channel)
-            except TimeoutError:
-                return self._cancel(work, reason)
+                response = await self._call(request, channel)
+                break
             except grpc.RpcError as error:
-                if error.code() is grpc.StatusCode.UNIMPLEMENTED:  # an older release
-                    self._is_supported = False
-                    return None
-                if error.code() not in UNREACHABLE_CODES and reason is Cancellation.LOST:
-                    end = float("inf")  # the server works, but says nothing about the attempt
-                if loop.time() >= end:
-                    return self._cancel(work, reason)
-                await asyncio.sleep(min(delay, end - loop.time()))
-                delay = min(delay * 2, settings.RECONNECT_MAX_SECONDS)
-                continue
-            delay = settings.RECONNECT_MIN_SECONDS
-            if lease.state != WatchTaskAttemptResponse.NEEDED:
-                is_stopped = lease.state == WatchTaskAttemptResponse.STOPPED
-                return self._cancel(work, Cancellation.STOPPED if is_stopped else Cancellation.ENDED)
-            duration = lease.remaining_ms / 1000 - settings.LEASE_MARGIN_SECONDS
-            if request.wait_ms == 0:
-                self._shortest_lease = min(self._shortest_lease, duration)
-            end, reason = sent + duration, Cancellation.ENDED
-            # A checkpoint extends the lease, so it is renewed well before its end.
-            request.wait_ms = min(int((end - loop.time()) * 500), settings.WATCH_MAX_SECONDS * 1000)
-            if end <= loop.time():
-                return self._cancel(work, Cancellation.ENDED)
+                if error.code() not in UNREACHABLE_CODES:
+                    self._on_refusal(attempt, error.code())
+                    return False
+            await asyncio.sleep(delay)
+            delay = min(delay * 2, settings.WATCH_RETRY_MAX_SECONDS)
+        remaining = response.remaining_ms / 1000
+        if response.state == WatchTaskAttemptResponse.STOPPED:
+            attempt.cancel(Cancellation.STOPPED)
+        if response.state == WatchTaskAttemptResponse.ENDED or remaining <= settings.LEASE_MARGIN_SECONDS:
+            attempt.cancel(Cancellation.ENDED)
+        else:
+            self._extend(attempt, sent, remaining)
+        return response.state == WatchTaskAttemptResponse.NEEDED
 
-    async def _renew(self, request: WatchTaskAttemptRequest, channel: str) -> WatchTaskAttemptResponse:
+    def _extend(self, attempt: RunningAttempt, sent: float, remaining: float) -> None:
+        """Applies a lease that the server has counted from some time between `sent` and now."""
+        now, end = time.monotonic(), sent + remaining - settings.LEASE_MARGIN_SECONDS
+        if attempt.has_lease:
+            attempt.lease_end = max(attempt.lease_end, end)
+        elif end > now:  # otherwise the call was too slow to prove anything
+            attempt.lease_end, attempt.has_lease = end, True
+            least, most = sent + remaining - attempt.received, now + remaining - attempt.claimed_after
+            if most - least <= _MEASUREMENT_ERROR_MAX_SECONDS:
+                self._record_timeout(max(1, round((least + most) / 2)))
+
+    def _on_refusal(self, attempt: RunningAttempt, code: grpc.StatusCode) -> None:
+        """Handles a server that works, but says nothing about the attempt."""
+        if code is grpc.StatusCode.UNIMPLEMENTED:  # an older release
+            self._is_supported = False
+            for each in self._running.values():
+                each.lease_end = math.inf
+        elif not attempt.has_lease:
+            attempt.lease_end = math.inf
+            self._record_timeout(math.inf)
+
+    def _record_timeout(self, seconds: float) -> None:
+        self._timeouts.append(seconds)
+        self._shortest_timeout = min(self._timeouts)
+
+    async def _call(self, request: WatchTaskAttemptRequest, channel: str) -> WatchTaskAttemptResponse:
         from littlehorse.admin.client import rpc_on
 
         async def send(server: str) -> WatchTaskAttemptResponse:
@@ -141,3 +205,13 @@ class AttemptWatch:
 
         servers = [self._server, *(server for server in self._others() if server != self._server)]
         return await first_response(partial(send, server) for server in servers)
+
+
+async def _cancel_when_overdue(attempt: RunningAttempt) -> None:
+    """Cancels an attempt at the end of its lease. An estimate counts only after a server has had time to respond."""
+    if not attempt.has_lease:
+        for _ in range(_FIRST_RESPONSE_TURNS):
+            await asyncio.sleep(settings.FIRST_LEASE_SECONDS / _FIRST_RESPONSE_TURNS)
+    while (left := attempt.lease_end - time.monotonic()) > 0:  # noqa: ASYNC110  # `confirm` may extend it
+        await asyncio.sleep(min(left, settings.WATCH_MAX_SECONDS))
+    attempt.cancel(attempt.expiry_reason())

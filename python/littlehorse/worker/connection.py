@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Executor, ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING
@@ -17,12 +17,13 @@ from littlehorse.config import LHConfig
 from littlehorse.connection_trouble import explained
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, ReportTaskRun, ScheduledTask
+from littlehorse.model.task_run_pb2 import TaskRun
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch
 from littlehorse.worker.execution import run_task, send_report
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
+from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
 from littlehorse.worker.progress import ProgressSender
-from littlehorse.worker.reports import abandoned_report
 from littlehorse.worker.slots import Slots
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.transport import Transport, open_transport
@@ -63,10 +64,8 @@ class LHConnection:
         self._work: set[asyncio.Task[None]] = set()
         self._running: dict[asyncio.Task[None], RunningAttempt] = {}
         self._progress: ProgressSender | None = None
-        self._watch = AttemptWatch(
-            server, config, f"watch {task.task_name}", self._running, self._cancel_attempt, others
-        )
-        self._is_handing_back = False
+        self._watch = AttemptWatch(server, config, f"watch {task.task_name}", self._running, others)
+        self._is_handing_back = self._is_closed = False
         self._executor: ThreadPoolExecutor | None = None
         self._client: LittleHorseAsyncStub | None = None
         self._transport: Transport | None = None
@@ -121,8 +120,11 @@ class LHConnection:
             if self._work:
                 await asyncio.wait(self._work)
         finally:
-            self.running = False
+            self.running, self._is_closed = False, True
             self._watch.close()
+            for attempt in self._running.values():
+                attempt.work = None  # it is cancelled below, together with those that report
+                attempt.cancel(Cancellation.SHUTDOWN)
             if self._progress is not None:
                 self._progress.close()
             for work in self._work:
@@ -147,28 +149,29 @@ class LHConnection:
     async def hand_back(self) -> None:
         """Cancels the functions that are still running, and returns their tasks to the server for another worker.
 
-        Must be called after `stop()`. A function that resists its cancellation is reported while it continues.
+        Must be called after `stop()`. A function that continues is not handed back, because it would run twice. It is
+        awaited until its attempt times out, and its result counts.
         """
         # The server may have delivered a task before it received the end of the polls.
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(2 * settings.HALF_CLOSE_GRACE_SECONDS):
                 await self._polling_ended.wait()
         self._is_handing_back = True
-        await asyncio.sleep(0)  # lets tasks that were just created start
-        work = list(self._running)
-        for each in work:
-            each.cancel()
-        if work:
-            await asyncio.wait(work, timeout=settings.HAND_BACK_SECONDS / 2)
-        running = [self._running[each].task for each in work if each in self._running]
-        await asyncio.gather(*map(self._hand_back_running, running))
+        for attempt in self._running.values():
+            attempt.cancel(Cancellation.SHUTDOWN)
+        if self._running:
+            await asyncio.wait(self._running, timeout=settings.HAND_BACK_SECONDS / 2)
+        for attempt in self._awaited_attempts():
+            self._log.about(attempt.task).warning("it did not stop; the worker waits until it ends or times out")
+        while self._awaited_attempts():
+            await asyncio.wait(self._running, timeout=settings.WATCH_INTERVAL_SECONDS)
+        if reporting := self._work - self._running.keys():
+            await asyncio.wait(reporting, timeout=settings.HAND_BACK_SECONDS)
 
-    async def _hand_back_running(self, scheduled_task: ScheduledTask) -> None:
-        """Reports an attempt whose function continues."""
-        self._log.about(scheduled_task).warning("it did not stop; the worker hands it back while it is still running")
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(settings.HAND_BACK_SECONDS / 2):
-                await send_report(scheduled_task, abandoned_report(scheduled_task), self._report)
+    def _awaited_attempts(self) -> list[RunningAttempt]:
+        """Returns the running attempts whose results the server would still accept."""
+        running = self._running.values()
+        return [each for each in running if each.cancellation is not Cancellation.ENDED and not each.is_overdue()]
 
     async def _sleep(self, seconds: float) -> None:
         """Sleeps until the time is over or `stop()` is called."""
@@ -195,67 +198,62 @@ class LHConnection:
         await asyncio.sleep(settings.HALF_CLOSE_GRACE_SECONDS)
         transport.abort()
 
-    def _on_response(self, response: PollTaskResponse) -> None:
+    def _on_response(self, response: PollTaskResponse, polled: float) -> None:
         """Starts the task of a response. After a response without a task, the next poll is delayed (TW-34b)."""
         if not response.HasField("result"):
             self._log.info("no task at %s; polling again later", self.server)
             loop = asyncio.get_running_loop()
             loop.call_later(settings.POLL_TASK_INTERVAL_SECONDS, self._slots.release)
             return
-        attempt = RunningAttempt(response.result, self._progress)
+        attempt = RunningAttempt(response.result, self._progress, self._watch)
+        if self._is_handing_back:
+            attempt.cancel(Cancellation.SHUTDOWN)
         work = asyncio.create_task(self._work_on(attempt))
         self._work.add(work)  # asyncio holds only weak references to its tasks
         self._running[work] = attempt
-        self._watch.on_started()
+        self._watch.on_received(attempt, polled)
         work.add_done_callback(self._forget)
 
     def _forget(self, work: asyncio.Task[None]) -> None:
         self._work.discard(work)
         self._running.pop(work, None)  # still contained if it was cancelled before it started
 
-    def _cancel_attempt(self, work: asyncio.Task[None], reason: Cancellation) -> None:
-        """Interrupts the function of an attempt, or tells it to stop if it cannot be interrupted."""
-        attempt = self._running.get(work)
-        if attempt is None:  # it has just ended
-            return
-        attempt.cancellation = reason
-        if self._task.can_be_interrupted():
-            work.cancel()
-        elif reason is not Cancellation.STOPPED:
-            self._log.about(attempt.task).warning(
-                "%s, but the function still runs, perhaps at the same time as the next attempt. A function in a "
-                "thread should check `context.cancelled`",
-                reason.value,
-            )
-
     async def _work_on(self, attempt: RunningAttempt) -> None:
         """Executes a task and reports the result. Its slot is released before the report is sent."""
         assert self._client is not None  # the client has delivered the task
-        work = asyncio.current_task()
+        work = attempt.work = asyncio.current_task()
         assert work is not None
         report: ReportTaskRun | None = None
+        send: Callable[[ReportTaskRun], Awaitable[None]] = self._report
         try:
+            if self._watch.needs_confirmation(attempt):
+                await attempt.confirm()
             report = await run_task(self._task, attempt, self._client, self._threads)
         except GeneratorExit:  # the event loop was closed
             raise
         except BaseException:  # after a cancellation, functions may raise anything
-            if attempt.cancellation is None and not self._is_handing_back:
+            if self._is_closed or not attempt.is_interrupted:
                 raise
-            report = self._report_of_cancelled(attempt)
+            report, send = report_of_cancelled(attempt), partial(self._hand_back_attempt, attempt)
         finally:
+            attempt.work = None
             del self._running[work]
             self._slots.release()
         while work.cancelling():  # the function has ended, so the cancellation is done
             work.uncancel()
         await attempt.flush_progress()  # followers get the progress before the result
         if report is not None:
-            await send_report(attempt.task, report, self._report)
+            await send_report(attempt.task, report, send)
 
-    def _report_of_cancelled(self, attempt: RunningAttempt) -> ReportTaskRun | None:
-        """Returns the report of an attempt whose function did not finish; None if the server needs none."""
-        reason = "the worker stopped" if attempt.cancellation is None else attempt.cancellation.value
-        self._log.about(attempt.task).warning("the function was cancelled, because %s", reason)
-        return None if attempt.cancellation is Cancellation.ENDED else abandoned_report(attempt.task)
+    async def _hand_back_attempt(self, attempt: RunningAttempt, report: ReportTaskRun) -> None:
+        """Like `_report`, for an attempt whose function did not finish."""
+
+        async def read(server: str) -> TaskRun:
+            client = self._config.stub(server, name=self._task.task_name, async_channel=True)
+            return await client.GetTaskRun(report.task_run_id, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
+
+        reads = [partial(read, server) for server in dict.fromkeys((self.server, *self._others()))]
+        await self._report(await limit_hand_backs(attempt, report, partial(first_response, reads)))
 
     async def _report(self, report: ReportTaskRun) -> None:
         """Makes one attempt to send a report; uses another server if this one is unavailable (04/TW-36, TW-39)."""

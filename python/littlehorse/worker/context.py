@@ -89,12 +89,12 @@ class WorkerContext(_Log):
 
     @property
     def cancelled(self) -> bool:
-        """Whether the function should stop: its attempt has timed out, or its run was stopped.
+        """Whether the function should stop: its attempt times out, its run was stopped, or its worker stops.
 
         Functions that run in threads check it and raise any exception. An `async` function is interrupted by a
         CancelledError instead.
         """
-        return self._attempt.cancellation is not None
+        return self._attempt.must_stop()
 
     def __str__(self) -> str:
         return str(

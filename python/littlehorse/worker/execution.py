@@ -21,6 +21,7 @@ from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.type_hints import to_typed_value
 from littlehorse.utils import sendable
 from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.reports import (
     ReportTooLarge,
@@ -51,7 +52,7 @@ async def run_task(
     scheduled_task = attempt.task
     current_task.set(scheduled_task)
     context = WorkerContext(scheduled_task, client, attempt)
-    report = await _execute(task, scheduled_task, context, threads)
+    report = await _execute(task, attempt, context, threads)
     if log := context.log_output:
         report.log_output.str = truncate_text(log, text_limit(settings.LOG_MAX_BYTES, scheduled_task.attempt_number))
     report.total_checkpoints = context.checkpoints
@@ -59,16 +60,17 @@ async def run_task(
 
 
 async def _execute(
-    task: LHTask, scheduled_task: ScheduledTask, context: WorkerContext, threads: Callable[[], Executor]
+    task: LHTask, attempt: RunningAttempt, context: WorkerContext, threads: Callable[[], Executor]
 ) -> ReportTaskRun:
     """Returns the report with status and result (PY-34)."""
+    scheduled_task = attempt.task
     try:
         arguments = task.arguments(scheduled_task, context)
     except Exception:  # conversions can raise anything, and every error must be reported
         return _failure(scheduled_task, TaskStatus.TASK_INPUT_VAR_SUB_ERROR, LHErrorType.VAR_SUB_ERROR)
 
     try:
-        result = await task.call(arguments, threads)
+        result = await task.call(arguments, threads, attempt)
     except BusinessException as exception:
         _log.about(scheduled_task).info("it raised the business exception %s", exception.exception_name)
         return _report_exception(scheduled_task, exception)
@@ -76,9 +78,9 @@ async def _execute(
         return _failure(scheduled_task, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     except GeneratorExit:
         raise
-    except BaseException:  # all exceptions of the function fail the attempt, except after a cancellation
+    except BaseException:  # all exceptions of the function fail the attempt, unless it was interrupted
         current = asyncio.current_task()
-        if context.cancelled or (current is not None and current.cancelling()):
+        if attempt.is_interrupted or (current is not None and current.cancelling()):
             raise
         return _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR)
 
@@ -111,6 +113,8 @@ def _format_traceback(attempt_number: int) -> str:
     The traceback begins at the task function. Its callers are irrelevant to the author of the task.
     """
     kind, error, frames = sys.exc_info()
+    if error is not None and isinstance(error.__cause__, RemoteTraceback):
+        return truncate_text(sendable(str(error.__cause__)), text_limit(settings.ERROR_MAX_BYTES, attempt_number))
     while frames is not None and frames.tb_frame.f_code.co_filename.startswith(_CALLERS):
         frames = frames.tb_next
     lines = traceback.format_exception(kind, error, frames or sys.exc_info()[2])

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import time
+from collections import deque
 from collections.abc import Callable
 
 import grpc
@@ -43,13 +45,13 @@ class ExtensionTransport:
         config: LHConfig,
         poll: PollTaskRequest,
         slots: Slots,
-        on_response: Callable[[PollTaskResponse], None],
+        on_response: Callable[[PollTaskResponse, float], None],
     ) -> None:
         self._slots = slots
         self._on_response = on_response
         self._loop = asyncio.get_running_loop()
         self._numbers = itertools.count()
-        self._pending_polls = 0
+        self._pending_polls: deque[float] = deque()  # the times at which they were sent
         self._unsent_polls = 0
         self._stream: asyncio.Future[None] | None = None
         self._reports: dict[int, asyncio.Future[None]] = {}
@@ -74,14 +76,15 @@ class ExtensionTransport:
         finally:
             polls.cancel()
             self._client.cancel_stream()
-            self._slots.release(self._pending_polls)
-            self._pending_polls = self._unsent_polls = 0
+            self._slots.release(len(self._pending_polls))
+            self._pending_polls.clear()
+            self._unsent_polls = 0
 
     async def _send_polls(self) -> None:
         """Sends one poll for each free slot. Half-closes the stream when the slots are closed."""
         while await self._slots.acquire():
             count = 1 + self._slots.acquire_free()
-            self._pending_polls += count
+            self._pending_polls.extend([time.monotonic()] * count)
             self._schedule_send()
             self._unsent_polls += count
         self._client.half_close()
@@ -114,15 +117,13 @@ class ExtensionTransport:
                 report_sent.set_result(None)
             else:
                 report_sent.set_exception(ExtensionError(error))
-        for position, message in enumerate(responses):
+        for message in responses:
             try:
                 response = PollTaskResponse.FromString(message)
             except Exception as error:  # invalid bytes: the rest of the stream cannot be trusted either
-                self._pending_polls -= position
                 self._end_stream(f"response cannot be read: {error}")
                 return
-            self._on_response(response)
-        self._pending_polls -= len(responses)
+            self._on_response(response, self._pending_polls.popleft() if self._pending_polls else time.monotonic())
         if ended is not None:
             self._end_stream(ended)
 

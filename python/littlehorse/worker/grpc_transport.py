@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import time
+from collections import deque
 from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING
 
@@ -24,7 +26,7 @@ class _Polls:
     def __init__(self, request: PollTaskRequest, slots: Slots) -> None:
         self._request = request
         self._slots = slots
-        self._pending = 0
+        self._pending: deque[float] = deque()
         self._is_open = True
 
     async def requests(self) -> AsyncIterator[PollTaskRequest]:
@@ -33,18 +35,18 @@ class _Polls:
             if not self._is_open:
                 self._slots.release()
                 return
-            self._pending += 1
+            self._pending.append(time.monotonic())
             yield self._request
 
-    def on_response(self) -> None:
-        """Records a response. The slot of its poll now belongs to the task."""
-        self._pending -= 1
+    def on_response(self) -> float:
+        """Records a response, and returns when its poll was sent. The slot of the poll now belongs to the task."""
+        return self._pending.popleft() if self._pending else time.monotonic()
 
     def close(self) -> None:
         """Releases the slots of pending polls when the stream has ended."""
         self._is_open = False
-        self._slots.release(self._pending)
-        self._pending = 0
+        self._slots.release(len(self._pending))
+        self._pending.clear()
 
 
 class GrpcTransport:
@@ -55,7 +57,7 @@ class GrpcTransport:
         client: LittleHorseAsyncStub,
         poll: PollTaskRequest,
         slots: Slots,
-        on_response: Callable[[PollTaskResponse], None],
+        on_response: Callable[[PollTaskResponse, float], None],
     ) -> None:
         self._client = client
         self._poll = poll
@@ -76,8 +78,7 @@ class GrpcTransport:
         self._is_aborted = False
         try:
             async for response in call:
-                polls.on_response()
-                self._on_response(response)
+                self._on_response(response, polls.on_response())
         except asyncio.CancelledError:  # an aborted stream raises this, too
             current = asyncio.current_task()
             if not self._is_aborted or (current is not None and current.cancelling()):

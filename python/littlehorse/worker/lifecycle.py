@@ -6,6 +6,7 @@ import asyncio
 import signal
 from types import FrameType
 
+from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
 from littlehorse.worker.task_worker import LHTaskWorker
 
 
@@ -15,7 +16,7 @@ def shutdown_hook(*workers: LHTaskWorker) -> None:
     Requires a running event loop. Does nothing where signals cannot be handled, i.e. outside the main thread.
     """
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
+    for number in STOP_SIGNALS:
 
         def stop_in_loop(number: signal.Signals = number) -> None:
             loop.remove_signal_handler(number)
@@ -36,6 +37,7 @@ def shutdown_hook(*workers: LHTaskWorker) -> None:
                 return
         except (ValueError, RuntimeError):  # not in the main thread
             return
+    isolate_forks(always=True)
 
 
 async def start(*workers: LHTaskWorker) -> None:

@@ -88,15 +88,3 @@ def without_result(report: ReportTaskRun) -> ReportTaskRun:
     text = str(ReportTooLarge("The result", report.ByteSize()))
     set_error(small, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR, text)
     return small
-
-
-def abandoned_report(task: ScheduledTask) -> ReportTaskRun:
-    """Returns the report of an attempt that its worker could not finish.
-
-    The server schedules another attempt at once, without using up a retry. It recognizes such a report by the type of
-    its error (04/TW-55a). Older servers treat it as a failure, because the contract has no other way to return a task.
-    """
-    report = new_report(task)
-    text = "The worker stopped before this task ended, and handed it back"
-    set_error(report, TaskStatus.TASK_FAILED, LHErrorType.INTERNAL_ERROR, text)
-    return report

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextvars
-import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
-from functools import partial
 from inspect import Parameter, Signature
 from types import NoneType
 from typing import Any
@@ -21,6 +17,10 @@ from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.type_hints import type_definition, value_reader, value_writer
 from littlehorse.utils import to_type, unwrap_annotation
+from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling.hooks import Hook
+from littlehorse.worker.calling.processes import ProcessPool
+from littlehorse.worker.calling.task_function import TaskFunction
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import (
     KnownTask,
@@ -38,11 +38,19 @@ _JSON_OF = {"inline_array_def": VariableType.JSON_ARR, "inline_map_def": Variabl
 class LHTask:
     """A task function that matches its TaskDef.
 
+    Parameters: `hooks` surround each call; `processes` is the pool in which the function runs, if any.
+
     Raises TypeError for an object that is not callable, and TaskSchemaMismatchException for a function that does not
     match.
     """
 
-    def __init__(self, callable: Callable[..., Any], task_def: TaskDef) -> None:
+    def __init__(
+        self,
+        callable: Callable[..., Any],
+        task_def: TaskDef,
+        hooks: Sequence[Hook] = (),
+        processes: ProcessPool | None = None,
+    ) -> None:
         self.task_def = task_def
         signature = resolved_signature(callable)
         parameters = list(signature.parameters.values())
@@ -59,8 +67,7 @@ class LHTask:
         self._readers = [value_reader(parameter.annotation) for parameter in known]
         self._defaults = [parameter.default for parameter in additional]
         self._write_result = value_writer(signature.return_annotation, task_def.return_type.return_type)
-        self._is_coroutine_function = _is_coroutine_function(callable)
-        self._callable = _accept_positional(callable, parameters)
+        self._function = TaskFunction(callable, parameters, hooks, processes)
         remember_task(task_def.id.name, KnownTask(callable, len(known)))
 
     @property
@@ -73,8 +80,8 @@ class LHTask:
         return self._has_context
 
     def can_be_interrupted(self) -> bool:
-        """Returns whether a cancellation ends the function. Functions in threads and processes continue."""
-        return self._is_coroutine_function and not getattr(self._callable, "runs_in_process", False)
+        """Returns whether the function runs in the event loop from its start, where a cancellation interrupts it."""
+        return self._function.is_coroutine_function
 
     def arguments(self, scheduled_task: ScheduledTask, context: WorkerContext) -> list[Any]:
         """Returns the arguments for the function (PY-33).
@@ -96,45 +103,11 @@ class LHTask:
         """
         return self._write_result(result)
 
-    async def call(self, arguments: list[Any], threads: Callable[[], Executor]) -> Any:
-        """Calls the function: a coroutine function in the event loop, all others in a thread of `threads`."""
-        if self._is_coroutine_function:
-            return await self._callable(*arguments)
-        variables = contextvars.copy_context()
-        loop = asyncio.get_running_loop()
-        result = await loop.run_in_executor(threads(), lambda: variables.run(_call, self._callable, arguments))
-        return await result if inspect.isawaitable(result) else result
-
-
-def _call(function: Callable[..., Any], arguments: list[Any]) -> Any:
-    """Calls a plain function. Converts StopIteration to RuntimeError, as coroutines do.
-
-    A Future rejects a StopIteration, so awaiting it would never end.
-    """
-    try:
-        return function(*arguments)
-    except StopIteration as error:
-        raise RuntimeError("the task function raised StopIteration") from error
-
-
-def _accept_positional(function: Callable[..., Any], parameters: list[Parameter]) -> Callable[..., Any]:
-    """Returns a function that accepts keyword-only parameters by position, too."""
-    names = [parameter.name for parameter in parameters if parameter.kind is Parameter.KEYWORD_ONLY]
-    if not names:
-        return function
-
-    def call(*arguments: Any) -> Any:
-        by_keyword = dict(zip(names, arguments[-len(names) :], strict=True))
-        return function(*arguments[: -len(names)], **by_keyword)
-
-    return call
-
-
-def _is_coroutine_function(function: Callable[..., Any]) -> bool:
-    """Returns whether calling the object returns a coroutine. This includes objects with an `async def __call__`."""
-    while isinstance(function, partial):
-        function = function.func
-    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
+    async def call(
+        self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt | None = None
+    ) -> Any:
+        """Calls the function: a coroutine function in the event loop, all others from a thread of `threads`."""
+        return await self._function.call(arguments, threads, attempt or RunningAttempt(ScheduledTask()))
 
 
 def _check_parameters(parameters: list[Parameter]) -> None:

@@ -17,6 +17,7 @@ from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import RegisterTaskWorkerRequest, RegisterTaskWorkerResponse, ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.worker.blocked_loop import detect_blocking
+from littlehorse.worker.calling.forks import isolate_forks
 from littlehorse.worker.connection import LHConnection, describe
 from littlehorse.worker.failover import first_response
 from littlehorse.worker.health import LHLivenessController, LHTaskWorkerHealth
@@ -75,16 +76,18 @@ class LHTaskWorker:
     async def start(self) -> None:
         """Works until `stop()`, then finishes the running tasks, for at most DRAIN_TIMEOUT_SECONDS.
 
-        Unfinished tasks are then cancelled and returned to the server, so that another worker starts them again. Raises
-        grpc.RpcError if the TaskDef cannot be fetched, and the exceptions of LHTask if the function does not match it.
+        Unfinished tasks are then cancelled and returned to the server, so that another worker starts them again. A
+        function that continues in spite of that is awaited until its attempt times out. Raises grpc.RpcError if the
+        TaskDef cannot be fetched, and the exceptions of LHTask if the function does not match it.
         """
         self._loop = asyncio.get_running_loop()
         self._log.info("starting")
+        isolate_forks()
         try:
             task_def = await self._fetch_task_def()
             if task_def is None:
                 return
-            task = LHTask(self._callable, task_def)
+            task = self._create_task(task_def)
         except Exception as error:  # logged here, because the caller may never await the result
             self._report_problem(f"it cannot start and takes no tasks: {describe(error)}")
             raise
@@ -108,6 +111,9 @@ class LHTaskWorker:
         self._liveness.notify_worker_failure()
         self._log.error("%s", problem, exc_info=error)
         self.problem = problem
+
+    def _create_task(self, task_def: TaskDef) -> LHTask:
+        return LHTask(self._callable, task_def)
 
     def _drain_seconds(self) -> float:
         return settings.DRAIN_TIMEOUT_SECONDS

@@ -50,11 +50,12 @@ def open_transport(
     client: LittleHorseAsyncStub,
     poll: PollTaskRequest,
     slots: Slots,
-    on_response: Callable[[PollTaskResponse], None],
+    on_response: Callable[[PollTaskResponse, float], None],
 ) -> Transport:
     """Returns the fastest transport that supports the configuration. Must be called in the event loop.
 
-    Parameters: `poll` is the request of every poll; `on_response` gets the responses. Each owns the slot of its poll.
+    Parameters: `poll` is the request of every poll; `on_response` gets each response, which owns the slot of its poll,
+    and the `time.monotonic` at which the oldest pending poll was sent.
     """
     if settings.USE_EXTENSION and _is_plain(server, config):
         try:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Self
 
@@ -14,9 +14,11 @@ import littlehorse.worker as settings  # read at use, so that tests can patch th
 from littlehorse.config import LHConfig
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.task_def_pb2 import TaskDef
+from littlehorse.worker.calling.hooks import Hook, check_hooks
+from littlehorse.worker.calling.processes import ProcessPool, check_for_process
 from littlehorse.worker.connection import describe
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
-from littlehorse.worker.processes import ProcessPool
+from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_definition import put_task_def_request, require_name
 from littlehorse.worker.task_worker import HEARTBEAT_CHANNEL, LHTaskWorker
 
@@ -32,14 +34,23 @@ class _RetryingWorker(LHTaskWorker):
         registers: bool,
         drain_seconds: float,
         concurrency: int | None,
+        hooks: Sequence[Hook],
+        processes: ProcessPool | None,
     ) -> None:
         require_name(name)
+        if processes is not None:
+            check_for_process(function, hooks)
         super().__init__(function, name, config)
         self._request = put_task_def_request(function, name)
         self._registers = registers
         self._seconds = drain_seconds
         self._concurrency = concurrency
+        self._hooks = hooks
+        self._processes = processes
         self._liveness.notify_worker_failure()  # until the first successful heartbeat
+
+    def _create_task(self, task_def: TaskDef) -> LHTask:
+        return LHTask(self._callable, task_def, self._hooks, self._processes)
 
     def _drain_seconds(self) -> float:
         return self._seconds
@@ -80,15 +91,17 @@ class Workers:
 
     The block starts immediately, even if the server is not available yet. At its end, the workers accept no more tasks
     and finish the running ones. Tasks that are not finished in time are cancelled and returned to the server. Another
-    worker starts them again immediately, and they keep all their retries.
+    worker starts them again immediately, and they keep all their retries. A function in a thread that ignores
+    `context.cancelled` is not returned: the block waits for it until its attempt times out.
 
     Parameters: `functions` maps names of TaskDefs to their functions. Coroutine functions run in the event loop, others
     in threads, and those listed in `in_processes` in separate processes. `config` defaults to that of the environment.
     With `registers`, missing TaskDefs are registered. `drain_seconds` is the time for running tasks to finish;
     containers are usually killed 10 seconds after the request to stop. `concurrency` is the maximum number of
     concurrent tasks, for all functions or by name; functions without one have LHW_NUM_WORKER_THREADS, which is 8 by
-    default. In a cluster, it applies to each server that has tasks for this program. Raises ValueError for a function
-    that cannot be a task, and for a name that no TaskDef can have.
+    default. In a cluster, it applies to each server that has tasks for this program. Each of `hooks` takes a TaskInfo
+    and returns a context manager, which surrounds the function in its thread or process; the first is the outermost.
+    Raises ValueError for a function that cannot be a task, and for a name that no TaskDef can have.
     """
 
     def __init__(
@@ -100,6 +113,7 @@ class Workers:
         in_processes: Collection[str] = (),
         drain_seconds: float = 7,
         concurrency: int | Mapping[str, int] | None = None,
+        hooks: Iterable[Hook] = (),
     ) -> None:
         if unknown := set(in_processes) - functions.keys():
             raise ValueError(f"in_processes names {sorted(unknown)}, for which there is no function")
@@ -108,18 +122,21 @@ class Workers:
             raise ValueError(f"concurrency names {sorted(unknown)}, for which there is no function")
         if invalid := {name: limit for name, limit in limits.items() if limit < 1}:
             raise ValueError(f"concurrency is {invalid}: give 1 or more")
+        checked_hooks = check_hooks(hooks)
         self._own_config = LHConfig() if config is None else None
         self._processes = ProcessPool()
         effective_config = config or self._own_config
         assert effective_config is not None
         self._workers = {
             name: _RetryingWorker(
-                self._processes.bind(function) if name in in_processes else function,
+                function,
                 name,
                 effective_config,
                 registers,
                 drain_seconds,
                 limits.get(name),
+                checked_hooks,
+                self._processes if name in in_processes else None,
             )
             for name, function in functions.items()
         }

@@ -1,9 +1,11 @@
-"""How a worker decides that an attempt must stop, from the responses of servers and its own clock."""
+"""How a worker decides that an attempt must stop or must not begin, from the responses of servers and its own clock."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+import contextlib
+import time
+from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 import grpc
@@ -14,90 +16,194 @@ import littlehorse.worker
 from littlehorse.admin.admin_pb2 import WatchTaskAttemptRequest, WatchTaskAttemptResponse
 from littlehorse.config import LHConfig
 from littlehorse.model import ScheduledTask
+from littlehorse.worker import attempt, attempt_watch
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch, Work
+from tests.sdk.fake_server import TIMEOUT_SECONDS
 
 NEEDED, STOPPED = WatchTaskAttemptResponse.NEEDED, WatchTaskAttemptResponse.STOPPED
-Answer = Callable[[int], WatchTaskAttemptResponse]
 
 
-def lease(state: WatchTaskAttemptResponse.State = NEEDED, ms: int = 60_000) -> WatchTaskAttemptResponse:
+class Bench:
+    """A watch with a clock that only the test moves, and a server that responds with `answer`."""
+
+    def __init__(self) -> None:
+        self.now = 1000.0
+        self.calls = 0
+        self.answer: Callable[[], WatchTaskAttemptResponse] = lambda: lease(60)
+        self.running: dict[Work, RunningAttempt] = {}
+        self.watch = AttemptWatch("server:1", LHConfig(), "watch", self.running)
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def time(self) -> float:
+        return self.now
+
+    async def call(self, request: WatchTaskAttemptRequest, channel: str) -> WatchTaskAttemptResponse:
+        await asyncio.sleep(0.001)
+        self.calls += 1
+        return self.answer()
+
+    @contextlib.asynccontextmanager
+    async def attempt(self, poll_age: float = 0, task_age: float = 0) -> AsyncIterator[RunningAttempt]:
+        """Delivers an attempt, which runs during the block."""
+        task = ScheduledTask()
+        task.created_at.FromMilliseconds(int((self.now - task_age) * 1000))
+        work: Work = asyncio.create_task(asyncio.sleep(TIMEOUT_SECONDS))
+        running = self.running[work] = RunningAttempt(task, watch=self.watch)
+        self.watch.on_received(running, self.now - poll_age)
+        yield running
+        del self.running[work]
+        work.cancel()
+
+    async def learn(self, timeout: float) -> None:
+        """Lets an attempt with this timeout run."""
+        self.answer = lambda: lease(timeout)
+        async with self.attempt() as running:
+            await running.confirm()
+
+    async def until(self, condition: Callable[[], Any]) -> None:
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while not condition():
+            assert time.monotonic() < deadline
+            await asyncio.sleep(0.001)
+
+    async def after_calls(self, count: int) -> None:
+        goal = self.calls + count
+        await self.until(lambda: self.calls >= goal)
+
+
+def lease(seconds: float, state: WatchTaskAttemptResponse.State = NEEDED) -> WatchTaskAttemptResponse:
     """Returns the response of a server."""
-    return WatchTaskAttemptResponse(state=state, remaining_ms=ms)
+    return WatchTaskAttemptResponse(state=state, remaining_ms=int(seconds * 1000))
 
 
-def error(code: grpc.StatusCode) -> grpc.aio.AioRpcError:
-    """Returns the error of a call."""
-    metadata = grpc.aio.Metadata()
-    return grpc.aio.AioRpcError(code, metadata, metadata, None, None)
+def failing(code: grpc.StatusCode) -> Callable[[], WatchTaskAttemptResponse]:
+    """Returns the answer of a server whose calls fail."""
+
+    def answer() -> WatchTaskAttemptResponse:
+        raise grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), None, None)
+
+    return answer
 
 
-def reasons(
-    monkeypatch: pytest.MonkeyPatch, answer: Answer, attempts: int = 1, uncancelled: int = 0
-) -> list[Cancellation | None]:
-    """Runs attempts one after the other until each is cancelled; None = the attempt has ended without that.
-
-    `answer` gets the number of the call. Only the last `uncancelled` attempts end by themselves soon.
-    """
-    monkeypatch.setattr(littlehorse.worker, "WATCH_INTERVAL_SECONDS", 0.01)
-    monkeypatch.setattr(littlehorse.worker, "RECONNECT_MIN_SECONDS", 0.01)
-    calls = 0
-
-    async def renew(watch: AttemptWatch, request: WatchTaskAttemptRequest, channel: str) -> Any:
-        nonlocal calls
-        calls += 1
-        return answer(calls)
-
-    async def scenario() -> list[Cancellation | None]:
-        running: dict[Work, RunningAttempt] = {}
-        found: list[Cancellation | None] = []
-
-        def cancel(work: Work, reason: Cancellation) -> None:
-            found.append(reason)
-            work.cancel()
-
-        watch = AttemptWatch("server:1", LHConfig(), "watch", running, cancel)
-        for number in range(attempts):
-            work: Work = asyncio.create_task(asyncio.sleep(30 if number < attempts - uncancelled else 0.5))
-            running[work] = RunningAttempt(ScheduledTask())
-            watch.on_started()
-            await asyncio.wait([work])
-            del running[work]
-            if not work.cancelled():
-                found.append(None)
-        watch.close()
-        return found
-
-    monkeypatch.setattr(AttemptWatch, "_renew", renew)
-    return asyncio.run(scenario())
+@pytest.fixture
+def bench(monkeypatch: pytest.MonkeyPatch) -> Bench:
+    """The watch, with short intervals."""
+    made = Bench()
+    for name in ("WATCH_INTERVAL", "WATCH_MAX", "WATCH_RETRY_MAX", "RECONNECT_MIN", "FIRST_LEASE"):
+        monkeypatch.setattr(littlehorse.worker, f"{name}_SECONDS", 0.005)
+    monkeypatch.setattr(attempt, "time", made)
+    monkeypatch.setattr(attempt_watch, "time", made)
+    monkeypatch.setattr(made.watch, "_call", made.call)
+    return made
 
 
-def test_a_lease_ends_by_the_clock_of_the_worker(monkeypatch: pytest.MonkeyPatch) -> None:
-    """04/TW-54a: also while servers are unavailable. If none has ever responded, the shortest earlier lease counts."""
+@pytest.mark.parametrize(("has_lease", "reason"), [(True, Cancellation.ENDED), (False, Cancellation.LOST)])
+def test_a_lease_ends_by_the_clock_of_the_worker(bench: Bench, has_lease: bool, reason: Cancellation) -> None:
+    """04/TW-54a: also while servers are unavailable. If none has responded, the shortest earlier timeout counts."""
 
-    def answer(call: int) -> WatchTaskAttemptResponse:
-        if call == 1:
-            return lease(ms=300)
-        raise error(grpc.StatusCode.UNAVAILABLE)
+    async def scenario() -> None:
+        for timeout in (60, 3, 60):
+            await bench.learn(timeout)
+        bench.answer = lambda: lease(3)
+        async with bench.attempt() as running:
+            if has_lease:
+                await running.confirm()
+            bench.answer = failing(grpc.StatusCode.UNAVAILABLE)
+            bench.now += 2.7
+            await bench.after_calls(10)
+            assert (running.cancellation, running.must_stop()) == (None, False)
+            bench.now += 0.2
+            assert running.must_stop(), "a thread needs no event loop to notice it"
+            await bench.until(lambda: running.cancellation)
+            assert running.cancellation is reason
 
-    assert reasons(monkeypatch, answer, attempts=2) == [Cancellation.ENDED, Cancellation.LOST]
+    asyncio.run(scenario())
 
 
-def test_a_stop_is_reported_by_the_server(monkeypatch: pytest.MonkeyPatch) -> None:
-    """04/TW-55b: after any number of renewals."""
-    assert reasons(monkeypatch, lambda call: lease(STOPPED if call == 3 else NEEDED)) == [Cancellation.STOPPED]
+@pytest.mark.parametrize("stall", [1, 2.5, 2.7, 2.79, 2.9, 3, 10])
+def test_a_stalled_attempt_does_not_shorten_later_ones(bench: Bench, stall: float) -> None:
+    """04/TW-54a: whatever was left of its lease, the next attempt has its whole timeout."""
+
+    async def scenario() -> None:
+        await bench.learn(3)
+        async with bench.attempt() as stalled:
+            bench.now += stall
+            bench.answer = lambda: lease(3 - stall)
+            await stalled.confirm()
+        bench.answer = failing(grpc.StatusCode.UNAVAILABLE)
+        async with bench.attempt() as healthy:
+            bench.now += 2.7
+            await bench.after_calls(10)
+            assert (healthy.cancellation, healthy.must_stop()) == (None, False)
+
+    asyncio.run(scenario())
 
 
-def test_nothing_is_cancelled_without_information(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A server that refuses the call says nothing about the attempt, nor does an older one."""
+def test_a_server_overrules_an_estimate(bench: Bench) -> None:
+    """04/TW-54a: an attempt with a long timeout may block the event loop for longer than the shortest one."""
 
-    def refuse(call: int) -> WatchTaskAttemptResponse:
-        if call == 1:
-            return lease(ms=201)
-        raise error(grpc.StatusCode.PERMISSION_DENIED)
+    async def scenario() -> None:
+        await bench.learn(1)
+        async with bench.attempt() as running:
+            bench.now += 5
+            bench.answer = lambda: lease(55)
+            await bench.after_calls(10)
+            assert (running.cancellation, running.must_stop()) == (None, False)
 
-    def fail(call: int) -> WatchTaskAttemptResponse:
-        raise error(grpc.StatusCode.UNIMPLEMENTED)
+    asyncio.run(scenario())
 
-    assert reasons(monkeypatch, refuse, attempts=2, uncancelled=1) == [Cancellation.ENDED, None]
-    assert reasons(monkeypatch, fail, attempts=2, uncancelled=2) == [None, None]
+
+def test_a_stop_is_reported_by_the_server(bench: Bench) -> None:
+    """04/TW-55b: after any number of renewals. The lease of a function that continues still ends."""
+
+    async def scenario() -> None:
+        async with bench.attempt() as running:
+            await bench.after_calls(3)
+            bench.answer = lambda: lease(60, STOPPED)
+            await bench.until(lambda: running.cancellation is Cancellation.STOPPED)
+            bench.answer = failing(grpc.StatusCode.UNAVAILABLE)
+            bench.now += 60
+            await bench.until(lambda: running.cancellation is Cancellation.ENDED)
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("code", [grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED])
+@pytest.mark.parametrize("earlier", [[], [1]])
+def test_nothing_is_cancelled_without_information(bench: Bench, code: grpc.StatusCode, earlier: list[int]) -> None:
+    """A server that refuses the call says nothing about the attempt, nor does an older one. No task waits for it."""
+
+    async def scenario() -> None:
+        for timeout in earlier:
+            await bench.learn(timeout)
+        bench.answer = failing(code)
+        async with bench.attempt() as running:
+            await running.confirm()
+            bench.now += 1000
+            assert not running.must_stop()
+        async with bench.attempt() as running:
+            assert not bench.watch.needs_confirmation(running)
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize(
+    ("poll_age", "task_age", "is_late"),
+    [(0, 0, False), (600, 0.1, False), (0.1, 600, False), (5, 5, True), (5, -5, True)],
+)
+def test_only_late_attempts_wait_for_a_server(bench: Bench, poll_age: float, task_age: float, is_late: bool) -> None:
+    """04/TW-54b: an idle worker has old polls, and a long queue has old tasks. Neither costs a call."""
+
+    async def scenario() -> None:
+        async with bench.attempt() as first:
+            assert bench.watch.needs_confirmation(first)
+        await bench.learn(60)
+        async with bench.attempt(poll_age, task_age) as running:
+            assert bench.watch.needs_confirmation(running) is is_late
+            bench.now += 1
+            assert bench.watch.needs_confirmation(running), "the event loop was blocked before it began"
+
+    asyncio.run(scenario())

@@ -1,6 +1,7 @@
 """Starting and stopping workers (spec 09 section 7.4)."""
 
 import asyncio
+import contextlib
 import threading
 from typing import Any
 
@@ -11,9 +12,10 @@ import littlehorse
 import littlehorse.worker
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import LHErrorType, PollTaskResponse, TaskStatus
-from littlehorse.worker import LHTaskWorker
+from littlehorse.worker import LHTaskWorker, WorkerContext
 from tests.sdk.fake_server import TIMEOUT_SECONDS, FakeServer, config_for, scheduled, serving
 from tests.sdk.working import TEXT, greet, task_def, text, working
+from tests.wire.driver import eventually
 
 pytestmark = pytest.mark.usefixtures("transport")
 
@@ -52,41 +54,66 @@ def test_stop_drains(answers_half_close: bool, monkeypatch: pytest.MonkeyPatch) 
     asyncio.run(scenario())
 
 
-@pytest.mark.parametrize("kind", ["coroutine", "stubborn coroutine", "thread"])
+@pytest.mark.parametrize("kind", ["coroutine", "thread"])
 def test_stop_returns_unfinished_tasks(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """09/PY-37, 04/TW-55: after the drain timeout the attempt is reported as failed, so that it is retried at once."""
+    """09/PY-37, 04/TW-55a: after the drain timeout the function is cancelled, and then its task is handed back."""
     monkeypatch.setattr(littlehorse.worker, "DRAIN_TIMEOUT_SECONDS", 0.01)
-    monkeypatch.setattr(littlehorse.worker, "HAND_BACK_SECONDS", TIMEOUT_SECONDS if kind == "coroutine" else 1)
+    monkeypatch.setattr(littlehorse.worker, "HAND_BACK_SECONDS", TIMEOUT_SECONDS)
+    has_started = threading.Event()
+
+    async def endless(name: str) -> None:
+        has_started.set()
+        await asyncio.Event().wait()
+
+    def checking(name: str, context: WorkerContext) -> None:
+        has_started.set()
+        eventually(lambda: context.cancelled, "the function is cancelled")
+        raise InterruptedError
 
     async def scenario() -> None:
-        has_started, released = asyncio.Event(), threading.Event()
-        loop = asyncio.get_running_loop()
-
-        async def endless(name: str) -> str:
-            has_started.set()
-            while True:
-                try:
-                    await asyncio.Event().wait()
-                except asyncio.CancelledError:
-                    if kind == "coroutine" or released.is_set():
-                        raise
-
-        def blocking(name: str) -> str:
-            loop.call_soon_threadsafe(has_started.set)
-            released.wait(TIMEOUT_SECONDS)
-            return name
-
-        async with working(blocking if kind == "thread" else endless, task_def(TEXT)) as (server, worker):
+        async with working(checking if kind == "thread" else endless, task_def(TEXT)) as (server, _):
             await server.until(lambda: bool(server.waiting))
             server.deliver(scheduled(1, text("x"), attempt_number=2))
-            await has_started.wait()
-            worker.stop()
-            await server.until(lambda: bool(server.reports))
-            released.set()
+            await asyncio.to_thread(has_started.wait, TIMEOUT_SECONDS)
         (report,) = server.reports
         assert (report.status, report.attempt_number) == (TaskStatus.TASK_FAILED, 2)
         assert report.error.type == LHErrorType.INTERNAL_ERROR, "the server does not count such an attempt"
         assert "stopped before this task ended" in report.error.message
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("kind", ["stubborn coroutine", "thread", "failing thread"])
+def test_a_function_that_continues_is_not_handed_back(
+    kind: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """04/TW-55a: another worker would run it a second time. Its worker waits, and reports how it has ended."""
+    monkeypatch.setattr(littlehorse.worker, "DRAIN_TIMEOUT_SECONDS", 0.01)
+    has_started = threading.Event()
+
+    def blocking(name: str) -> str:
+        has_started.set()
+        eventually(lambda: "it did not stop" in caplog.text, "the worker waits")
+        if kind == "failing thread":
+            raise ConnectionError
+        return name
+
+    async def stubborn(name: str) -> str:
+        thread = asyncio.create_task(asyncio.to_thread(blocking, name))
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.shield(thread)
+        return await thread
+
+    async def scenario() -> None:
+        async with working(blocking if "thread" in kind else stubborn, task_def(TEXT)) as (server, _):
+            await server.until(lambda: bool(server.waiting))
+            server.deliver(scheduled(1, text("x")))
+            await asyncio.to_thread(has_started.wait, TIMEOUT_SECONDS)
+        (report,) = server.reports
+        if kind == "failing thread":
+            assert report.error.type == LHErrorType.TASK_ERROR
+        else:
+            assert report.output.str == "x"
 
     asyncio.run(scenario())
 

@@ -1,0 +1,130 @@
+"""Runs in a process of the pool, and executes the tasks that the worker sends through a pipe.
+
+For each task, the worker sends a request, and the process replies when it has imported the function. The worker then
+sends BEGIN or SKIP. After BEGIN, the process replies when the function has ended, and once more with the outcome.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import copyreg
+import multiprocessing
+import os
+import pickle
+import signal
+import sys
+import threading
+import traceback
+from collections.abc import Callable, Sequence
+from functools import partial
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Any
+
+from littlehorse.logs import current_task
+from littlehorse.model.object_id_pb2 import WfRunId
+from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
+from littlehorse.worker.calling.hooks import Hook, call_with_hooks
+
+BEGIN, SKIP = b"begin", b"skip"
+
+_PR_SET_PDEATHSIG = 1
+_OWN_FOLDER = str(Path(__file__).parent)
+
+
+def _message(name: str, data: bytes) -> Any:
+    """Parses a message from another process."""
+    return _MESSAGES[name].FromString(data)
+
+
+def _as_bytes(message: Any) -> tuple[Callable[[str, bytes], Any], tuple[str, bytes]]:
+    """Serializes a message for pickle, which cannot find its class by the name that protobuf gives it (PY-4)."""
+    return _message, (type(message).__name__, message.SerializeToString())
+
+
+_MESSAGES: dict[str, Any] = {"WfRunId": WfRunId, "VariableValue": VariableValue, "ScheduledTask": ScheduledTask}
+for _kind in _MESSAGES.values():
+    copyreg.pickle(_kind, _as_bytes)
+
+
+def pack_request(call: Callable[[], Any], hooks: Sequence[Hook], task: ScheduledTask) -> bytes:
+    """Returns the request for a call. The inputs of the task are omitted, because `call` contains them."""
+    ids = ScheduledTask(task_run_id=task.task_run_id, task_def_id=task.task_def_id, attempt_number=task.attempt_number)
+    return pickle.dumps(partial(_run, call, hooks, ids))
+
+
+def _run(call: Callable[[], Any], hooks: Sequence[Hook], task: ScheduledTask) -> Any:
+    current_task.set(task)
+    return call_with_hooks(hooks, task, call)
+
+
+def serve(pipe: Connection) -> None:
+    """Executes tasks until the worker ends."""
+    _end_with_worker()
+    if sys.platform != "win32":
+        os.setsid()  # so that the worker can kill the programs that a task has started, too
+    # Service managers signal all processes, but the worker decides when they end. Programs would inherit SIG_IGN.
+    for number in STOP_SIGNALS:
+        signal.signal(number, lambda number, frame: None)
+    isolate_forks(always=True)
+    with contextlib.suppress(EOFError, ConnectionError):  # the worker has ended
+        while True:
+            _serve_task(pipe)
+
+
+def _serve_task(pipe: Connection) -> None:
+    request = pipe.recv_bytes()
+    call, failure = _outcome(partial(pickle.loads, request))
+    pipe.send_bytes(b"")
+    if pipe.recv_bytes() == SKIP:
+        return
+    result, failure = _outcome(call) if failure is None else (None, failure)
+    pipe.send_bytes(b"")
+    for stream in (sys.stdout, sys.stderr):  # the process ends by SIGKILL
+        with contextlib.suppress(AttributeError, ValueError, OSError):  # it is missing or closed
+            stream.flush()
+    if failure is None:
+        packed, failure = _outcome(partial(pickle.dumps, (result, None, "")))
+    pipe.send_bytes(packed if failure is None else _pack_error(failure))
+
+
+def _outcome(call: Callable[[], Any]) -> tuple[Any, BaseException | None]:
+    """Returns the result or the exception of a call."""
+    try:
+        return call(), None
+    except BaseException as error:  # every exception belongs to the task
+        return None, error
+
+
+def _pack_error(error: BaseException) -> bytes:
+    """Returns an exception with its traceback from the function on. Replaces one that the worker could not unpickle."""
+    frames = error.__traceback__
+    while frames is not None and frames.tb_frame.f_code.co_filename.startswith(_OWN_FOLDER):
+        frames = frames.tb_next
+    text = "".join(traceback.format_exception(type(error), error, frames))
+    try:
+        packed = pickle.dumps((None, error, text))
+        pickle.loads(packed)
+    except Exception:  # exception classes can define their own pickling
+        replacement = RuntimeError(f"{type(error).__name__}: {error}")
+        replacement.__cause__ = error
+        return _pack_error(replacement)
+    return packed
+
+
+def _end_with_worker() -> None:
+    """Ends this process when the worker has ended, even by SIGKILL: its attempt will be given to another worker."""
+    worker = multiprocessing.parent_process()
+    assert worker is not None
+
+    def wait() -> None:
+        worker.join()
+        os._exit(1)
+
+    threading.Thread(target=wait, name="lh-worker-watch", daemon=True).start()
+    if sys.platform == "linux":  # the thread cannot run while a function holds the interpreter's lock
+        import ctypes
+
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)

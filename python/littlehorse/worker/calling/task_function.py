@@ -1,0 +1,127 @@
+"""Calls the function of a task where it belongs: in the event loop, in a thread or in a process."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import inspect
+import types
+from collections.abc import Awaitable, Callable, Generator, Sequence
+from concurrent.futures import Executor
+from functools import partial
+from inspect import Parameter
+from typing import TYPE_CHECKING, Any
+
+from littlehorse.worker.attempt import AttemptCancelled, RunningAttempt
+from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_hooks
+
+if TYPE_CHECKING:
+    from littlehorse.worker.calling.processes import ProcessPool
+
+
+class TaskFunction:
+    """A function with its hooks. `processes` is the pool in which it runs, if any."""
+
+    def __init__(
+        self,
+        function: Callable[..., Any],
+        parameters: list[Parameter],
+        hooks: Sequence[Hook] = (),
+        processes: ProcessPool | None = None,
+    ) -> None:
+        self.is_coroutine_function = is_coroutine_function(function)
+        names = [parameter.name for parameter in parameters if parameter.kind is Parameter.KEYWORD_ONLY]
+        self._function = partial(_call_with_keywords, function, names) if names else function
+        self._processes = processes
+        # Under a decorator without `async`, only the wrapper of a coroutine function runs in a thread.
+        wraps_coroutine = processes is None and is_coroutine_function(inspect.unwrap(function))
+        self._loop_hooks = hooks if self.is_coroutine_function or wraps_coroutine else ()
+        self._plain_hooks = () if self._loop_hooks else hooks
+
+    def call(self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt) -> Awaitable[Any]:
+        """Calls the function, unless its attempt is cancelled before: that raises AttemptCancelled."""
+        if self._loop_hooks:
+            return await_with_hooks(self._loop_hooks, attempt.task, partial(self._call, arguments, threads, attempt))
+        return self._call(arguments, threads, attempt)
+
+    async def _call(self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt) -> Any:
+        work = attempt.work
+        try:
+            if self.is_coroutine_function:
+                if attempt.is_overdue():
+                    await attempt.confirm()
+                attempt.begin()
+                return await _within_lease(self._function(*arguments), attempt)
+            attempt.work = None  # cancelling the wait would leave the function running
+            loop, variables = asyncio.get_running_loop(), contextvars.copy_context()
+            result = await loop.run_in_executor(
+                threads(), variables.run, self._call_in_thread, arguments, attempt, loop
+            )
+            if not inspect.isawaitable(result):
+                return result
+            if inspect.iscoroutine(result) and attempt.must_stop():
+                result.close()
+                raise AttemptCancelled
+            attempt.work = work
+            return await _within_lease(result, attempt)
+        finally:
+            attempt.work = None  # a function that has ended must not be handed back because its hooks were interrupted
+
+    def _call_in_thread(self, arguments: list[Any], attempt: RunningAttempt, loop: asyncio.AbstractEventLoop) -> Any:
+        call = partial(_call_plain, self._function, arguments)
+        if self._processes is not None:
+            return self._processes.call(call, self._plain_hooks, attempt, loop)
+        attempt.begin()
+        attempt.is_in_thread = True
+        try:
+            return call_with_hooks(self._plain_hooks, attempt.task, call) if self._plain_hooks else call()
+        finally:
+            attempt.is_in_thread = False
+
+
+@types.coroutine
+def _within_lease(awaitable: Awaitable[Any], attempt: RunningAttempt) -> Generator[Any, None, Any]:
+    """Awaits a function, but resumes it only while its lease lasts.
+
+    After the event loop was blocked or the process was paused, a timer would cancel the function too late.
+    """
+    steps = awaitable.__await__() if hasattr(awaitable, "__await__") else iter(awaitable)  # type: ignore[call-overload]
+    thrown: BaseException | None = None
+    while True:
+        try:
+            awaited = next(steps) if thrown is None else steps.throw(thrown)
+        except StopIteration as stop:
+            return stop.value
+        thrown = None
+        try:
+            yield awaited
+            if attempt.cancellation is None and attempt.is_overdue():
+                yield from attempt.confirm().__await__()
+        except GeneratorExit:
+            steps.close()
+            raise
+        except BaseException as error:  # the function gets it at its `await`
+            thrown = error
+
+
+def _call_plain(function: Callable[..., Any], arguments: list[Any]) -> Any:
+    """Calls a plain function. Converts StopIteration to RuntimeError, as coroutines do.
+
+    A Future rejects a StopIteration, so awaiting it would never end.
+    """
+    try:
+        return function(*arguments)
+    except StopIteration as error:
+        raise RuntimeError("the task function raised StopIteration") from error
+
+
+def _call_with_keywords(function: Callable[..., Any], names: list[str], *arguments: Any) -> Any:
+    """Calls a function whose last parameters are keyword-only and have these names."""
+    return function(*arguments[: -len(names)], **dict(zip(names, arguments[-len(names) :], strict=True)))
+
+
+def is_coroutine_function(function: Callable[..., Any]) -> bool:
+    """Returns whether calling the object returns a coroutine. This includes objects with an `async def __call__`."""
+    while isinstance(function, partial):
+        function = function.func
+    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)

@@ -1,0 +1,64 @@
+"""Returns unfinished attempts to the server, and ends the repetition of a task that is returned again and again."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+import grpc
+
+import littlehorse.worker as settings  # read at use, so that tests can patch them
+from littlehorse.logs import Log
+from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
+from littlehorse.model.service_pb2 import ReportTaskRun
+from littlehorse.model.task_run_pb2 import TaskRun
+from littlehorse.worker.attempt import Cancellation, RunningAttempt
+from littlehorse.worker.failover import UNREACHABLE_CODES
+from littlehorse.worker.reports import new_report, set_error
+
+_log = Log("worker.connection", former="LHConnection")
+
+_PREFIX = "The worker handed the task back, because "
+_AFTER_STOP = _PREFIX + Cancellation.STOPPED.value
+
+
+def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
+    """Returns the report of an attempt whose function was interrupted or never called; None if none is needed.
+
+    The server schedules another attempt at once, without using up a retry. It recognizes such a report by the type of
+    its error (04/TW-55a). Older servers treat it as a failure, because the contract has no other way to return a task.
+    """
+    reason = attempt.cancellation or attempt.expiry_reason()
+    what = "was cancelled" if attempt.has_begun else "was not called"
+    _log.about(attempt.task).warning("the function %s, because %s", what, reason.value)
+    if reason is Cancellation.ENDED and attempt.has_begun:
+        return None
+    cause = "it could not begin before its timeout" if reason is Cancellation.ENDED else reason.value
+    report = new_report(attempt.task)
+    set_error(report, TaskStatus.TASK_FAILED, LHErrorType.INTERNAL_ERROR, _PREFIX + cause)
+    return report
+
+
+async def limit_hand_backs(
+    attempt: RunningAttempt, report: ReportTaskRun, read: Callable[[], Awaitable[TaskRun]]
+) -> ReportTaskRun:
+    """Returns the report of `report_of_cancelled`, or a failure if the task was handed back too often (04/TW-55c).
+
+    `read` returns the TaskRun. Raises its error if no server is available.
+    """
+    count = report.attempt_number
+    if count < settings.HAND_BACKS_MAX or report.error.message == _AFTER_STOP:
+        return report
+    try:
+        errors = [each.error for each in (await read()).attempts]
+        count = sum(error.type == LHErrorType.INTERNAL_ERROR and error.message != _AFTER_STOP for error in errors)
+    except grpc.RpcError as error:  # without the right to read runs, all earlier attempts count
+        if error.code() in UNREACHABLE_CODES:
+            raise
+    if count < settings.HAND_BACKS_MAX:
+        return report
+    cause = report.error.message.removeprefix(_PREFIX)
+    text = f"The task was handed back too often, this time because {cause}"
+    _log.about(attempt.task).error("%s. The attempt counts as failed", text)
+    failure = new_report(attempt.task)
+    set_error(failure, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, text)
+    return failure
