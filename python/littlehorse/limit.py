@@ -64,6 +64,8 @@ class Limit:
             raise ValueError(f"running is {self.running}: with less than 1, nothing could ever start")
         if self.when_full not in get_args(WhenFull):
             raise ValueError(f"when_full is {self.when_full!r}: it must be one of {', '.join(get_args(WhenFull))}")
+        if isinstance(self.priority, float):
+            raise ValueError(f"priority is {self.priority!r}: it must be a whole number, or the name of an input")
         message = admin.Limit(
             name=self.name,
             task=_task_def(self.task),

@@ -7,6 +7,7 @@ use prost::Message;
 use crate::{
     internal,
     key::{self, IndexKind},
+    limits::run_start,
     pb::{self, variable_value::Value},
     run::{
         Run, TreeRecord,
@@ -116,8 +117,8 @@ pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let id_text = key::path(&id).join("_");
     of_events(run, &id_text, &mut entries);
     match &run.kind {
-        TreeRecord::Run => {}
-        TreeRecord::EarlyEvents => return entries,
+        TreeRecord::Run if !run_start::is_undecided(run) => {}
+        TreeRecord::Run | TreeRecord::EarlyEvents => return entries,
         TreeRecord::CorrelationKey(correlation) => {
             entries.extend(correlation.event.iter().flat_map(|event| of_correlated(run, event)));
             return entries;

@@ -4,7 +4,10 @@
 //! Each batch is stamped with the machine version of the server that wrote it. Each method here selects between two
 //! behaviours. A method, and the older behaviour, can be removed once no log is old enough to need it.
 
-use crate::Stamp;
+use crate::{
+    Stamp,
+    mutants::{self, Mutant},
+};
 
 /// The behaviour of the machine that applies to a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -169,6 +172,40 @@ impl MachineVersion {
     /// Returns whether limits can be defined. Before version 8, they had no effect.
     pub fn knows_limits(self) -> bool {
         self.0 >= 8
+    }
+
+    /// Returns whether each value is a key of its own for limits, and a missing one is none. Before version 9, its text
+    /// was the key, which was empty for collections and missing values (04/L-9).
+    pub fn separates_limit_keys(self) -> bool {
+        self.0 >= 9
+    }
+
+    /// Returns whether a permit pool drops the holder and the value of work that has ended. Before version 9, it kept
+    /// them for the period of its starts (04/L-9).
+    pub fn forgets_limit_keys(self) -> bool {
+        self.0 >= 9 && !mutants::is_on(Mutant::LimitKeyOutlivesErasure)
+    }
+
+    /// Returns whether priorities keep their fractions. Before version 9, they were truncated (04/L-2).
+    pub fn keeps_priority_fractions(self) -> bool {
+        self.0 >= 9 && !mutants::is_on(Mutant::PriorityTruncated)
+    }
+
+    /// Returns whether limits count work that began before them. Before version 9, the command for it was rejected as
+    /// unknown (04/L-10).
+    pub fn counts_running_work(self) -> bool {
+        self.0 >= 9
+    }
+
+    /// Returns whether the ancestors that a rescue revives need permits. Before version 9, they did not (04/L-7).
+    pub fn limits_rescued_ancestors(self) -> bool {
+        self.0 >= 9 && !mutants::is_on(Mutant::ParentRescuedWithoutPermit)
+    }
+
+    /// Returns whether limits that refuse runs are asked first, while clients cannot see the run. Before version 9, a run
+    /// could be refused after it had waited or replaced another one (04/L-11).
+    pub fn refuses_unseen_runs_only(self) -> bool {
+        self.0 >= 9 && !mutants::is_on(Mutant::VisibleRunRefused)
     }
 
     /// Returns whether a value may have three megabytes, and is stored once per run if it is large. Before version 8, one

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import re
 from collections.abc import Iterable
 from typing import get_args
 
@@ -97,6 +98,8 @@ def put(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     priority: int | str | None = arguments.priority
     with contextlib.suppress(ValueError, TypeError):
         priority = int(arguments.priority)
+    if isinstance(priority, str) and re.fullmatch(r"[-+]?\d*\.\d+", priority):
+        raise CliError("A constant priority is a whole number. An input or a variable may have fractions.", exit_code=2)
     definition = LimitDefinition(
         arguments.name,
         task=arguments.task,
@@ -113,16 +116,16 @@ def put(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     except ValueError as error:
         raise CliError(f"{error}.", exit_code=2) from error
     reply: Limit = connection.call_admin("PutLimit", limit)
-    return CommandResult(reply, [_table([reply])], "It applies now, also to what waits already.")
+    return CommandResult(reply, [_table([reply])], _counting([reply]) or "It applies now, also to what waits already.")
 
 
 def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetLimit or ListLimits."""
     if arguments.name is not None:
         limit: Limit = connection.call_admin("GetLimit", GetLimitRequest(name=arguments.name))
-        return CommandResult(limit, [_table([limit])])
+        return CommandResult(limit, [_table([limit])], _counting([limit]))
     found: ListLimitsResponse = connection.call_admin("ListLimits", ListLimitsRequest())
-    return CommandResult(found, [_table(found.limits)])
+    return CommandResult(found, [_table(found.limits)], _counting(found.limits))
 
 
 def list_use(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -132,18 +135,25 @@ def list_use(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     if arguments.name:
         limit: Limit = connection.call_admin("GetLimit", GetLimitRequest(name=arguments.name))
         rows = [[use.value, str(use.running), str(use.starts), str(use.waiting)] for use in found.uses]
-        return CommandResult(found, [Table([limit.by.upper() or "VALUE", "RUNNING", "STARTED", "WAITING"], rows)])
+        table = Table([limit.by.upper() or "VALUE", "RUNNING", "STARTED", "WAITING"], rows)
+        return CommandResult(found, [table], _counting([limit]))
     limits: ListLimitsResponse = connection.call_admin("ListLimits", ListLimitsRequest())
     uses = {use.limit: use for use in found.uses}
     unused = [LimitUse(limit=limit.name) for limit in limits.limits if limit.name not in uses and has_numbers(limit)]
     rows = [[use.limit, str(use.running), str(use.starts), str(use.waiting)] for use in [*found.uses, *unused]]
-    return CommandResult(found, [Table(["NAME", "RUNNING", "STARTED", "WAITING"], rows)])
+    return CommandResult(found, [Table(["NAME", "RUNNING", "STARTED", "WAITING"], rows)], _counting(limits.limits))
 
 
 def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls DeleteLimit."""
     reply = connection.call_admin("DeleteLimit", DeleteLimitRequest(name=arguments.name))
     return CommandResult(reply, [], f"Deleted limit {arguments.name}. What waited because of it continues.")
+
+
+def _counting(limits: Iterable[Limit]) -> str:
+    """Returns a note if the server is still counting for one of the limits."""
+    names = ", ".join(limit.name for limit in limits if limit.is_counting)
+    return names and f"The server is still counting what began before {names}. New work waits until it has finished."
 
 
 def _table(limits: Iterable[Limit]) -> Table:

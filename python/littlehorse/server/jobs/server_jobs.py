@@ -7,6 +7,7 @@ from collections.abc import Callable
 from littlehorse.server.jobs.bulk_jobs import BulkJobRunner
 from littlehorse.server.jobs.erased_data import ErasedDataRemover
 from littlehorse.server.jobs.job_thread import JobThread
+from littlehorse.server.jobs.limit_counter import LimitCounter
 from littlehorse.server.jobs.repairs import RepairRunner
 from littlehorse.server.jobs.webhooks import WebhookSender
 from littlehorse.server.notifications.notifier import Notifier
@@ -29,6 +30,7 @@ def create_jobs(
         JobThread("webhooks", webhooks.step, leads_metadata),
         JobThread("notifications", notifier.step, leads_metadata),
         JobThread("slots", slot_mover.step, leads_metadata, is_urgent=True),
+        JobThread("limits", LimitCounter(services).step, leads_metadata, is_urgent=True),
         # Each server compacts its own files.
         JobThread("erased-data", erased_data.step, lambda: True),
     ]

@@ -5,7 +5,9 @@ They are administrative RPCs. The right to change a TaskDef or WfSpec includes t
 
 from __future__ import annotations
 
+import logging
 import re
+import time
 from collections.abc import Iterable
 from typing import Any
 
@@ -32,10 +34,15 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
-from littlehorse.server.errors import invalid, not_found
+from littlehorse.server.errors import RpcError, invalid, not_found
+from littlehorse.server.jobs.limit_counter import CountState, LimitCount
 from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.services import Call, Services
 
+logger = logging.getLogger(__name__)
+
+COUNT_SECONDS = 2.0
+"""How long PutLimit counts earlier work before it leaves the rest to the job."""
 STARTS_MAX = 100_000
 """Most starts in a period. The server remembers each of them until its period is over."""
 PERIOD_MS_MAX = 366 * 24 * 3_600_000
@@ -43,10 +50,15 @@ NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
 def put(services: Services, call: Call, request: Limit) -> Limit:
-    """Creates or replaces a limit (04/L-1). INVALID_ARGUMENT if it is ambiguous, or could have no effect."""
+    """Creates or replaces a limit (04/L-1). INVALID_ARGUMENT if it is ambiguous, or could have no effect.
+
+    The response has `is_counting` if the server has not counted all work yet that began before the limit (04/L-10).
+    """
+    key = services.definitions.key(Kind.LIMIT, call.tenant, request.name)
 
     def evaluate() -> MetadataChange[Limit]:
-        change = MetadataChange(request)
+        limit = Limit()
+        change = MetadataChange(limit)
         _expect_right(services, call, request, change)
         if not NAME.fullmatch(request.name):
             raise invalid(
@@ -55,25 +67,65 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
             )
         _check(request, _subject(services, call, request))
         before = services.definitions.get(Kind.LIMIT, call.tenant, request.name)
+        former = Limit() if before is None else Limit.FromString(before.value)
         if before is not None:
-            _expect_right(services, call, Limit.FromString(before.value), change)
+            _expect_right(services, call, former, change)
         _expect_single(services, call, request, change)
-        key = services.definitions.key(Kind.LIMIT, call.tenant, request.name)
-        change.put(key, request.SerializeToString(deterministic=True), before)
+        limit.CopyFrom(request)
+        limit.has_hashed_keys, limit.is_counting = True, _needs_count(former, request)
+        if limit != former:
+            change.put(key, limit.SerializeToString(deterministic=True), before)
         return change
 
-    return services.definitions.change(evaluate)
+    limit = services.definitions.change(evaluate)
+    if limit.is_counting:
+        limit.is_counting = not _count(services, key)
+    return _public(limit)
+
+
+def _needs_count(former: Limit, limit: Limit) -> bool:
+    """Returns whether work may lack a permit of the changed limit, or request its permits in another order now."""
+
+    def scope(limit: Limit) -> tuple[object, ...]:
+        return limit.task, limit.workflow, limit.by, limit.when_full == Limit.REFUSE, has_numbers(limit)
+
+    return has_numbers(limit) and (former.is_counting or not former.has_hashed_keys or scope(former) != scope(limit))
+
+
+def _count(services: Services, key: bytes) -> bool:
+    """Counts the work of a limit for a short time; returns whether that was enough. The job continues otherwise."""
+    until = time.monotonic() + COUNT_SECONDS
+    try:
+        entry = services.engine.meta_get(key)
+        if entry is None or not Limit.FromString(entry[1]).is_counting:
+            return True
+        count = LimitCount(services, key, *entry)
+        while (state := count.step()) is CountState.CONTINUES and time.monotonic() < until:
+            pass
+        if state is CountState.ENDED:
+            return True
+    except RpcError as error:
+        # The limit is stored, so the call has succeeded.
+        logger.info("the count for a limit is interrupted, and continues later: %s", error)
+    services.wake_jobs()
+    return False
+
+
+def _public(limit: Limit) -> Limit:
+    """Removes what only the server needs from a stored limit."""
+    limit.ClearField("has_hashed_keys")
+    return limit
 
 
 def get(services: Services, call: Call, request: GetLimitRequest) -> Limit:
     """Returns a limit, or NOT_FOUND."""
-    return Limit.FromString(_stored(services, call, request.name).value)
+    return _public(Limit.FromString(_stored(services, call, request.name).value))
 
 
 def list_all(services: Services, call: Call, _request: ListLimitsRequest) -> ListLimitsResponse:
     """Returns the limits of the tenant by name."""
     stored = services.definitions.all(Kind.LIMIT, call.tenant)
-    return ListLimitsResponse(limits=[Limit.FromString(limit.value) for limit in stored])
+    return ListLimitsResponse(limits=[_public(Limit.FromString(limit.value)) for limit in stored])
 
 
 def delete(services: Services, call: Call, request: DeleteLimitRequest) -> Empty:

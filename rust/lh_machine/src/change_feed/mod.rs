@@ -21,6 +21,7 @@ use crate::{
         changes::{Change, change::Record},
     },
     key::{self, MetaKind},
+    limits::run_start,
     pb::{self, output_topic_record::Payload},
     read::response_size::shorten_longest,
     run::{Run, timestamp},
@@ -54,8 +55,11 @@ struct PreviousRun {
 impl ChangeTracker {
     /// Tracks a run that a command takes out of the cache.
     pub fn track_run(&mut self, run: &mut Run) {
-        run.nodes.start_tracking();
-        run.variables.start_tracking();
+        // Once it is admitted, all of an undecided run is new.
+        if !run_start::is_undecided(run) {
+            run.nodes.start_tracking();
+            run.variables.start_tracking();
+        }
         run.events.start_tracking();
         self.runs
             .entry(run.key.clone())
@@ -76,7 +80,7 @@ impl ChangeTracker {
 impl PreviousRun {
     fn of(run: &Run) -> Self {
         Self {
-            status: (!run.is_auxiliary()).then_some(run.wf_run.status),
+            status: (!run.is_auxiliary() && !run_start::is_undecided(run)).then_some(run.wf_run.status),
             workflow_event_counts: run
                 .events
                 .counts()
@@ -140,7 +144,7 @@ pub(crate) fn finish_command(state: &mut State, stamp: &Stamp, tenant: &str, rep
         // Deletions are not recorded (07/T-4).
         let Some(run) = state.with_events_mut(run_key) else { continue };
         let changed = run_changes::RunChanges::of(run, &before.nodes);
-        if tracked.is_changed {
+        if tracked.is_changed && !run_start::is_undecided(run) {
             changed.record(run, &tracked.previous, stamp.now_ms, &mut changes);
         }
     }

@@ -92,6 +92,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::ImportTrees(command) => command,
         Kind::ReleaseTrees(command) => command,
         Kind::InstallDefinitions(command) => command,
+        Kind::CountWork(command) => command,
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{self, PermitDecision, receive_message::Message},
     key,
-    limits::{Requester, attempt, permit_pools, run_start},
+    limits::{Requester, attempt, delayed_rescue, permit_pools, run_start},
     missing_records::ancestor_records,
     mutants::{self, Mutant},
     outbox, pb,
@@ -43,6 +43,8 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
         Message::RequestPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::UsePermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::ReturnPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
+        Message::CountPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
+        Message::ContinueRescue(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
     }
 }
 
@@ -123,6 +125,11 @@ impl CommandBehavior for internal::ReceiveMessage {
             Some(Message::RequestPermit(message)) => permit_pools::on_request(state, stamp, tenant, message, effects),
             Some(Message::UsePermit(message)) => permit_pools::on_use(state, stamp, tenant, message, effects),
             Some(Message::ReturnPermit(message)) => permit_pools::on_return(state, stamp, tenant, message, effects),
+            Some(Message::CountPermit(message)) => permit_pools::on_count(state, stamp, tenant, message, effects),
+            Some(Message::ContinueRescue(message)) => {
+                let Some(id) = &message.wf_run_id else { return Ok(Reply::Done) };
+                delayed_rescue::on_parent_decided(state, stamp, tenant, id, effects);
+            }
             Some(Message::PermitDecision(message)) => match message.holder.as_ref().map(Requester::of_holder) {
                 Some(Requester::Attempt { .. }) => attempt::on_granted(state, stamp, tenant, message, effects),
                 _ => {

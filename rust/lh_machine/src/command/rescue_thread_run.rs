@@ -6,11 +6,10 @@ use crate::{
     Effects, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{RescuedThread, deadline::Kind},
-    key,
-    limits::run_start,
+    limits::delayed_rescue,
     missing_records::ancestor_records,
     pb::{self, LhStatus, node_run::NodeType, wait_for_threads_run::WaitingThreadStatus},
-    run::{NodeRunRef, Run, advance, edge, finish, halt, handler, is_terminal},
+    run::{NodeRunRef, Run, advance, edge, halt, handler, is_terminal, related_runs::RelatedRuns},
     state::Context,
 };
 
@@ -31,10 +30,15 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
         let mut run = stop_wf_run::take(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
         let mut context = state.context_with_ancestors(tenant, &run.id(), stamp, effects);
         let (thread_run_number, skip_current_node) = (self.thread_run_number, self.skip_current_node);
-        let rescued = RescuedThread { thread_run_number, skip_current_node };
-        let is_delayed =
-            check(&run, thread_run_number).is_ok() && run_start::delay_rescue(&mut run, rescued, &mut context);
-        let outcome = if is_delayed { Ok(run.clone()) } else { rescue(&run, rescued, &mut context) };
+        let rescued = RescuedThread { thread_run_number, skip_current_node, ..Default::default() };
+        let delayed = if context.machine_version.limits_rescued_ancestors() {
+            delayed_rescue::delay(&run, &rescued, &mut context)
+        } else {
+            let is_delayed = check(&run, thread_run_number).is_ok()
+                && delayed_rescue::delay_without_ancestors(&mut run, &rescued, &mut context);
+            Ok(is_delayed.then(|| run.clone()))
+        };
+        let outcome = delayed.transpose().unwrap_or_else(|| rescue(&run, &rescued, &mut context));
         match outcome {
             Ok(rescued) => {
                 let run = advance::advance(rescued, &mut context);
@@ -53,20 +57,12 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
     }
 }
 
-/// Rescues a thread of a run that has waited for its permits. If that has become impossible, the run ends again.
-pub(crate) fn continue_rescue(mut run: Box<Run>, rescued: RescuedThread, context: &mut Context<'_>) -> Box<Run> {
-    run.wf_run.set_status(LhStatus::Error);
-    rescue(&run, rescued, context).unwrap_or_else(|_| {
-        finish::end_run(&mut run, LhStatus::Error, context);
-        run
-    })
-}
-
 fn failed_precondition(message: impl Into<String>) -> Rejection {
     Rejection::new(RejectionCode::FailedPrecondition, message)
 }
 
-fn check(run: &Run, number: i32) -> Result<(), Rejection> {
+/// Checks that a thread can be rescued (03/E-730).
+pub(crate) fn check(run: &Run, number: i32) -> Result<(), Rejection> {
     let Some(thread) = run.thread_index(number).map(|index| &run.wf_run.thread_runs[index]) else {
         return Err(failed_precondition(format!("Thread {number} is no longer active.")));
     };
@@ -111,18 +107,15 @@ fn is_handled_by(run: &Run, number: i32, waiting: &pb::ThreadRun) -> bool {
 /// Returns a copy of the run in which the thread, and the parents that failed because of it, retry their
 /// nodes. Parents enter their nodes first: only the arrival of the thread itself can queue tasks, so that
 /// a failure leaves no queue entries.
-fn rescue(run: &Run, rescued_thread: RescuedThread, context: &mut Context<'_>) -> Result<Box<Run>, Rejection> {
-    let RescuedThread { thread_run_number: number, skip_current_node: skip } = rescued_thread;
+pub(crate) fn rescue(run: &Run, request: &RescuedThread, context: &mut Context<'_>) -> Result<Box<Run>, Rejection> {
+    let RescuedThread { thread_run_number: number, skip_current_node: skip, is_alone, .. } = *request;
     check(run, number)?;
     let mut rescued = Box::new(run.clone());
-    let mut failed_threads = vec![number];
-    while let Some(parent) = failed_threads.last().and_then(|last| failed_because_of(run, *last)) {
-        failed_threads.push(parent);
-    }
+    let failed_threads = failed_threads(run, number);
     for number in &failed_threads {
         revive(&mut rescued, *number);
     }
-    let above = if failed_threads.contains(&0) { rescue_waiting_parent(run, context)? } else { None };
+    let above = if failed_threads.contains(&0) && !is_alone { rescue_waiting_parent(run, context)? } else { None };
     for thread in failed_threads.into_iter().rev() {
         let could_not = |message: &str| failed_precondition(format!("Could not rescue threadRun: {message}"));
         let Some(node_ref) = rescued.current_node_ref(thread) else { continue };
@@ -139,32 +132,54 @@ fn rescue(run: &Run, rescued_thread: RescuedThread, context: &mut Context<'_>) -
     Ok(rescued)
 }
 
-/// Rescues the thread of the parent WfRun that waits for this run, if there is one. That must be possible (03/E-736).
+/// Rescues the thread of the parent WfRun that waits for this run, if there is one.
 fn rescue_waiting_parent(run: &Run, context: &mut Context<'_>) -> Result<Option<Box<Run>>, Rejection> {
-    let id = run.id();
-    let waiting = match context.related_runs.parent(&run.tenant, &id) {
-        Some(parent) => parent.children.get(&id.id).and_then(|child| child.waiting),
-        None => None,
-    };
-    let Some(waiting) = waiting.filter(|_| run.wf_run.parent_trigger.is_some()) else { return Ok(None) };
-    let Some(parent) =
-        id.parent_wf_run_id.as_deref().and_then(|id| context.related_runs.take(&key::run(&run.tenant, id)))
-    else {
-        return Ok(None);
-    };
-    let outcome = rescue_waiting(&parent, NodeRunRef::new(waiting.thread_run_number, waiting.position), context);
+    let Some((parent, thread_run_number)) = waiting_parent(run, &context.related_runs)? else { return Ok(None) };
+    let parent_key = parent.key.clone();
+    let Some(parent) = context.related_runs.take(&parent_key) else { return Ok(None) };
+    let outcome = rescue(&parent, &RescuedThread { thread_run_number, ..Default::default() }, context);
     context.related_runs.add_ancestor(parent);
     outcome.map(Some)
 }
 
-fn rescue_waiting(parent: &Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> Result<Box<Run>, Rejection> {
+/// Returns the parent WfRun and its thread that waits for this run, if there is one. Its rescue must be possible
+/// (03/E-736).
+fn waiting_parent<'a>(run: &Run, related_runs: &'a RelatedRuns) -> Result<Option<(&'a Run, i32)>, Rejection> {
+    let id = run.id();
+    let parent = related_runs.parent(&run.tenant, &id).filter(|_| run.wf_run.parent_trigger.is_some());
+    let found = parent.and_then(|parent| Some((parent, parent.children.get(&id.id)?.waiting?)));
+    let Some((parent, waiting)) = found else { return Ok(None) };
+    let node_ref = NodeRunRef::new(waiting.thread_run_number, waiting.position);
     let failure = parent.node_run(node_ref).and_then(|node_run| node_run.failures.last());
     if failure.is_some_and(|failure| failure.was_properly_handled)
         || parent.current_node_ref(node_ref.thread) != Some(node_ref)
     {
         return Err(failed_precondition("The failure of the WfRun was handled by its parent WfRun."));
     }
-    rescue(parent, RescuedThread { thread_run_number: node_ref.thread, skip_current_node: false }, context)
+    check(parent, node_ref.thread)?;
+    Ok(Some((parent, node_ref.thread)))
+}
+
+/// Returns the ancestors that the rescue of a thread includes, the parent first, each with its thread that has failed.
+pub(crate) fn failed_ancestors<'a>(
+    run: &Run,
+    number: i32,
+    related_runs: &'a RelatedRuns,
+) -> Result<Vec<(&'a Run, i32)>, Rejection> {
+    let mut ancestors = Vec::new();
+    let mut below = (run, number);
+    while failed_threads(below.0, below.1).contains(&0)
+        && let Some(above) = waiting_parent(below.0, related_runs)?
+    {
+        ancestors.push(above);
+        below = above;
+    }
+    Ok(ancestors)
+}
+
+/// Returns a thread, followed by the threads above it that have failed because of it.
+fn failed_threads(run: &Run, number: i32) -> Vec<i32> {
+    std::iter::successors(Some(number), |below| failed_because_of(run, *below)).collect()
 }
 
 /// Returns the parent, if it failed at a node that waits for its children because one of them failed (03/E-735).

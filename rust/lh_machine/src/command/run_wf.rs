@@ -1,8 +1,11 @@
 //! Executes RunWf: starts a WfRun and advances it within the same command (spec 03 section 2).
 
 use crate::{
-    Effects, Rejection, RejectionCode, Reply, Stamp, State,
-    command::{AdmissionClass, AdvancedRun, CommandBehavior, CommandProperties, delete_wf_run, scheduled_wf_run},
+    Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
+    command::{
+        AdmissionClass, AdvancedRun, CommandBehavior, CommandProperties, auxiliary_record, delete_wf_run,
+        scheduled_wf_run,
+    },
     internal, key,
     limits::run_start,
     missing_records::ancestor_records,
@@ -11,7 +14,7 @@ use crate::{
     pb,
     read::response_size::fit,
     request_size,
-    run::{Run, advance, events, related_runs, start},
+    run::{Run, early_events, events, related_runs, start},
     spec::CompiledWfSpec,
 };
 use std::sync::Arc;
@@ -73,7 +76,7 @@ impl CommandBehavior for internal::RunWf {
         let thread_name = run.spec.wf_spec.entrypoint_thread_name.clone();
         start::start_thread(&mut run, &thread_name, pb::ThreadType::Entrypoint, None, values, &mut context);
         run_start::schedule(&mut run, Some(self), &mut context);
-        let run = advance::advance(run, &mut context);
+        let run = run_start::advance_unless_undecided(run, &mut context);
         let wf_run = Box::new(fit(run.wf_run.clone()));
         let reply = match run_start::may_be_refused_by(&run, &context) {
             Some(limit) => Reply::RequestedWfRun { wf_run, limit },
@@ -92,7 +95,21 @@ pub(super) fn delete_refused(state: &mut State, stamp: &Stamp, run: Box<Run>, po
         internal::RunWf { schedule_id: limits.schedule_id, scheduled_ms: limits.scheduled_ms, ..Default::default() };
     let refused = Rejection::new(RejectionCode::FailedPrecondition, run_start::refusal(pool));
     scheduled_wf_run::send_refusal(state, &run.tenant, &command, refused, effects);
+    let (tenant, id, mut posted) =
+        (run.tenant.clone(), run.id(), Vec::from_iter(run.events.external_events().cloned()));
     delete_wf_run::delete(state, stamp, run, delete_wf_run::FIRST, effects);
+    if posted.is_empty() || !MachineVersion::from_stamp(stamp).refuses_unseen_runs_only() {
+        return;
+    }
+    // Events that were posted in advance remain for the next start with this id (05/E-19).
+    early_events::record(state, &tenant, &id, true);
+    let mut record = Box::new(events::auxiliary_run(&tenant, &id, state.take_deleted(&key::run(&tenant, &id))));
+    posted.sort_by_key(|posted| posted.sequence);
+    for event in posted.into_iter().filter_map(|posted| posted.event) {
+        let (name, _) = event.id.as_ref().map(events::names).unwrap_or_default();
+        events::post(&mut record, event, &state.definitions.external_event_def(&tenant, &name).unwrap_or_default());
+    }
+    auxiliary_record::put_back_or_delete(state, stamp, record, effects);
 }
 
 fn check(
@@ -117,7 +134,13 @@ fn check(
         .ok_or_else(|| Rejection::not_found(format!("Couldn't find specified WfSpec {}.", request.wf_spec_name)))?;
     let run_id = pb::WfRunId { id, parent_wf_run_id: request.parent_wf_run_id.clone().map(Box::new) };
     require_depth(&run_id)?;
-    if state.has_run(&key::run(tenant, &run_id)) && !mutants::is_on(Mutant::StartTwice) {
+    let run_key = key::run(tenant, &run_id);
+    if state.run(&run_key).is_some_and(run_start::is_undecided) {
+        // The server repeats the command.
+        let text = format!("A limit has not decided yet whether an earlier start of WfRun {} is refused.", run_id.id);
+        return Err(Rejection::new(RejectionCode::Unavailable, text));
+    }
+    if state.has_run(&run_key) && !mutants::is_on(Mutant::StartTwice) {
         return Err(Rejection::new(
             RejectionCode::AlreadyExists,
             format!("WfRun with id {} already exists!", run_id.id),

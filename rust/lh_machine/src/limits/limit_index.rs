@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::{admin::Limit, key};
+use crate::{MachineVersion, admin::Limit, key};
 
 /// A limit as the shards of runs store it.
 #[derive(Debug, Default)]
@@ -15,6 +15,18 @@ pub struct DefinedLimit {
     pub uid: u64,
     /// The definition.
     pub limit: Limit,
+}
+
+impl DefinedLimit {
+    /// Returns whether its pools are named after digests of values.
+    pub fn hashes_keys(&self, version: MachineVersion) -> bool {
+        self.has_hashed_keys && !self.by.is_empty() && version.separates_limit_keys()
+    }
+
+    /// Returns the name of its pool for a key.
+    pub fn pool(&self, key_name: &str) -> String {
+        format!("{}/{}/{key_name}", self.name, self.by)
+    }
 }
 
 impl Deref for DefinedLimit {

@@ -8,10 +8,30 @@
 //! ```
 //!
 //! An attempt without a limit goes to its queue at once, and a run without one starts at once. `permits.rs` requests the
-//! permits of both, and `work_order.rs` orders both queues and pools.
+//! permits of both, `limit_key.rs` names their pools, and `work_order.rs` orders both queues and pools. A rescue waits
+//! for permits in `delayed_rescue.rs`.
+//!
+//! # Work that began before its limit
+//!
+//! Runs may be in the store only, so the machine cannot find them. The server (`jobs/limit_counter.py`) stores a new limit,
+//! or one with another subject, `by` or `when_full`, in three steps:
+//!
+//! 1. It stores the limit with `is_counting` and `has_hashed_keys`. Its pools accept requests, but decide none.
+//! 2. Once all shards have that definition, it proposes `CountWork` (`count_work.rs`) for each run of the WfSpec that has
+//!    not ended, or each run with a running task of the TaskDef. The command is harmless for any other run, and when it is
+//!    repeated. The work gets its permits without asking (`counting.rs`).
+//! 3. Once their messages have arrived, it stores the limit without `is_counting`. Timers that are due at once let the
+//!    pools decide.
+//!
+//! A limit without `has_hashed_keys` is one of an older release. It keeps the keys of machine version 8 until the server
+//! has passed it through the same steps.
 
 pub mod attempt;
+mod count_work;
+pub mod counting;
+pub mod delayed_rescue;
 mod limit_index;
+pub mod limit_key;
 mod permit_pool;
 pub mod permit_pools;
 pub mod permits;
@@ -23,4 +43,4 @@ pub use limit_index::{ApplicableLimits, DefinedLimit, LimitIndex};
 pub use permit_pool::{GRANTS_MAX, PoolUse};
 pub use permit_pools::PermitPools;
 pub use requester::Requester;
-pub use work_order::WorkOrder;
+pub use work_order::{Priority, WorkOrder};

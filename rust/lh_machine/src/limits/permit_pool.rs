@@ -11,12 +11,13 @@ use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
 use super::WorkOrder;
 use crate::{
+    MachineVersion, Stamp,
     admin::{Limit, limit::WhenFull},
-    internal::{PermitHolder, PermitRecord, RequestPermit, permit_decision::Kind},
+    internal::{CountPermit, PermitHolder, PermitRecord, RequestPermit, permit_decision::Kind},
     mutants::{self, Mutant},
 };
 
-/// Maximum number of permits that one command grants. A timer that is due at once grants the next ones.
+/// Maximum number of holders that one command grants, refuses or replaces. A timer that is due at once continues.
 pub const GRANTS_MAX: usize = 256;
 
 /// One of so many grants goes to the holder that has waited longest, whatever its place: nothing waits forever.
@@ -42,7 +43,14 @@ pub struct PermitPool {
     starts: BTreeSet<(i64, u64)>,
     /// Permits of deleted runs that are returned at a fixed time, and sequence.
     held_until: BTreeSet<(i64, u64)>,
-    /// The holder that has come since the last call of [`PermitPool::decide`], and may be refused.
+    /// Waiting runs that are refused unless they get a permit at once.
+    refusable: BTreeSet<u64>,
+    /// Holders that a newer run may replace, the oldest first: start of work that was running already, and sequence.
+    replaceable: BTreeSet<(i64, u64)>,
+    /// Number of them that wait.
+    replacing: usize,
+    /// The holder that has come since the last call of [`PermitPool::decide`]. Before machine version 9, it is the one
+    /// that may be refused.
     newest: Option<u64>,
     /// Due time of the timer that is armed for the pool; 0 = none.
     pub armed_ms: i64,
@@ -120,6 +128,17 @@ impl PermitPool {
         Some(self.work_order.count_before(self.records.get(&sequence)?.order.as_ref(), sequence))
     }
 
+    /// Returns the value of the key as this holder shows it, or else any holder; `None` if all have ended.
+    pub fn label(&self, holder: Option<&PermitHolder>) -> Option<&str> {
+        let own = holder.and_then(|holder| self.by_holder.get(&hash(holder)));
+        self.records.get(own.or_else(|| self.by_holder.values().next())?)?.label.as_deref()
+    }
+
+    /// Returns the times of the starts that count.
+    pub fn starts_ms(&self) -> Vec<i64> {
+        self.starts.iter().map(|(started_ms, _)| *started_ms).collect()
+    }
+
     /// Returns since when the first holder has waited, in ms since the epoch.
     pub fn waiting_since_ms(&self) -> Option<i64> {
         Some(self.records.get(self.waiting.first()?)?.requested_ms)
@@ -138,17 +157,36 @@ impl PermitPool {
         }
         let mut order = if request.is_returned { Some(request.order.unwrap_or_default()) } else { request.order };
         if let Some(order) = &mut order {
-            let first = self.work_order.first_round(order.priority).filter(|_| request.is_returned);
+            let first = self.work_order.first_round(order).filter(|_| request.is_returned);
             order.round =
                 first.map_or_else(|| self.work_order.next_round(order, sequence), |first| first.saturating_sub(1));
         }
-        let holder = request.holder.clone();
-        let mut record = PermitRecord { holder, order, requested_ms: now_ms, ..PermitRecord::default() };
+        let (holder, label, may_be_refused) = (request.holder.clone(), request.label.clone(), request.may_be_refused);
+        let mut record =
+            PermitRecord { holder, order, label, may_be_refused, requested_ms: now_ms, ..Default::default() };
         record.is_returned = is_run(&record) && request.is_returned;
         self.newest = Some(sequence).filter(|_| is_run(&record) && !request.is_returned);
         self.by_holder.insert(key, sequence);
         self.insert(sequence, record);
         self.changed.insert(sequence);
+    }
+
+    /// Adds work that the pool has not granted, whatever its limit allows.
+    pub fn add_counted(&mut self, message: &CountPermit, now_ms: i64, mut next_sequence: impl FnMut() -> u64) {
+        // 0 means that it waits.
+        let granted = PermitRecord { granted_ms: now_ms.max(1), ..PermitRecord::default() };
+        if let Some(holder) = &message.holder {
+            if self.by_holder.contains_key(&hash(holder)) {
+                return;
+            }
+            let (holder, label, requested_ms) = (Some(holder.clone()), message.label.clone(), message.since_ms);
+            let (started_ms, was_running) = (NOT_COUNTED, true);
+            let record = PermitRecord { holder, label, requested_ms, started_ms, was_running, ..granted.clone() };
+            self.import(next_sequence(), record);
+        }
+        for started_ms in message.starts_ms.iter().copied().filter(|started_ms| *started_ms > 0) {
+            self.import(next_sequence(), PermitRecord { started_ms, has_ended: true, ..granted.clone() });
+        }
     }
 
     /// Records that a holder has started.
@@ -160,8 +198,12 @@ impl PermitPool {
 
     /// Takes a permit back, or the request for one. After a start, it still counts as one. `hold_ms` is the time for
     /// which a deleted run may still use it.
-    pub fn give_back(&mut self, holder: &PermitHolder, has_started: bool, hold_ms: i64, now_ms: i64) {
+    pub fn give_back(&mut self, holder: &PermitHolder, has_started: bool, hold_ms: i64, stamp: &Stamp) {
         let Some(sequence) = self.by_holder.get(&hash(holder)).copied() else { return };
+        let (now_ms, forgets) = (stamp.now_ms, MachineVersion::from_stamp(stamp).forgets_limit_keys());
+        if forgets {
+            self.by_holder.remove(&hash(holder));
+        }
         let hold_ms = if self.waiting.contains(&sequence) { 0 } else { hold_ms };
         self.change(sequence, |record| {
             if has_started && record.started_ms == 0 {
@@ -171,6 +213,9 @@ impl PermitPool {
             }
             record.held_until_ms = if hold_ms > 0 { now_ms.saturating_add(hold_ms) } else { 0 };
             record.has_ended = hold_ms <= 0;
+            if forgets {
+                (record.holder, record.label, record.order) = (None, None, None);
+            }
         });
         self.remove_if_unused(sequence);
     }
@@ -185,9 +230,14 @@ impl PermitPool {
 
     /// Grants permits to those that wait, as the limit allows, and applies it to what remains. `None` = there is no such
     /// limit any more.
-    pub fn decide(&mut self, limit: Option<&Limit>, now_ms: i64, seed: u64) -> PoolDecisions {
+    pub fn decide(&mut self, limit: Option<&Limit>, stamp: &Stamp) -> PoolDecisions {
+        let (now_ms, seed, version) = (stamp.now_ms, stamp.seed, MachineVersion::from_stamp(stamp));
         self.expire(limit, now_ms);
-        let newest = self.newest.take();
+        let newest = self.newest.take().filter(|_| !version.refuses_unseen_runs_only());
+        let period_ms = limit.map_or(0, |limit| limit.period_ms);
+        if limit.is_some_and(|limit| limit.is_counting) && version.counts_running_work() {
+            return PoolDecisions { holders: Vec::new(), next_ms: self.next_ms(period_ms) };
+        }
         let excess = u32::from(mutants::is_on(Mutant::PermitBeyondLimit));
         let running_max =
             limit.and_then(|limit| limit.running).map_or(usize::MAX, |max| max.saturating_add(excess) as usize);
@@ -211,6 +261,14 @@ impl PermitPool {
             let granted = self.records.get(&next).and_then(|record| record.holder.clone());
             decisions.holders.extend(granted.map(|holder| (holder, Kind::Granted)));
         }
+        // Whatever the limit says now: their callers wait for an answer.
+        while let Some(refused) = self.refusable.first().copied() {
+            if decisions.holders.len() == GRANTS_MAX {
+                decisions.next_ms = Some(now_ms);
+                return decisions;
+            }
+            decisions.holders.extend(self.remove(refused).map(|holder| (holder, Kind::Refused)));
+        }
         match limit.map(Limit::when_full) {
             Some(WhenFull::Refuse) => {
                 let refused = newest.filter(|sequence| self.waiting.contains(sequence));
@@ -218,31 +276,25 @@ impl PermitPool {
                 decisions.holders.extend(refused.map(|holder| (holder, Kind::Refused)));
             }
             Some(WhenFull::Replace) => {
-                let replaced = self.replace_oldest(running_max).into_iter();
-                decisions.holders.extend(replaced.map(|holder| (holder, Kind::Replaced)));
+                let count_max = if version.counts_running_work() { GRANTS_MAX } else { usize::MAX };
+                let replaced = self.replace_oldest(running_max, count_max);
+                decisions.next_ms = (replaced.len() == count_max).then_some(now_ms);
+                decisions.holders.extend(replaced.into_iter().map(|holder| (holder, Kind::Replaced)));
             }
             Some(WhenFull::Wait) | None => {}
         }
-        decisions.next_ms = self.next_ms(limit.map_or(0, |limit| limit.period_ms));
+        decisions.next_ms = decisions.next_ms.or_else(|| self.next_ms(period_ms));
         decisions
     }
 
-    /// Selects the oldest holders to be replaced, so that the newest `running_max` remain.
-    fn replace_oldest(&mut self, running_max: usize) -> Vec<PermitHolder> {
-        if self.waiting.is_empty() {
+    /// Selects up to `count_max` of the oldest holders to be replaced, so that the newest `running_max` remain.
+    fn replace_oldest(&mut self, running_max: usize, count_max: usize) -> Vec<PermitHolder> {
+        if self.replacing == 0 {
             return Vec::new();
         }
-        let only_waits = |sequence: &u64, record: &PermitRecord| record.is_returned && self.waiting.contains(sequence);
-        let remaining = self
-            .records
-            .iter()
-            .filter(|(sequence, record)| !record.has_ended && !record.is_replaced && !only_waits(sequence, record));
-        let remaining: Vec<u64> = remaining.map(|(sequence, _)| *sequence).collect();
-        if !remaining.iter().any(|sequence| self.waiting.contains(sequence)) {
-            return Vec::new();
-        }
-        let excess = remaining.len().saturating_sub(running_max);
-        let replaced = remaining.into_iter().take(excess).filter_map(|sequence| {
+        let excess = self.replaceable.len().saturating_sub(running_max).min(count_max);
+        let oldest: Vec<u64> = self.replaceable.iter().take(excess).map(|(_, sequence)| *sequence).collect();
+        let replaced = oldest.into_iter().filter_map(|sequence| {
             if self.waiting.contains(&sequence) {
                 return self.remove(sequence);
             }
@@ -331,9 +383,20 @@ impl PermitPool {
             };
         }
         let change = |number: &mut usize| *number = if is_added { *number + 1 } else { *number - 1 };
-        if record.granted_ms == 0 {
+        let is_waiting = record.granted_ms == 0;
+        if !(record.has_ended || record.is_replaced || record.is_returned && is_waiting) {
+            let since_ms = if record.was_running { record.requested_ms } else { i64::MAX };
+            set(&mut self.replaceable, (since_ms, sequence), is_added);
+            if is_waiting {
+                change(&mut self.replacing);
+            }
+        }
+        if is_waiting {
             if record.has_ended {
                 return;
+            }
+            if record.may_be_refused {
+                set(&mut self.refusable, sequence, is_added);
             }
             set(&mut self.waiting, sequence, is_added);
             match is_added {

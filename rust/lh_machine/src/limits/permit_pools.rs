@@ -6,20 +6,23 @@
 use std::collections::BTreeMap;
 
 use super::{
-    DefinedLimit,
+    DefinedLimit, limit_key,
     permit_pool::{PermitPool, PoolUse},
+    permits,
 };
 use crate::{
-    Effects, Stamp, State, TimerUpdate,
+    Effects, MachineVersion, Stamp, State, TimerUpdate,
     effects::PendingMessage,
     internal::{
-        PermitDecision, PermitRecord, RequestPermit, ReturnPermit, StoredRecord, UsePermit, receive_message::Message,
+        CountPermit, PermitDecision, PermitRecord, RequestPermit, ReturnPermit, StoredRecord, UsePermit,
+        receive_message::Message,
     },
     key::{self, MetaKind},
     pb,
     placement::{self, SlotTable},
     run::encoding::record,
     state::{CorruptRecord, decode},
+    value::types,
 };
 
 /// The pools of a shard, by tenant and name.
@@ -78,6 +81,13 @@ pub(crate) fn on_request(
     with_pool(state, stamp, tenant, &message.pool, effects, |pool| pool.request(sequence, message, stamp.now_ms));
 }
 
+/// Counts work that has not asked for a permit.
+pub(crate) fn on_count(state: &mut State, stamp: &Stamp, tenant: &str, message: &CountPermit, effects: &mut Effects) {
+    let mut pool = state.permit_pools.take(tenant, &message.pool).unwrap_or_default();
+    pool.add_counted(message, stamp.now_ms, || state.queues.next_sequence());
+    decide(state, stamp, tenant, &message.pool, pool, effects);
+}
+
 /// Counts the start of an attempt.
 pub(crate) fn on_use(state: &mut State, stamp: &Stamp, tenant: &str, message: &UsePermit, effects: &mut Effects) {
     let Some(holder) = &message.holder else { return };
@@ -88,7 +98,7 @@ pub(crate) fn on_use(state: &mut State, stamp: &Stamp, tenant: &str, message: &U
 pub(crate) fn on_return(state: &mut State, stamp: &Stamp, tenant: &str, message: &ReturnPermit, effects: &mut Effects) {
     let Some(holder) = &message.holder else { return };
     with_pool(state, stamp, tenant, &message.pool, effects, |pool| {
-        pool.give_back(holder, message.has_started, message.hold_ms, stamp.now_ms);
+        pool.give_back(holder, message.has_started, message.hold_ms, stamp);
     });
 }
 
@@ -112,8 +122,11 @@ pub(crate) fn on_limit_changed(state: &mut State, stamp: &Stamp, meta_key: &[u8]
     let Some((tenant, name)) = names else { return };
     let is_deleted = state.definitions.limits().get(meta_key).is_none();
     let prefix = format!("{name}/");
-    let pools: Vec<String> =
-        state.permit_pools.with_prefix(&tenant, &prefix).map(|(name, _)| name.to_owned()).collect();
+    // After counting, there may be a pool for each run.
+    let concerns_all = is_deleted || !MachineVersion::from_stamp(stamp).counts_running_work();
+    let is_concerned = |numbers: PoolUse| concerns_all || numbers.waiting > 0 || numbers.starts > 0;
+    let pools = state.permit_pools.with_prefix(&tenant, &prefix).filter(|(_, pool)| is_concerned(pool.numbers()));
+    let pools: Vec<String> = pools.map(|(name, _)| name.to_owned()).collect();
     for name in pools {
         let Some(mut pool) = state.permit_pools.take(&tenant, &name) else { continue };
         if is_deleted {
@@ -168,7 +181,7 @@ pub(crate) fn release(state: &mut State, key: &[u8], effects: &mut Effects) {
     put_back(state, &tenant, &name, pool);
 }
 
-/// Changes a pool, then grants what its limit allows, and stores the result.
+/// Changes a pool, then lets it decide.
 fn with_pool(
     state: &mut State,
     stamp: &Stamp,
@@ -179,8 +192,18 @@ fn with_pool(
 ) {
     let mut pool = state.permit_pools.take(tenant, name).unwrap_or_default();
     change(&mut pool);
-    let limit = limit_of(state, tenant, name);
-    let decisions = pool.decide(limit.as_deref().map(|limit| &limit.limit), stamp.now_ms, stamp.seed);
+    decide(state, stamp, tenant, name, pool, effects);
+}
+
+/// Grants what the limit of a pool allows, and stores the result.
+fn decide(state: &mut State, stamp: &Stamp, tenant: &str, name: &str, mut pool: PermitPool, effects: &mut Effects) {
+    let mut limit = limit_of(state, tenant, name);
+    if let Some(plain_name) = limit_key::plain_name_in(name)
+        && let Some(limit) = limit.take_if(|limit| limit.hashes_keys(MachineVersion::from_stamp(stamp)))
+    {
+        hand_over_starts(state, tenant, &limit, plain_name, &pool, effects);
+    }
+    let decisions = pool.decide(limit.as_deref().map(|limit| &limit.limit), stamp);
     let limit_uid = limit.map_or(0, |limit| limit.uid);
     for (holder, kind) in decisions.holders {
         let root = holder.wf_run_id.as_ref().map_or("", key::root_id);
@@ -198,6 +221,33 @@ fn with_pool(
         arm_timer(state, tenant, name, &mut pool, next_ms, effects);
     }
     put_back(state, tenant, name, pool);
+}
+
+/// Sends the starts in a pool of an older release to the pool that is named after the digest of the same value. The name
+/// lacks the type of the value, so the declared one applies.
+fn hand_over_starts(
+    state: &State,
+    tenant: &str,
+    limit: &DefinedLimit,
+    plain_name: &str,
+    pool: &PermitPool,
+    effects: &mut Effects,
+) {
+    if pool.numbers().starts == 0 {
+        return;
+    }
+    let of_input = state.definitions.task_def(tenant, &limit.task).and_then(|task_def| {
+        types::primitive_of(&types::var_def_type(task_def.input_vars.iter().find(|input| input.name == limit.by)?))
+    });
+    let kind = of_input.or_else(|| {
+        let spec = state.definitions.find_wf_spec(tenant, &limit.workflow, None, None)?;
+        types::primitive_of(spec.declared(&spec.wf_spec.entrypoint_thread_name, &limit.by)?)
+    });
+    // Values of other types had no pools of their own.
+    let Some(kind) = kind else { return };
+    let successor = limit.pool(&limit_key::hashed_name(limit_key::digest_of_plain_name(plain_name, kind)));
+    let message = CountPermit { pool: successor, starts_ms: pool.starts_ms(), ..Default::default() };
+    permits::send(tenant, vec![Message::CountPermit(message)], &state.slots, effects);
 }
 
 /// Returns the limit of a pool; `None` if it was deleted, or if it has other pools now.

@@ -5,9 +5,10 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{Requester, permit_pools::shard_of_pool, requester::attempt_holder};
+use super::{Requester, permit_pools::shard_of_pool, requester::attempt_holder, run_start};
 use crate::{
     Effects,
+    admin::limit::WhenFull,
     effects::PendingMessage,
     internal::{
         HeldPermit, PermitDecision, RequestPermit, ReturnPermit, TaskState, UsePermit, receive_message::Message,
@@ -39,7 +40,7 @@ pub fn request_missing(
     let mut missing = None;
     for permit in needed {
         let held = unneeded.iter().position(|held| held.pool == permit.pool);
-        let is_outdated = |held: &HeldPermit| held.is_granted && held.limit_uid != permit.limit_uid;
+        let is_outdated = |held: &HeldPermit| held.is_granted && held.limit_uid != permit.limit.uid;
         match held.filter(|at| !is_outdated(&unneeded[*at])) {
             Some(at) => usable.push(unneeded.remove(at)),
             None => {
@@ -52,12 +53,21 @@ pub fn request_missing(
         }
     }
     let mut messages: Vec<_> = unneeded.into_iter().filter_map(|held| return_message(run, requester, held)).collect();
-    if let Some(HeldPermit { pool, .. }) = missing {
-        // Unique also if the run moves to another shard.
-        let number = xxh3_64_with_seed(&context.queues.next_sequence().to_le_bytes(), context.seed);
+    if let Some(permit) = missing {
+        let (pool, label, number) = (permit.pool, permit.label, next_number(context));
+        let may_be_refused = permit.limit.when_full() == WhenFull::Refuse
+            && context.machine_version.refuses_unseen_runs_only()
+            && run_start::may_be_refused(run, context.machine_version);
         usable.push(HeldPermit { pool: pool.clone(), number, ..Default::default() });
         let holder = requester.holder(run, number);
-        messages.push(Message::RequestPermit(RequestPermit { pool, holder, order, is_returned }));
+        messages.push(Message::RequestPermit(RequestPermit {
+            pool,
+            holder,
+            order,
+            is_returned,
+            label,
+            may_be_refused,
+        }));
     }
     let has_all = usable.iter().all(|held| held.is_granted);
     if let Some(state) = requester.state_mut(run) {
@@ -65,6 +75,11 @@ pub fn request_missing(
     }
     send(&run.tenant, messages, context.slots, context.effects);
     has_all
+}
+
+/// Returns the number of a new request. It is unique also if the run moves to another shard.
+pub(super) fn next_number(context: &mut Context<'_>) -> u64 {
+    xxh3_64_with_seed(&context.queues.next_sequence().to_le_bytes(), context.seed)
 }
 
 fn return_message(run: &Run, requester: Requester<'_>, held: HeldPermit) -> Option<Message> {
@@ -133,6 +148,7 @@ pub fn send(tenant: &str, messages: Vec<Message>, slots: &SlotTable, effects: &m
             Message::RequestPermit(message) => &message.pool,
             Message::UsePermit(message) => &message.pool,
             Message::ReturnPermit(message) => &message.pool,
+            Message::CountPermit(message) => &message.pool,
             _ => unreachable!("only these messages are for pools"),
         };
         let target_shard = shard_of_pool(tenant, pool, slots);

@@ -1,11 +1,16 @@
 //! Describes what needs permits, and has a place among those that wait: an attempt, or a run.
 
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+use prost::Message;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::ApplicableLimits;
+use super::{
+    ApplicableLimits, DefinedLimit,
+    limit_key::{self, LimitKey},
+};
 use crate::{
-    admin::Limit,
-    internal::{HeldPermit, LimitState, PermitHolder, QueueOrder},
+    MachineVersion,
+    admin::{Limit, limit::WhenFull},
+    internal::{LimitState, PermitHolder, QueueOrder},
     node::task,
     pb::{self, VariableValue, variable_value::Value},
     run::{NodeRunRef, Run, TaskRunRef, VariableRef},
@@ -13,14 +18,19 @@ use crate::{
     value::convert,
 };
 
-/// Maximum length of a value in the name of a pool, in bytes. A longer one is replaced by its start and its hash.
-const KEY_BYTES_MAX: usize = 128;
-
-/// First letter of a value in the name of a pool that clients must not see. It is replaced by its hash.
-const MASKED: char = '\0';
-
 /// Thread whose state contains that of the run's limits, and whose variables limits of workflows refer to.
 pub(super) const MAIN_THREAD: i32 = 0;
+
+/// A permit that a requester needs.
+#[derive(Debug)]
+pub struct NeededPermit<'a> {
+    /// The limit that requires it.
+    pub limit: &'a DefinedLimit,
+    /// Name of the pool: limit, input or variable, key.
+    pub pool: String,
+    /// The value as clients may see it, if the name has its digest.
+    pub label: Option<String>,
+}
 
 /// What needs permits.
 #[derive(Clone, Copy, Debug)]
@@ -56,12 +66,20 @@ impl<'a> Requester<'a> {
     }
 
     /// Returns the permits that it needs from the limits to which the condition applies, in the order of the requests.
-    pub fn needed_permits(self, run: &Run, context: &Context<'_>, applies: impl Fn(&Limit) -> bool) -> Vec<HeldPermit> {
+    pub fn needed_permits<'b>(
+        self,
+        run: &Run,
+        context: &Context<'b>,
+        applies: impl Fn(&Limit) -> bool,
+    ) -> Vec<NeededPermit<'b>> {
         let limits = self.limits(run, context).into_iter().flat_map(ApplicableLimits::with_permits);
-        let needed = limits.filter(|limit| applies(limit));
+        let limits = limits.filter(|limit| applies(limit));
+        let mut needed: Vec<_> = limits.filter_map(|limit| self.permit(run, limit, context.machine_version)).collect();
+        if context.machine_version.refuses_unseen_runs_only() {
+            // A run is refused before it waits for another limit, or replaces another run.
+            needed.sort_by_key(|permit| permit.limit.when_full() != WhenFull::Refuse);
+        }
         needed
-            .map(|limit| HeldPermit { pool: self.pool_name(run, limit), limit_uid: limit.uid, ..Default::default() })
-            .collect()
     }
 
     /// Returns its state; `None` = it has never been limited.
@@ -97,31 +115,36 @@ impl<'a> Requester<'a> {
         if by_priority.is_none() && fair_by.is_none() {
             return None;
         }
-        let priority = by_priority.map_or(0, |limit| {
-            let value = || self.value(run, limit, &limit.priority_by).map_or(0, |(value, _)| number_of(value));
-            limit.priority.unwrap_or_else(value)
+        let (priority, rest) = by_priority.map_or((0, 0.0), |limit| match limit.priority {
+            Some(constant) => (constant, 0.0),
+            None => self.value(run, limit, &limit.priority_by).map_or((0, 0.0), |(value, _)| priority_of(value)),
         });
-        let fair_key = fair_by.map_or(0, |limit| {
-            let text = self.value(run, limit, &limit.fair_by).and_then(|(value, _)| convert::to_text(value).ok());
-            // 0 means that there is no key.
-            xxh3_64(text.unwrap_or_default().as_bytes()).max(1)
-        });
-        Some(QueueOrder { priority, fair_key, round: 0 })
+        let priority_rest = if context.machine_version.keeps_priority_fractions() { rest } else { 0.0 };
+        // 0 means that there is no key.
+        let fair_key = fair_by.map_or(0, |limit| self.fair_key(run, limit, context.machine_version).max(1));
+        Some(QueueOrder { priority, priority_rest, fair_key, round: 0 })
     }
 
-    /// Returns the name of the pool from which it needs a permit: limit, input or variable, value.
-    fn pool_name(self, run: &Run, limit: &Limit) -> String {
+    /// Returns the hash of the value that takes turns with others. Without a value, the requester has turns of its own.
+    fn fair_key(self, run: &Run, limit: &Limit, version: MachineVersion) -> u64 {
+        let value = self.value(run, limit, &limit.fair_by).map(|(value, _)| value);
+        if !version.separates_limit_keys() {
+            return xxh3_64(value.and_then(|value| convert::to_text(value).ok()).unwrap_or_default().as_bytes());
+        }
+        let own = || xxh3_64(&self.holder(run, 0).unwrap_or_default().encode_to_vec());
+        LimitKey::of(value, true).map_or_else(own, |key| key.digest as u64)
+    }
+
+    /// Returns the permit that it needs from a limit. Without a value, it shares its numbers with nothing and needs none.
+    fn permit<'b>(self, run: &Run, limit: &'b DefinedLimit, version: MachineVersion) -> Option<NeededPermit<'b>> {
         let (value, is_masked) = self.value(run, limit, &limit.by).unzip();
-        let text = value.and_then(|value| convert::to_text(value).ok()).unwrap_or_default();
-        let shown = if is_masked == Some(true) {
-            format!("{MASKED}{:032x}", xxh3_128(text.as_bytes()))
-        } else if text.len() > KEY_BYTES_MAX {
-            let start = text.floor_char_boundary(KEY_BYTES_MAX / 2);
-            format!("{}… {:032x}", &text[..start], xxh3_128(text.as_bytes()))
+        let (name, label) = if limit.hashes_keys(version) {
+            let key = LimitKey::of(value, is_masked == Some(true))?;
+            (limit_key::hashed_name(key.digest), Some(key.label))
         } else {
-            text
+            (limit_key::plain_name(value, is_masked == Some(true)), None)
         };
-        format!("{}/{}/{shown}", limit.name, limit.by)
+        Some(NeededPermit { limit, pool: limit.pool(&name), label })
     }
 
     /// Returns the value that a limit refers to, and whether it is masked: that of a variable of the run, or, for the
@@ -157,19 +180,17 @@ pub(crate) fn attempt_holder(task_run: &pb::TaskRun, number: u64, at: TaskRunRef
     }
 }
 
-/// Returns the value in the name of a pool as clients may see it.
-pub fn shown_value(pool: &str) -> &str {
-    let value = pool.splitn(3, '/').nth(2).unwrap_or_default();
-    if value.starts_with(MASKED) { "*****" } else { value }
-}
-
-/// Returns a priority. Values that are no number count as 0.
-fn number_of(value: &VariableValue) -> i64 {
+/// Returns the whole part of a priority, and its rest. Values that are no number count as 0.
+fn priority_of(value: &VariableValue) -> (i64, f64) {
     match &value.value {
-        Some(Value::Int(number)) => *number,
-        // A cast from float to integer saturates.
-        Some(Value::Double(number)) => *number as i64,
-        Some(Value::Bool(is_urgent)) => i64::from(*is_urgent),
-        _ => 0,
+        Some(Value::Int(number)) => (*number, 0.0),
+        Some(Value::Double(number)) if !number.is_nan() => match convert::truncate(*number) {
+            // 2^63 is the next double after the highest integer.
+            i64::MAX => (i64::MAX, *number - i64::MAX as f64 + 1.0),
+            i64::MIN => (i64::MIN, *number - i64::MIN as f64),
+            whole => (whole, number.fract()),
+        },
+        Some(Value::Bool(is_urgent)) => (i64::from(*is_urgent), 0.0),
+        _ => (0, 0.0),
     }
 }

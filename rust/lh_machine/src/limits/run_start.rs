@@ -1,19 +1,21 @@
 //! Applies limits to the start of a run: it is STARTING until it has all permits, and returns them when it has ended.
 //!
-//! The pool may also refuse the run, or end an older one in its favour (`Limit.when_full`).
+//! The pool may also refuse the run, or end an older one in its favour (`Limit.when_full`). A refusal deletes the run,
+//! so it is *undecided* until it has passed the limits that refuse, which it asks first: no read or search finds it, and a
+//! second start with its id is repeated later. A command that changes it anyway has seen it, and it waits instead of being
+//! refused (04/L-11).
 
-use super::{Requester, permits, requester::MAIN_THREAD};
+use super::{Requester, delayed_rescue, permits, requester::MAIN_THREAD};
 use crate::{
-    Effects, Stamp, State,
+    Effects, MachineVersion, Stamp, State,
     admin::limit::WhenFull,
-    command::rescue_thread_run,
     internal::{
-        HeldPermit, LimitState, PermitDecision, PermitHolder, RescuedThread, ReturnPermit, RunLimits, RunWf,
-        permit_decision::Kind, receive_message::Message,
+        HeldPermit, LimitState, PermitDecision, PermitHolder, ReturnPermit, RunLimits, RunWf, permit_decision::Kind,
+        receive_message::Message,
     },
     key,
     pb::{Failure, LhStatus, ThreadRun},
-    run::{Run, advance, failure, halt},
+    run::{Run, advance, deadline, failure, halt},
     spec::CompiledWfSpec,
     state::Context,
 };
@@ -34,11 +36,14 @@ pub fn schedule(run: &mut Run, command: Option<&RunWf>, context: &mut Context<'_
     }
     let order = Requester::Run.order(run, context);
     let may_be_refused = !only_waits(run) && refusing_limit(run, context).is_some();
+    // A child that a node has started remains if it is refused.
+    let is_undecided = may_be_refused && command.is_some() && context.machine_version.refuses_unseen_runs_only();
     if let Some(thread) = run.threads.get_mut(&MAIN_THREAD) {
         let (schedule_id, scheduled_ms) =
             command.map(|it| (it.schedule_id.clone(), it.scheduled_ms)).unwrap_or_default();
         let state = Some(LimitState { order, ..Default::default() });
-        thread.limits = Some(Box::new(RunLimits { state, schedule_id, scheduled_ms, rescue: None, may_be_refused }));
+        let limits = RunLimits { state, schedule_id, scheduled_ms, may_be_refused, is_undecided, ..Default::default() };
+        thread.limits = Some(Box::new(limits));
     }
     if permits::request_missing(run, Requester::Run, only_waits(run), context) {
         return;
@@ -49,29 +54,49 @@ pub fn schedule(run: &mut Run, command: Option<&RunWf>, context: &mut Context<'_
     }
 }
 
-/// Returns whether the run is a rerun or is being rescued: it waits for each of its permits, whatever `when_full` says.
-fn only_waits(run: &Run) -> bool {
-    let limits = run.threads.get(&MAIN_THREAD).and_then(|thread| thread.limits.as_ref());
-    run.history.start.is_some() || limits.is_some_and(|limits| limits.rescue.is_some())
+fn limits(run: &Run) -> Option<&RunLimits> {
+    run.threads.get(&MAIN_THREAD)?.limits.as_deref()
 }
 
-/// Returns whether the rescue of a failed run must wait: its permits were returned, and are requested again. It is never
-/// refused.
-pub fn delay_rescue(run: &mut Run, rescued: RescuedThread, context: &mut Context<'_>) -> bool {
-    let has_ended = run.wf_run.status() == LhStatus::Error;
-    if !is_waiting(run) && (!has_ended || permits::request_missing(run, Requester::Run, true, context)) {
-        return false;
-    }
-    run.wf_run.set_status(LhStatus::Starting);
-    if let Some(limits) = run.threads.get_mut(&MAIN_THREAD).and_then(|thread| thread.limits.as_mut()) {
-        limits.rescue = Some(rescued);
-    }
-    true
+/// Returns what limits mean for the run, mutably; `None` = it has never been limited.
+pub(super) fn limits_mut(run: &mut Run) -> Option<&mut RunLimits> {
+    run.threads.get_mut(&MAIN_THREAD)?.limits.as_deref_mut()
+}
+
+/// Returns whether the run is a rerun or is being rescued: it waits for each of its permits, whatever `when_full` says.
+fn only_waits(run: &Run) -> bool {
+    run.history.start.is_some() || limits(run).is_some_and(|limits| !limits.rescues.is_empty())
 }
 
 /// Returns whether the run waits for a permit: none of its threads is advanced meanwhile.
 pub fn is_waiting(run: &Run) -> bool {
-    Requester::Run.state(run).is_some_and(|state| state.permits.iter().any(|held| !held.is_granted))
+    limits(run).is_some_and(|limits| limits.awaits_parent || awaited_permit(limits).is_some())
+}
+
+/// Returns the permit that a run has requested and not got.
+pub fn awaited_permit(limits: &RunLimits) -> Option<&HeldPermit> {
+    limits.state.as_ref()?.permits.iter().find(|held| !held.is_granted)
+}
+
+/// Returns whether clients cannot see the run yet, because a limit may refuse it.
+pub fn is_undecided(run: &Run) -> bool {
+    limits(run).is_some_and(|limits| limits.is_undecided)
+}
+
+/// Lets clients see an undecided run. No limit refuses it from now on.
+pub fn admit(run: &mut Run) {
+    if let Some(limits) = limits_mut(run).filter(|limits| limits.is_undecided) {
+        (limits.is_undecided, limits.may_be_refused) = (false, false);
+    }
+}
+
+/// Advances a run on behalf of its limits. Advancing would admit an undecided run, which has nothing to execute.
+pub fn advance_unless_undecided(mut run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
+    if !is_undecided(&run) {
+        return advance::advance(run, context);
+    }
+    deadline::update_timer(&mut run, context);
+    run
 }
 
 /// Changes the first thread back to STARTING if it was stopped and resumed while the run waits.
@@ -94,12 +119,15 @@ pub fn may_be_refused_by(run: &Run, context: &Context<'_>) -> Option<String> {
 }
 
 fn refusing_limit(run: &Run, context: &Context<'_>) -> Option<String> {
-    let mut limits = Requester::Run.limits(run, context)?.with_permits();
-    limits.find(|limit| limit.when_full() == WhenFull::Refuse).map(|limit| limit.name.clone())
+    let needed = Requester::Run.needed_permits(run, context, |limit| limit.when_full() == WhenFull::Refuse);
+    needed.first().map(|permit| permit.limit.name.clone())
 }
 
 /// Returns the permits of a run that has ended or is being deleted.
 pub fn return_permits(run: &mut Run, context: &mut Context<'_>) {
+    if context.machine_version.limits_rescued_ancestors() {
+        delayed_rescue::abandon(run, context);
+    }
     if Requester::Run.state(run).is_none_or(|state| state.permits.is_empty()) {
         return;
     }
@@ -127,7 +155,7 @@ pub(crate) fn on_decision(
             start(state, stamp, run, message, effects);
             return None;
         }
-        Kind::Refused if !may_be_refused(&run) => {
+        Kind::Refused if !may_be_refused(&run, MachineVersion::from_stamp(stamp)) => {
             request_again(state, stamp, run, message, effects);
             return None;
         }
@@ -141,9 +169,10 @@ pub(crate) fn on_decision(
     None
 }
 
-fn may_be_refused(run: &Run) -> bool {
-    let limits = run.threads.get(&MAIN_THREAD).and_then(|thread| thread.limits.as_ref());
-    !only_waits(run) && limits.is_some_and(|limits| limits.may_be_refused)
+/// Returns whether a limit may still refuse the run.
+pub(super) fn may_be_refused(run: &Run, version: MachineVersion) -> bool {
+    let would_vanish = version.refuses_unseen_runs_only() && !is_undecided(run) && run.wf_run.parent_trigger.is_none();
+    !only_waits(run) && !would_vanish && limits(run).is_some_and(|limits| limits.may_be_refused)
 }
 
 /// Lets a run wait whose start was acknowledged before a limit began to refuse runs.
@@ -159,7 +188,8 @@ pub fn refusal(pool: &str) -> String {
     format!("The limit {} allows no further run at present.", limit_name(pool))
 }
 
-fn limit_name(pool: &str) -> &str {
+/// Returns the name of the limit that a pool belongs to.
+pub(super) fn limit_name(pool: &str) -> &str {
     pool.split('/').next().unwrap_or_default()
 }
 
@@ -170,22 +200,49 @@ fn start(state: &mut State, stamp: &Stamp, mut run: Box<Run>, message: &PermitDe
     continue_start(state, stamp, run, only_waits, effects);
 }
 
-/// Requests the next permit, or starts the run if it has all.
-fn continue_start(state: &mut State, stamp: &Stamp, mut run: Box<Run>, only_waits: bool, effects: &mut Effects) {
+fn continue_start(state: &mut State, stamp: &Stamp, run: Box<Run>, only_waits: bool, effects: &mut Effects) {
     let (tenant, id) = (run.tenant.clone(), run.id());
     let mut context = state.context_with_ancestors(&tenant, &id, stamp, effects);
-    if permits::request_missing(&mut run, Requester::Run, only_waits, &mut context) {
-        permits::on_started(&run, Requester::Run, &mut context);
-        let limits = run.threads.get_mut(&MAIN_THREAD).and_then(|thread| thread.limits.as_mut());
-        if let Some(rescued) = limits.and_then(|limits| limits.rescue.take()) {
-            run = rescue_thread_run::continue_rescue(run, rescued, &mut context);
-        } else if let Some(thread) = run.thread_mut(MAIN_THREAD).filter(|it| it.status() == LhStatus::Starting) {
-            thread.set_status(LhStatus::Running);
-        }
-    }
-    let run = advance::advance(run, &mut context);
+    let run = request_or_start(run, only_waits, &mut context);
+    let run = advance_unless_undecided(run, &mut context);
     let related_runs = context.related_runs;
     state.put_back(run, related_runs);
+}
+
+/// Lets a STARTING run request the permit that it needs now, or start if it has all. The caller advances it.
+pub(super) fn proceed(run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
+    let only_waits = only_waits(&run);
+    request_or_start(run, only_waits, context)
+}
+
+fn request_or_start(mut run: Box<Run>, only_waits: bool, context: &mut Context<'_>) -> Box<Run> {
+    if limits(&run).is_some_and(|limits| limits.awaits_parent) {
+        return run;
+    }
+    let has_all = permits::request_missing(&mut run, Requester::Run, only_waits, context);
+    if context.machine_version.refuses_unseen_runs_only() && !awaits_refusing_limit(&run, context) {
+        limits_mut(&mut run)
+            .into_iter()
+            .for_each(|limits| (limits.is_undecided, limits.may_be_refused) = (false, false));
+    }
+    if !has_all {
+        return run;
+    }
+    permits::on_started(&run, Requester::Run, context);
+    let rescues = limits_mut(&mut run).map(|limits| std::mem::take(&mut limits.rescues)).unwrap_or_default();
+    if !rescues.is_empty() {
+        return delayed_rescue::execute(run, rescues, context);
+    }
+    if let Some(thread) = run.thread_mut(MAIN_THREAD).filter(|it| it.status() == LhStatus::Starting) {
+        thread.set_status(LhStatus::Running);
+    }
+    run
+}
+
+fn awaits_refusing_limit(run: &Run, context: &Context<'_>) -> bool {
+    let Some(awaited) = limits(run).and_then(awaited_permit) else { return false };
+    let mut limits = Requester::Run.limits(run, context).into_iter().flat_map(|limits| limits.with_permits());
+    limits.any(|limit| limit.name == limit_name(&awaited.pool) && limit.when_full() == WhenFull::Refuse)
 }
 
 /// Takes the run that has or requests the permit; `None` = it has ended.

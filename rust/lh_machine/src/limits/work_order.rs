@@ -7,20 +7,47 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use crate::internal::QueueOrder;
 
+/// Time by which a level of priority precedes the next lower one when shards compare their queues: longer than any wait.
+const LEVEL_MS: f64 = (1_u64 << 42) as f64;
+
+/// Priority beyond which levels come ever closer, so that all of them fit into 64 bits.
+const LINEAR_MAX: f64 = (1 << 20) as f64;
+
+/// A priority, exactly ordered for integers and doubles: its whole part, and the bits of its rest in their numeric order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Priority(i64, i64);
+
+impl Priority {
+    /// Returns the priority of an entry.
+    pub fn of(order: &QueueOrder) -> Self {
+        let magnitude = order.priority_rest.abs().to_bits() as i64;
+        Self(order.priority, if order.priority_rest < 0.0 { -magnitude } else { magnitude })
+    }
+
+    /// Returns the time by which an entry precedes one with priority 0 when shards compare their queues, in ms.
+    pub fn advantage_ms(order: &QueueOrder) -> i64 {
+        let priority = order.priority as f64 + order.priority_rest;
+        let linear = (priority.abs().min(LINEAR_MAX) * LEVEL_MS) as i64;
+        let beyond = priority.abs().max(LINEAR_MAX).to_bits() - LINEAR_MAX.to_bits();
+        (linear + beyond as i64) * priority.signum() as i64
+    }
+}
+
 /// Position of an entry: priority, round, sequence. The lowest one is the next.
-type Rank = (Reverse<i64>, u64, u64);
+type Rank = (Reverse<Priority>, u64, u64);
 
 /// Order of the entries of one queue, which have ascending sequence numbers.
 #[derive(Debug, Default)]
 pub struct WorkOrder {
     ranks: BTreeSet<Rank>,
     /// Priority, key, round and sequence of the entries that have a key.
-    keyed: BTreeSet<(i64, u64, u64, u64)>,
+    keyed: BTreeSet<(Priority, u64, u64, u64)>,
 }
 
 /// Returns the position of an entry. One without an order has priority 0 and a round of its own.
 fn rank(order: Option<&QueueOrder>, sequence: u64) -> Rank {
-    order.map_or((Reverse(0), sequence, sequence), |order| (Reverse(order.priority), order.round, sequence))
+    let unordered = (Reverse(Priority::default()), sequence, sequence);
+    order.map_or(unordered, |order| (Reverse(Priority::of(order)), order.round, sequence))
 }
 
 impl WorkOrder {
@@ -37,14 +64,15 @@ impl WorkOrder {
         if order.fair_key == 0 {
             return sequence;
         }
-        let current = self.first_round(order.priority).unwrap_or(sequence);
-        let of_key = (order.priority, order.fair_key, 0, 0)..=(order.priority, order.fair_key, u64::MAX, u64::MAX);
+        let (current, priority) = (self.first_round(order).unwrap_or(sequence), Priority::of(order));
+        let of_key = (priority, order.fair_key, 0, 0)..=(priority, order.fair_key, u64::MAX, u64::MAX);
         let latest = self.keyed.range(of_key).next_back();
         latest.map_or(current, |(_, _, round, _)| current.max(round + 1))
     }
 
-    /// Returns the current round of the entries with this priority.
-    pub fn first_round(&self, priority: i64) -> Option<u64> {
+    /// Returns the current round of the entries with the priority of this one.
+    pub fn first_round(&self, order: &QueueOrder) -> Option<u64> {
+        let priority = Priority::of(order);
         let next = self.ranks.range((Reverse(priority), 0, 0)..).next();
         next.filter(|rank| rank.0 == Reverse(priority)).map(|rank| rank.1)
     }
@@ -53,7 +81,7 @@ impl WorkOrder {
     pub fn insert(&mut self, order: Option<&QueueOrder>, sequence: u64) {
         self.ranks.insert(rank(order, sequence));
         if let Some(order) = order.filter(|order| order.fair_key != 0) {
-            self.keyed.insert((order.priority, order.fair_key, order.round, sequence));
+            self.keyed.insert((Priority::of(order), order.fair_key, order.round, sequence));
         }
     }
 
@@ -61,7 +89,7 @@ impl WorkOrder {
     pub fn remove(&mut self, order: Option<&QueueOrder>, sequence: u64) {
         self.ranks.remove(&rank(order, sequence));
         if let Some(order) = order.filter(|order| order.fair_key != 0) {
-            self.keyed.remove(&(order.priority, order.fair_key, order.round, sequence));
+            self.keyed.remove(&(Priority::of(order), order.fair_key, order.round, sequence));
         }
     }
 
@@ -81,7 +109,7 @@ mod tests {
     use super::*;
 
     fn push(work_order: &mut WorkOrder, sequence: u64, priority: i64, fair_key: u64) -> QueueOrder {
-        let mut order = QueueOrder { priority, fair_key, round: 0 };
+        let mut order = QueueOrder { priority, fair_key, ..Default::default() };
         order.round = work_order.next_round(&order, sequence);
         work_order.insert(Some(&order), sequence);
         order

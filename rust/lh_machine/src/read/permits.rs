@@ -4,13 +4,19 @@ use std::cmp::Reverse;
 
 use prost::Message;
 
-use super::{FetchedRecords, ReadInterrupt, view::with_run};
+use super::{
+    FetchedRecords, ReadInterrupt,
+    view::{ReadView, with_any_run, with_run},
+};
 use crate::{
     State, admin,
     internal::{LimitRead, LimitState, LimitUseRead, RequestPermit, WaitingWork, limit_read::Kind},
     limits::{
-        PoolUse, permit_pools,
-        requester::{attempt_holder, run_holder, shown_value},
+        PoolUse,
+        limit_key::shown_value,
+        permit_pools,
+        requester::{attempt_holder, run_holder},
+        run_start,
     },
     run::TaskRunRef,
 };
@@ -31,7 +37,7 @@ pub(super) fn read(
 }
 
 /// Returns the request of the permit that a run or the last attempt of a TaskRun waits for, as an
-/// `internal.RequestPermit`; empty = it waits for none.
+/// `internal.RequestPermit`; empty = it waits for none. `is_returned` is set unless a limit may still refuse the run.
 fn awaited_permit(
     state: &State,
     tenant: &str,
@@ -39,19 +45,32 @@ fn awaited_permit(
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
     let id = work.wf_run_id.clone().unwrap_or_default();
-    with_run(state, tenant, &id, fetched, |view| {
+    let see = |view: ReadView<'_>| {
         let awaited = |state: &LimitState| state.permits.iter().find(|held| !held.is_granted).cloned();
         let found = match TaskRunRef::parse(&work.task_guid) {
-            None => view.limits.and_then(awaited).map(|held| (run_holder(&id, held.number), held)),
+            None => view
+                .limits
+                .and_then(run_start::awaited_permit)
+                .cloned()
+                .map(|held| (run_holder(&id, held.number), held)),
             Some(at) => view.nodes.get(&at.node_run).and_then(|record| {
                 let held = at.find_state(record)?.limits.as_deref().and_then(awaited)?;
                 Some((attempt_holder(at.find(record)?, held.number, at), held))
             }),
         };
-        let request =
-            found.map(|(holder, held)| RequestPermit { pool: held.pool, holder: Some(holder), ..Default::default() });
+        let is_returned = view.limits.is_none_or(|limits| !limits.may_be_refused);
+        let request = found.map(|(holder, held)| RequestPermit {
+            pool: held.pool,
+            holder: Some(holder),
+            is_returned,
+            ..Default::default()
+        });
         Ok(request.map(|request| request.encode_to_vec()).unwrap_or_default())
-    })
+    };
+    match work.includes_undecided {
+        true => with_any_run(state, tenant, &id, fetched, see),
+        false => with_run(state, tenant, &id, fetched, see),
+    }
 }
 
 /// Returns the place of a request in its pool, as an `admin.GetPermitWaitResponse`; empty = it does not wait any more.
@@ -59,12 +78,13 @@ fn permit_wait(state: &State, tenant: &str, request: &RequestPermit) -> Vec<u8> 
     let pool = state.permit_pools.get(tenant, &request.pool);
     let before = pool.and_then(|pool| pool.waiting_before(request.holder.as_ref()?));
     let Some((pool, before)) = pool.zip(before) else { return Vec::new() };
-    let running_max = permit_pools::limit_of(state, tenant, &request.pool).and_then(|limit| limit.running);
+    let limit = permit_pools::limit_of(state, tenant, &request.pool);
+    let (running_max, is_counting) = limit.map(|limit| (limit.running, limit.is_counting)).unwrap_or_default();
     let numbers = pool.numbers();
     let response = admin::GetPermitWaitResponse {
-        limit_use: Some(limit_use(&request.pool, numbers)),
+        limit_use: Some(limit_use(&request.pool, numbers, pool.label(request.holder.as_ref()))),
         before: before as i64,
-        waits_for_period: running_max.is_none_or(|running_max| numbers.running < running_max as usize),
+        waits_for_period: !is_counting && running_max.is_none_or(|running_max| numbers.running < running_max as usize),
     };
     response.encode_to_vec()
 }
@@ -74,7 +94,7 @@ fn permit_wait(state: &State, tenant: &str, request: &RequestPermit) -> Vec<u8> 
 fn limits_in_use(state: &State, tenant: &str, request: &LimitUseRead) -> Vec<u8> {
     let prefix = if request.limit.is_empty() { String::new() } else { format!("{}/", request.limit) };
     let pools = state.permit_pools.with_prefix(tenant, &prefix);
-    let uses = pools.map(|(name, pool)| limit_use(name, pool.numbers())).collect();
+    let uses = pools.map(|(name, pool)| limit_use(name, pool.numbers(), pool.label(None))).collect();
     admin::ListLimitUseResponse { uses: merge_uses(uses, request) }.encode_to_vec()
 }
 
@@ -103,11 +123,11 @@ pub fn merge_uses(uses: Vec<admin::LimitUse>, request: &LimitUseRead) -> Vec<adm
     merged
 }
 
-fn limit_use(pool: &str, numbers: PoolUse) -> admin::LimitUse {
+fn limit_use(pool: &str, numbers: PoolUse, label: Option<&str>) -> admin::LimitUse {
     let mut parts = pool.splitn(3, '/').map(str::to_owned);
     let (limit, by) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     let PoolUse { running, starts, waiting } = numbers;
-    let value = shown_value(pool).to_owned();
+    let value = shown_value(pool, label).to_owned();
     let [running, starts, waiting] = [running, starts, waiting].map(|number| number as i64);
     admin::LimitUse { limit, by, value, running, starts, waiting }
 }

@@ -4,9 +4,7 @@ use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap};
 
 use super::{FetchedRecords, ReadInterrupt};
 use crate::{
-    Rejection, RejectionCode, State, internal, key,
-    limits::Requester,
-    pb,
+    Rejection, RejectionCode, State, internal, key, pb,
     run::{
         NodeRunRef, Run,
         encoding::{large_values::is_referring, record},
@@ -26,7 +24,7 @@ pub(super) struct ReadView<'a> {
     pub(super) children: BTreeMap<&'a str, &'a internal::ChildRun>,
     pub(super) deadlines: &'a [internal::Deadline],
     /// What limits mean for the run itself.
-    pub(super) limits: Option<&'a internal::LimitState>,
+    pub(super) limits: Option<&'a internal::RunLimits>,
     /// ThreadRuns by number, created at the first use: nodes can wait for thousands.
     threads: OnceCell<BTreeMap<i32, &'a pb::ThreadRun>>,
 }
@@ -40,7 +38,7 @@ impl<'a> ReadView<'a> {
         let (archived, queued) = (record.archived.iter().collect(), record.queued.iter().collect());
         let variables = record.variables.iter().collect();
         let (deadlines, threads) = (record.deadlines.as_slice(), OnceCell::new());
-        let limits = record.threads.iter().find_map(|thread| thread.limits.as_ref()?.state.as_ref());
+        let limits = record.threads.iter().find_map(|thread| thread.limits.as_deref());
         Some(ReadView { state, wf_run, nodes, variables, archived, queued, children, deadlines, limits, threads })
     }
 
@@ -76,8 +74,22 @@ pub(crate) fn public_wf_run(run: &Run) -> pb::WfRun {
 }
 
 /// Calls `see` with the view of a run. Interrupts with `Fetch` if its record must be fetched first, and with
-/// `NOT_FOUND` if there is none.
+/// `NOT_FOUND` if there is none, or if a limit may still refuse it (04/L-11).
 pub(super) fn with_run<T>(
+    state: &State,
+    tenant: &str,
+    id: &pb::WfRunId,
+    fetched: &FetchedRecords,
+    see: impl FnOnce(ReadView<'_>) -> Result<T, ReadInterrupt>,
+) -> Result<T, ReadInterrupt> {
+    with_any_run(state, tenant, id, fetched, |view| match view.limits {
+        Some(limits) if limits.is_undecided => Err(not_found("WfRun", &key::path(id).join("_"))),
+        _ => see(view),
+    })
+}
+
+/// Does the same, also for a run that a limit may still refuse.
+pub(super) fn with_any_run<T>(
     state: &State,
     tenant: &str,
     id: &pb::WfRunId,
@@ -91,7 +103,7 @@ pub(super) fn with_run<T>(
         let variables = run.variables.values().collect();
         let (archived, queued) = (run.archived_threads.values().collect(), run.queued_threads.values().collect());
         let (wf_run, deadlines, threads) = (&run.wf_run, run.deadlines.as_slice(), OnceCell::new());
-        let limits = Requester::Run.state(run);
+        let limits = run.threads.get(&0).and_then(|thread| thread.limits.as_deref());
         return see(ReadView {
             state,
             wf_run,

@@ -73,6 +73,8 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
 /// created in this pass.
 fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
     if run_start::is_waiting(run) {
+        // The caller of this command has seen the run.
+        run_start::admit(run);
         return false;
     }
     if run.history.start.is_some() {

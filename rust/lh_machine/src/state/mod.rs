@@ -26,7 +26,7 @@ use crate::{
     command,
     internal::{self, QueueEntry},
     key,
-    limits::{PermitPools, PoolUse},
+    limits::{PermitPools, PoolUse, Priority},
     mutants::{self, Mutant},
     pb,
     placement::{PARKED, SlotTable},
@@ -36,12 +36,8 @@ use crate::{
 /// Maximum size of a stored public object, in bytes (01/SIZ-1).
 pub const RECORD_BYTES_MAX: usize = 1_047_000;
 
-/// Time by which a level of priority precedes the next lower one when shards compare their queues: longer than any wait.
-pub const PRIORITY_MS: i64 = 1 << 42;
-
 fn earlier_by_priority(since_ms: i64, entry: &QueueEntry) -> i64 {
-    let priority = entry.order.as_ref().map_or(0, |order| order.priority);
-    since_ms.saturating_sub(priority.saturating_mul(PRIORITY_MS))
+    since_ms.saturating_sub(entry.order.as_deref().map_or(0, Priority::advantage_ms))
 }
 
 /// Configuration of a machine, fixed while its shard is open.
@@ -370,7 +366,7 @@ impl State {
     }
 
     /// Returns the time at which the next entry of a queue was scheduled, in ms since the epoch. It is earlier by
-    /// [`PRIORITY_MS`] for each level of its priority: shards compare their queues by this time.
+    /// [`Priority::advantage_ms`]: shards compare their queues by this time.
     pub fn queued_since_ms(&self, tenant: &str, task_def: &str) -> Option<i64> {
         let (_, entry) = self.queues.next(tenant, task_def, false)?;
         Some(earlier_by_priority(entry.scheduled_ms, entry))

@@ -112,7 +112,7 @@ impl TaskQueues {
     /// Sets the round of an entry that is about to return to the front: it precedes the others of its priority.
     pub fn set_first_round(&self, tenant: &str, task_def: &str, order: &mut QueueOrder) {
         let work_order = self.queue(tenant, task_def).and_then(|queue| queue.work_order.as_ref());
-        let first = work_order.and_then(|work_order| work_order.first_round(order.priority));
+        let first = work_order.and_then(|work_order| work_order.first_round(order));
         order.round = first.map_or(order.round, |first| first.min(order.round));
     }
 

@@ -18,7 +18,7 @@ pub const PERIOD_MS: i64 = 4_000;
 /// Returns the limits of all simulations. The last two concern runs: not those of a WfSpec that starts child runs and of
 /// its children, which could wait for each other.
 pub fn limits() -> [Limit; 5] {
-    let limit = |name: &str| Limit { name: name.to_owned(), ..Limit::default() };
+    let limit = |name: &str| Limit { name: name.to_owned(), has_hashed_keys: true, ..Limit::default() };
     let of_task = |number, name| Limit { task: task_def(number), ..limit(name) };
     let of_runs = |number, name| Limit { workflow: spec_name(number), ..limit(name) };
     [

@@ -23,7 +23,7 @@ const USES_MAX: i64 = 1000;
 pub async fn get_permit_wait(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let GetPermitWaitRequest { wf_run_id, task_guid } = decode("GetPermitWait", request)?;
     let root = placement::root_id(required_wf_run_id(wf_run_id.as_ref(), "wf_run_id")?).to_owned();
-    let work = WaitingWork { wf_run_id, task_guid };
+    let work = WaitingWork { wf_run_id, task_guid, includes_undecided: false };
     let shard = frontend.shard_of_tree(&caller.tenant, &root);
     let awaited = frontend.read(shard, caller, limit_read(Kind::AwaitedPermit(work))).await?;
     if awaited.is_empty() {
@@ -49,6 +49,7 @@ pub async fn list_limit_use(frontend: &Frontend, caller: &Caller, request: Bytes
     Ok(EncodedFrames::encode(&ListLimitUseResponse { uses: merge_uses(uses, &request) }))
 }
 
-fn limit_read(kind: Kind) -> Read {
+/// Returns a read of limits.
+pub(super) fn limit_read(kind: Kind) -> Read {
     Read::Limits(LimitRead { kind: Some(kind) })
 }

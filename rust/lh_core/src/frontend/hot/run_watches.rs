@@ -196,7 +196,7 @@ fn wait_deadline(wait_ms: i64) -> Instant {
 
 /// Sends a request to the leader of a run's shard, and returns the response. It is `None`, or empty if another server has
 /// waited, if there is none before the deadline. The request is sent before the future is returned.
-pub(super) fn watch(
+fn watch(
     frontend: &Frontend,
     caller: &Caller,
     wf_run_id: &pb::WfRunId,

@@ -6,24 +6,28 @@ use std::time::Duration;
 use bytes::Bytes;
 use lh_machine::{
     Read, Reply,
-    admin::FollowWfRunResponse,
-    internal::{RunWf, command, run_watch::Kind},
+    internal::{RequestPermit, RunWf, WaitingWork, command, limit_read::Kind},
     pb,
 };
 use prost::Message;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 use crate::{
     frontend::{
         Caller, Frontend,
         connection::frames::EncodedFrames,
-        hot::{decode, run_watches::watch},
+        hot::{decode, limit_use::limit_read},
         ids::{generate_wf_run_id, is_wf_run_id, require_id_length, required_wf_run_id},
         limits, placement, status,
     },
     ports::ShardHandle,
 };
+
+/// First and longest pause between two reads of a run that a limit may refuse. A decision takes two log entries, unless
+/// the limit is still counting.
+const DECISION_PAUSE_MIN: Duration = Duration::from_millis(1);
+const DECISION_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Handles the RPC; returns the new WfRun. Errors: rows 1 and 2 of 03 section 2.2 here, the others in the machine.
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
@@ -39,7 +43,7 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         Reply::WfRun(wf_run) => Ok(EncodedFrames::encode(wf_run.as_ref())),
         // Boxed, because few runs can be refused.
         Reply::RequestedWfRun { wf_run, limit } => {
-            Box::pin(await_decision(frontend, caller, &shard, &wf_run.id.unwrap_or_default(), &limit)).await
+            Box::pin(await_decision(frontend, caller, &shard, &wf_run, &limit)).await
         }
         _ => Err(status::unexpected_reply()),
     }
@@ -51,29 +55,27 @@ async fn await_decision(
     frontend: &Frontend,
     caller: &Caller,
     shard: &ShardHandle,
-    id: &pb::WfRunId,
+    requested: &pb::WfRun,
     limit: &str,
 ) -> Result<EncodedFrames, Status> {
+    let refused = || Status::failed_precondition(format!("The limit {limit} allows no further run at present."));
+    let or_refused = |status: Status| if status.code() == Code::NotFound { refused() } else { status };
     let deadline = Instant::now() + Duration::from_secs(limits::RPC_DEADLINE_S);
-    let mut position = Vec::new();
+    let work = WaitingWork { wf_run_id: requested.id.clone(), task_guid: String::new(), includes_undecided: true };
+    let mut pause = DECISION_PAUSE_MIN;
     while Instant::now() < deadline {
-        // The wait begins before the read, so that no change is missed.
-        let change = watch(frontend, caller, id, Kind::Follow(position.clone()), deadline);
-        match frontend.read(shard, caller, Read::WfRun(id.clone())).await {
-            Ok(found) => {
-                let wf_run = pb::WfRun::decode(&*found).map_err(|_| status::unexpected_reply())?;
-                if wf_run.status() != pb::LhStatus::Starting {
-                    return Ok(EncodedFrames::from_serialized(&found));
-                }
-            }
-            Err(status) if status.code() == Code::NotFound => {
-                let text = format!("The limit {limit} allows no further run at present.");
-                return Err(Status::failed_precondition(text));
-            }
-            Err(status) => return Err(status),
+        let read = limit_read(Kind::AwaitedPermit(work.clone()));
+        let awaited = frontend.read(shard, caller, read).await.map_err(or_refused)?;
+        if awaited.is_empty() || RequestPermit::decode(&*awaited).map_err(|_| status::unexpected_reply())?.is_returned {
+            let read = Read::WfRun(requested.id.clone().unwrap_or_default());
+            let found = frontend.read(shard, caller, read).await.map_err(or_refused)?;
+            // After a refusal, another caller may have started a run with the same id.
+            let wf_run = pb::WfRun::decode(&*found).map_err(|_| status::unexpected_reply())?;
+            let is_same = wf_run.start_time == requested.start_time;
+            return if is_same { Ok(EncodedFrames::from_serialized(&found)) } else { Err(refused()) };
         }
-        let news = change.await?.unwrap_or_default();
-        position = FollowWfRunResponse::decode(&*news).map_err(|_| status::unexpected_reply())?.position;
+        sleep(pause).await;
+        pause = (pause * 3 / 2).min(DECISION_PAUSE_MAX);
     }
     Err(Status::deadline_exceeded(format!("The limit {limit} has not decided yet; the run may start later.")))
 }

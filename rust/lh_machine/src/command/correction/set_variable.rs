@@ -4,7 +4,7 @@
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command, stop_wf_run},
-    internal, key,
+    internal, key, limits,
     missing_records::ancestor_records,
     pb::{self, LhStatus},
     run::{Run, VariableRef, advance, edge, history::VariableWriter},
@@ -38,6 +38,7 @@ impl CommandBehavior for internal::SetVariable {
         let variable = (0, self.thread_run_number, self.name.clone());
         let writer = VariableWriter::Client(self.principal.clone());
         edge::write(&mut run, writer, variable, value.unwrap_or_default(), &mut context);
+        let run = limits::counting::on_corrected(run, self.thread_run_number, &self.name, &mut context);
         let run = advance::advance(run, &mut context);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);

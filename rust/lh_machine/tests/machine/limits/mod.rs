@@ -1,6 +1,10 @@
 //! Tests limits: the order in which tasks are executed, and how many at a time.
 
+mod counting;
+mod keys;
 mod permits;
+mod refusals;
+mod rescues;
 mod runs;
 mod shards;
 

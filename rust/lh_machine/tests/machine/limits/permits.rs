@@ -111,12 +111,12 @@ fn a_changed_limit_concerns_waiting_tasks() {
     assert_eq!(count(&mut shards), 1);
     shards.put_limit("bank", running(3, ""));
     assert_eq!(count(&mut shards), 2);
-    shards.put_limit("bank", running(3, "urgency"));
-    assert_eq!(count(&mut shards), 3, "those of the former limit do not count");
+    shards.count_limit(&Limit { name: "bank".to_owned(), task: "charge".to_owned(), ..running(5, "urgency") });
+    assert_eq!(count(&mut shards), 2, "those of the former limit count");
     shards.start("last", "a", 0);
     assert_eq!(count(&mut shards), 0);
     shards.define(MetaKind::Limit, "bank", &[], None);
-    assert_eq!(count(&mut shards), 1);
+    assert_eq!(count(&mut shards), 2);
     assert_eq!(shards.stored_permits(), 0);
 }
 

@@ -10,17 +10,17 @@ use lh_machine::{
 
 use super::shards::{ClaimedTask, Shards, run_of};
 
-fn one_run(by: &str, when_full: WhenFull) -> Limit {
+pub fn one_run(by: &str, when_full: WhenFull) -> Limit {
     Limit { running: Some(1), by: by.to_owned(), when_full: when_full as i32, ..Default::default() }
 }
 
 /// Delivers all messages, and returns the status of each run; `None` = it does not exist.
-fn statuses<const COUNT: usize>(shards: &mut Shards, ids: [&str; COUNT]) -> [Option<LhStatus>; COUNT] {
+pub fn statuses<const COUNT: usize>(shards: &mut Shards, ids: [&str; COUNT]) -> [Option<LhStatus>; COUNT] {
     shards.deliver_all();
     ids.map(|id| shards.status(id))
 }
 
-fn claim_all(shards: &mut Shards) -> Vec<ClaimedTask> {
+pub fn claim_all(shards: &mut Shards) -> Vec<ClaimedTask> {
     shards.deliver_all();
     let count = shards.states.len();
     // A claim of the task of a deleted run returns none.

@@ -26,6 +26,10 @@ pub struct Shards {
     pub messages: BTreeMap<(u32, u32), VecDeque<OutboxMessage>>,
     timers: Vec<BTreeSet<(i64, Vec<u8>)>>,
     pub now_ms: i64,
+    /// Machine version of the next commands.
+    pub version: u32,
+    /// Runs that were requested by [`Shards::run_wf`], as a search would find them.
+    requested: BTreeSet<String>,
     definitions: u64,
     seed: u64,
 }
@@ -40,6 +44,8 @@ impl Shards {
             messages: BTreeMap::new(),
             timers: vec![BTreeSet::new(); count],
             now_ms: 1_000_000,
+            version: MachineVersion::CURRENT.number(),
+            requested: BTreeSet::new(),
             definitions: 0,
             seed: 0,
         };
@@ -63,14 +69,72 @@ impl Shards {
 
     /// Stores a limit of the TaskDef `charge`.
     pub fn put_limit(&mut self, name: &str, limit: admin::Limit) {
-        let limit = admin::Limit { name: name.to_owned(), task: "charge".to_owned(), ..limit };
-        self.define(MetaKind::Limit, name, &[], Some(limit.encode_to_vec()));
+        self.store_limit(&admin::Limit { name: name.to_owned(), task: "charge".to_owned(), ..limit });
     }
 
     /// Stores a limit of the WfSpec `order`.
     pub fn put_run_limit(&mut self, name: &str, limit: admin::Limit) {
-        let limit = admin::Limit { name: name.to_owned(), workflow: "order".to_owned(), ..limit };
-        self.define(MetaKind::Limit, name, &[], Some(limit.encode_to_vec()));
+        self.store_limit(&admin::Limit { name: name.to_owned(), workflow: "order".to_owned(), ..limit });
+    }
+
+    /// Stores a limit as the release with the present machine version does, but counts no work.
+    pub fn store_limit(&mut self, limit: &admin::Limit) {
+        let limit = admin::Limit { has_hashed_keys: self.version >= 9, ..limit.clone() };
+        self.define(MetaKind::Limit, &limit.name, &[], Some(limit.encode_to_vec()));
+    }
+
+    /// Stores a limit in the three steps of the server.
+    pub fn count_limit(&mut self, limit: &admin::Limit) {
+        self.store_limit(&admin::Limit { is_counting: true, ..limit.clone() });
+        self.fire_due();
+        self.requested.clone().iter().for_each(|id| self.count_work(id, &limit.name).unwrap());
+        self.deliver_all();
+        self.store_limit(limit);
+        self.settle();
+    }
+
+    /// Counts a run for a limit.
+    pub fn count_work(&mut self, id: &str, limit: &str) -> Result<(), Rejection> {
+        let count = internal::CountWork { wf_run_id: Some(run_id(id)), limit: limit.to_owned() };
+        self.command(self.shard_of(id), Kind::CountWork(count)).reply.unwrap().map(drop)
+    }
+
+    /// Delivers messages and fires due timers until there are none.
+    pub fn settle(&mut self) {
+        self.deliver_all();
+        while self.fire_due() {
+            self.deliver_all();
+        }
+    }
+
+    /// Flushes, and returns whether a key or value of a store contains the text.
+    pub fn stores_contain(&mut self, text: &str) -> bool {
+        (0..self.states.len()).for_each(|shard| self.restart(shard));
+        let mut parts = self.stores.iter().flatten().flat_map(|(key, value)| [key, value]);
+        parts.any(|part| part.windows(text.len()).any(|window| window == text.as_bytes()))
+    }
+
+    /// Flushes, and returns whether an index entry names the run.
+    pub fn is_indexed(&mut self, id: &str) -> bool {
+        let shard = self.shard_of(id);
+        self.restart(shard);
+        self.stores[shard].keys().any(|key| key[0] == key::TABLE_INDEX && key.ends_with(id.as_bytes()))
+    }
+
+    /// Returns value and numbers (running, starts, waiting) of each pool of a limit, sorted.
+    pub fn uses(&self, limit: &str) -> Vec<(String, [i64; 3])> {
+        let request = internal::LimitUseRead { limit: limit.to_owned(), count: 1000 };
+        let request = Read::Limits(internal::LimitRead { kind: Some(internal::limit_read::Kind::LimitUse(request)) });
+        let mut uses = Vec::new();
+        for state in &self.states {
+            let ReadOutcome::Done(found) = read(state, TENANT, &request, &FetchedRecords::new(), self.now_ms) else {
+                unreachable!("pools are in memory")
+            };
+            let found = admin::ListLimitUseResponse::decode(&*found.unwrap()).unwrap();
+            uses.extend(found.uses.into_iter().map(|it| (it.value, [it.running, it.starts, it.waiting])));
+        }
+        uses.sort();
+        uses
     }
 
     /// Applies a command as a log entry of its own, and keeps its messages and timers.
@@ -87,12 +151,7 @@ impl Shards {
             }
         }
         self.seed += 1;
-        let stamp = Stamp {
-            now_ms: self.now_ms,
-            seed: self.seed,
-            machine_version: MachineVersion::CURRENT.number(),
-            copy_number: 0,
-        };
+        let stamp = Stamp { now_ms: self.now_ms, seed: self.seed, machine_version: self.version, copy_number: 0 };
         let effects = apply(state, &stamp, &command);
         for message in &effects.outbox {
             self.messages.entry((shard as u32, message.target_shard)).or_default().push_back(message.clone());
@@ -180,7 +239,7 @@ impl Shards {
 
     /// Returns the shard of a run.
     pub fn shard_of(&self, id: &str) -> usize {
-        placement::shard_of(TENANT, id, self.states.len())
+        placement::shard_of(TENANT, key::root_id(&run_id(id)), self.states.len())
     }
 
     /// Returns the status of a run; `None` = it does not exist.
@@ -191,7 +250,7 @@ impl Shards {
     /// Returns a run; `None` = it does not exist.
     pub fn wf_run(&self, id: &str) -> Option<pb::WfRun> {
         let shard = self.shard_of(id);
-        let id = pb::WfRunId { id: id.to_owned(), parent_wf_run_id: None };
+        let id = run_id(id);
         let mut fetched = FetchedRecords::new();
         loop {
             match read(&self.states[shard], TENANT, &Read::WfRun(id.clone()), &fetched, self.now_ms) {
@@ -211,10 +270,21 @@ impl Shards {
     /// Does the same, and returns the reply.
     pub fn try_start(&mut self, id: &str, customer: &str, urgency: i64) -> Result<Reply, Rejection> {
         let inputs = [("customer", format!("str:{customer}")), ("urgency", format!("int:{urgency}"))];
+        self.run_wf("order", id, inputs.map(|(name, text)| (name, language::literal(&text))))
+    }
+
+    /// Starts a run of any WfSpec.
+    pub fn run_wf<'a>(
+        &mut self,
+        wf_spec: &str,
+        id: &str,
+        variables: impl IntoIterator<Item = (&'a str, pb::VariableValue)>,
+    ) -> Result<Reply, Rejection> {
+        self.requested.insert(id.to_owned());
         let request = pb::RunWfRequest {
-            wf_spec_name: "order".to_owned(),
+            wf_spec_name: wf_spec.to_owned(),
             id: Some(id.to_owned()),
-            variables: inputs.into_iter().map(|(name, text)| (name.to_owned(), language::literal(&text))).collect(),
+            variables: variables.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
             ..Default::default()
         };
         let run_wf = internal::RunWf { request: Some(request), ..Default::default() };
@@ -243,6 +313,11 @@ impl Shards {
         };
         self.command(*shard, Kind::ReportTask(report)).reply.unwrap().is_ok()
     }
+}
+
+/// Returns the id with this text, in which underscores separate parents from children.
+pub fn run_id(text: &str) -> pb::WfRunId {
+    key::wf_run_id(text.split('_')).unwrap()
 }
 
 /// Returns the id of the run of a task.

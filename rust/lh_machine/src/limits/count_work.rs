@@ -1,0 +1,49 @@
+//! Executes CountWork: counts a run and its attempts for a limit that is newer than their start (04/L-10).
+
+use super::{counting, run_start};
+use crate::{
+    Effects, MachineVersion, Rejection, Reply, Stamp, State,
+    command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
+    internal::{CountPermit, CountWork, receive_message::Message},
+    key,
+    missing_records::ancestor_records,
+    mutants::{self, Mutant},
+    outbox,
+};
+
+impl CommandBehavior for CountWork {
+    /// Admitted whenever possible: the limit lets nothing start until its work is counted.
+    fn properties(&self) -> CommandProperties<'_> {
+        CommandProperties::new("CountWork", AdmissionClass::Removal)
+    }
+
+    fn records(&self, _state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
+        ancestor_records(tenant, self.wf_run_id.as_ref())
+    }
+
+    /// Counts what is running. The run need not exist, and a repetition has no effect.
+    fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
+        if !MachineVersion::from_stamp(stamp).counts_running_work() {
+            return Err(empty_command());
+        }
+        let Some(id) = &self.wf_run_id else {
+            // The reply to a command waits for its messages, and therefore for all earlier ones of the shard.
+            outbox::send(state, state.config.shard, tenant, Message::CountPermit(CountPermit::default()), effects);
+            return Ok(Reply::Done);
+        };
+        let Some(run) = state.take_run(&key::run(tenant, id)) else { return Ok(Reply::Done) };
+        if run.is_being_deleted() || mutants::is_on(Mutant::RunningWorkNotCounted) {
+            state.return_run(run);
+            return Ok(Reply::Done);
+        }
+        let was_waiting = run_start::is_waiting(&run);
+        let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
+        let mut run = counting::count_work(run, &self.limit, &mut context);
+        if was_waiting {
+            run = run_start::advance_unless_undecided(run, &mut context);
+        }
+        let related_runs = context.related_runs;
+        state.put_back(run, related_runs);
+        Ok(Reply::Done)
+    }
+}

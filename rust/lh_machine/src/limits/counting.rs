@@ -1,0 +1,90 @@
+//! Counts work that is running without the permit that it would need now, because its limit or its key is newer
+//! (04/L-10). Such work gets the permit without asking, even if the pool is full.
+
+use super::{Requester, permits, requester::MAIN_THREAD, run_start};
+use crate::{
+    internal::{CountPermit, HeldPermit, ReturnPermit, receive_message::Message},
+    node::task,
+    pb::TaskStatus,
+    run::{Run, TaskRunRef, milliseconds},
+    state::Context,
+};
+
+/// Applies the limit with this name to a run and its running attempts. A run that waits requests the permits that it
+/// needs now. The caller advances the run.
+pub fn count_work(mut run: Box<Run>, limit: &str, context: &mut Context<'_>) -> Box<Run> {
+    for (at, task_def, started_ms) in running_attempts(&run) {
+        count(&mut run, Requester::Attempt { at, task_def: &task_def }, limit, started_ms, context);
+    }
+    if run_start::is_waiting(&run) {
+        return run_start::proceed(run, context);
+    }
+    if !run.is_terminal() {
+        let started_ms = run.wf_run.start_time.as_ref().map_or(context.now_ms, milliseconds);
+        count(&mut run, Requester::Run, limit, started_ms, context);
+    }
+    run
+}
+
+/// Moves a run to the pools of its new keys after a client has corrected a variable. The caller advances the run.
+pub fn on_corrected(mut run: Box<Run>, thread: i32, variable: &str, context: &mut Context<'_>) -> Box<Run> {
+    if thread != MAIN_THREAD || !context.machine_version.counts_running_work() {
+        return run;
+    }
+    let limits = Requester::Run.limits(&run, context).into_iter().flat_map(|limits| limits.with_permits());
+    for limit in limits.filter(|limit| limit.by == variable) {
+        run = count_work(run, &limit.name, context);
+    }
+    run
+}
+
+/// Returns the attempts that workers have, with their TaskDefs and the times of their claims.
+fn running_attempts(run: &Run) -> Vec<(TaskRunRef, String, i64)> {
+    let all = run.nodes.iter().flat_map(|(node_run, record)| {
+        let reminders = record.reminders.iter().map(|reminder| Some(reminder.event_number));
+        std::iter::once(None).chain(reminders).map(|reminder| TaskRunRef { node_run: *node_run, reminder })
+    });
+    let running = all.filter_map(|at| {
+        let task_run = run.task(at)?;
+        let attempt = task_run.attempts.last().filter(|attempt| attempt.status() == TaskStatus::TaskRunning)?;
+        Some((at, task::task_def_name(task_run).to_owned(), milliseconds(attempt.start_time.as_ref()?)))
+    });
+    running.collect()
+}
+
+/// Gives a requester the permit of a limit, in place of any other one of that limit. The pool is informed even if the
+/// requester has the permit already: a limit that was deleted in between has forgotten it.
+fn count(run: &mut Run, requester: Requester<'_>, limit: &str, started_ms: i64, context: &mut Context<'_>) {
+    let needed = requester.needed_permits(run, context, |other| other.name == limit).pop();
+    if needed.is_none() && requester.state(run).is_none() {
+        return;
+    }
+    let Some(state) = requester.state_mut(run) else { return };
+    let is_other = |held: &mut HeldPermit| {
+        run_start::limit_name(&held.pool) == limit && needed.as_ref().is_none_or(|needed| needed.pool != held.pool)
+    };
+    let others: Vec<HeldPermit> = state.permits.extract_if(.., is_other).collect();
+    let counted = needed.map(|needed| {
+        let held = state.permits.iter().find(|held| held.pool == needed.pool).map(|held| held.number);
+        let number = held.unwrap_or_else(|| {
+            // No definition has granted it, so an attempt that returns to its queue requests another one.
+            let number = permits::next_number(context);
+            state.permits.push(HeldPermit { pool: needed.pool.clone(), is_granted: true, number, limit_uid: 0 });
+            number
+        });
+        (needed, number)
+    });
+    let mut messages = Vec::new();
+    if let Some((needed, number)) = counted {
+        // The pool of its former key has counted the start.
+        let has_start = others.iter().any(|held| held.pool.split('/').nth(1) == Some(&needed.limit.by));
+        let starts_ms = if has_start || needed.limit.starts == 0 { Vec::new() } else { vec![started_ms] };
+        let (pool, label, holder) = (needed.pool, needed.label, requester.holder(run, number));
+        messages.push(Message::CountPermit(CountPermit { pool, holder, label, since_ms: started_ms, starts_ms }));
+    }
+    messages.extend(others.into_iter().map(|HeldPermit { pool, number, .. }| {
+        let holder = requester.holder(run, number);
+        Message::ReturnPermit(ReturnPermit { pool, holder, has_started: true, hold_ms: 0 })
+    }));
+    permits::send(&run.tenant, messages, context.slots, context.effects);
+}
