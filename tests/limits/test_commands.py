@@ -47,6 +47,7 @@ def test_limits_are_stored_shown_and_deleted(lh: Lh) -> None:
     rows = [line.split() for line in lh("get limit").out.splitlines()[1:]]
     assert rows == [["nightly", "workflow", "order", "-3"], ["urgency", "task", "charge", "urgency", "customer"]]
     assert json.loads(lh("get limit urgency -o json").out)["fairBy"] == "customer"
+    assert "is a whole number" in lh("put limit nightly --workflow order --priority 0.5").err
     assert lh("delete limit nightly").exit_code == 0
     refused = lh("get limit nightly")
     assert refused.exit_code != 0

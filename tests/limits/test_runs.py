@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 import grpc
 import pytest
 
@@ -10,7 +12,16 @@ from littlehorse.admin.admin_pb2 import ListSchedulesRequest
 from littlehorse.admin.client import AdminClient
 from littlehorse.client import Client, Conflict, InvalidRequest, Limit, RunFailed
 from littlehorse.limit import WhenFull
-from littlehorse.model import DeleteWfRunRequest, ReportTaskRun, ScheduledTask, TaskStatus, VariableValue, WfRunId
+from littlehorse.model import (
+    RUNNING,
+    STARTING,
+    DeleteWfRunRequest,
+    ReportTaskRun,
+    ScheduledTask,
+    TaskStatus,
+    VariableValue,
+    WfRunId,
+)
 from littlehorse.testing import Server
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.limits.conftest import charge, order
@@ -123,12 +134,26 @@ def test_a_later_limit_refuses_no_acknowledged_run(wire: WireClient) -> None:
         first = wire.take("charge")
         waiting = client.start("order", key="waiting", inputs=ANN)
         client.put_limit(Limit("total", workflow="order", running=1, when_full="refuse"))
-        client.start("order", key="active", inputs=BOB)
-        active = wire.take("charge")
-        report(wire, first)
         eventually(lambda: "1 run is active" in waiting.explain(), "it waits for the new limit")
-        report(wire, active)
+        report(wire, first)
         assert wire.take("charge").task_run_id.wf_run_id.id == "waiting"
+
+
+def test_a_run_is_refused_before_it_waits(wire: WireClient) -> None:
+    """04/L-11: the call returns once the limits that refuse have decided, also if the run then waits."""
+    with Client() as client:
+        client.put_limit(Limit("customer", workflow="order", by="customer", running=1))
+        client.put_limit(Limit("total", workflow="order", starts="2/1h", when_full="refuse"))
+        assert [wire.start("order", id, **ANN).status for id in ("first", "second")] == [RUNNING, STARTING]
+
+        def start(_number: int) -> grpc.StatusCode:
+            with pytest.raises(grpc.RpcError, match="total") as refused:
+                wire.start("order", "third", **ANN)
+            return refused.value.code()
+
+        with ThreadPoolExecutor(4) as callers:
+            assert set(callers.map(start, range(20))) == {grpc.StatusCode.FAILED_PRECONDITION}
+        assert {run.id for run in client.runs("order")} == {"first", "second"}
 
 
 def test_a_refused_child_fails_the_node_that_waits_for_it(wire: WireClient) -> None:

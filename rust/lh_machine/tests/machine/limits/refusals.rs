@@ -112,7 +112,7 @@ fn a_visible_run_stays_under_any_limits() {
                     seen[at] |= reply.is_err_and(|rejection| rejection.code == RejectionCode::AlreadyExists);
                 }
                 4 => working.extend(shards.claim(random.below(shards.states.len()), false)),
-                5 if !working.is_empty() && random.one_in(3) => drop(shards.try_report(&working.remove(0))),
+                5 if !working.is_empty() && random.one_in(3) => _ = shards.try_report(&working.remove(0)),
                 _ => {
                     let count = shards.states.len();
                     shards.deliver_one((random.below(count) as u32, random.below(count) as u32));
@@ -127,7 +127,7 @@ fn a_visible_run_stays_under_any_limits() {
         for _ in 0..=seen.len() {
             shards.settle();
             working.extend(claim_all(&mut shards));
-            working.drain(..).for_each(|task| drop(shards.try_report(&task)));
+            working.drain(..).for_each(|task| _ = shards.try_report(&task));
         }
         shards.settle();
         assert_eq!(shards.stored_permits(), 0, "seed {seed}");

@@ -107,17 +107,21 @@ fn several_rescues_wait_for_one_parent() {
     define(
         &mut shards,
         "release",
-        &format!("start a -> start b -> wait int:1 int:2 -> exit{}{}", thread("a"), thread("b")),
+        &format!("start a -> start b -> sleep int:1 -> wait int:1 int:2 -> exit{}{}", thread("a"), thread("b")),
     );
     limit_to_one(&mut shards, "release");
     shards.run_wf("release", "first", []).unwrap();
     claim_all(&mut shards).into_iter().for_each(|task| fail(&mut shards, task));
+    shards.now_ms += 1000;
+    shards.settle();
     shards.run_wf("release", "second", []).unwrap();
     let rivals = claim_all(&mut shards);
     let ids = ["first", "first_a", "first_b"];
     ids[1..].iter().for_each(|id| rescue(&mut shards, id));
     assert_eq!(statuses(&mut shards, ids), [STARTING; 3]);
     rivals.iter().for_each(|task| shards.report(task));
+    shards.now_ms += 1000;
+    shards.settle();
     claim_all(&mut shards).iter().for_each(|task| shards.report(task));
     assert_eq!(statuses(&mut shards, ids), [COMPLETED; 3]);
 }
