@@ -153,6 +153,18 @@ impl MachineVersion {
         self.0 >= 7
     }
 
+    /// Returns whether a TASK node may omit inputs at the end that have a default. Before version 9, the node failed
+    /// (02/TD-5).
+    pub fn allows_omitted_inputs(self) -> bool {
+        self.0 >= 9
+    }
+
+    /// Returns whether the failure of a task has all lines of a Python exception. Before version 9, it had the last one
+    /// (04/TW-57a).
+    pub fn keeps_whole_exceptions(self) -> bool {
+        self.0 >= 9
+    }
+
     /// Returns whether the ids of child runs have a maximum length. Before version 7, they had none (03/E-485).
     pub fn limits_ids(self) -> bool {
         self.0 >= 7

@@ -1,14 +1,14 @@
-//! Checks PutTaskDef (02 section 4). A TaskDef is immutable; an identical request returns the stored one.
+//! Checks PutTaskDef (02 section 4). Only optional inputs of a TaskDef can be added, and defaults changed.
 
 use super::{DefinitionLookup, Reason, literal, name, same, timestamp, types};
 use crate::rejection::RejectionCode;
 use crate::{Rejection, pb};
 
-/// Checks a TaskDef (N-1, T-1, T-2, TD-1) and returns the object for the response: the stored one if the request equals
-/// it (TD-2, TD-3), otherwise a new one created at `now_ms` (milliseconds since 1970).
+/// Checks a TaskDef (N-1, T-1, T-2, TD-1) and returns the object for the response: the stored one with the request's
+/// additions (TD-2, TD-3, TD-5), or a new one created at `now_ms` (milliseconds since 1970).
 ///
 /// # Errors
-/// `INVALID_ARGUMENT` for an invalid name or type; `ALREADY_EXISTS` if a different TaskDef has the name.
+/// `INVALID_ARGUMENT` for an invalid name or type; `ALREADY_EXISTS` if an incompatible TaskDef has the name.
 pub fn put_task_def(
     request: pb::PutTaskDefRequest,
     definitions: &dyn DefinitionLookup,
@@ -26,8 +26,12 @@ pub fn put_task_def(
     normalize(&mut normal, definitions)
         .map_err(|reason| Rejection::invalid(format!("PutTaskDefRequest is invalid: {reason}")))?;
     let Some(stored) = definitions.task_def(&request.name) else { return Ok(normal) };
-    if equals(&normal, &stored) || equals(&with_pins_of(requested, &stored), &stored) {
-        return Ok(stored);
+    let mut pinned = with_pins_of(requested, &stored);
+    // Added inputs have no pins to adopt.
+    pinned.input_vars.truncate(stored.input_vars.len());
+    pinned.input_vars.extend(normal.input_vars.iter().skip(stored.input_vars.len()).cloned());
+    if let Some(merged) = merge(normal, &stored).or_else(|| merge(pinned, &stored)) {
+        return Ok(merged);
     }
     let message = format!("TaskDef [{}] already exists and is immutable.", request.name);
     Err(Rejection::new(RejectionCode::AlreadyExists, message))
@@ -35,7 +39,7 @@ pub fn put_task_def(
 
 fn normalize(task_def: &mut pb::TaskDef, definitions: &dyn DefinitionLookup) -> Result<(), Reason> {
     for variable in &mut task_def.input_vars {
-        // The default of a task input is stored but never applied (TYP-10), so only its depth is checked.
+        // The default of a task input is never applied by the server (TYP-10), so only its depth is checked.
         let bounded = variable.default_value.as_ref().map_or(Ok(()), literal::require_bounded);
         bounded
             .and_then(|()| types::normalize_variable(variable, definitions).map(drop))
@@ -66,7 +70,31 @@ fn with_pins_of(mut requested: pb::TaskDef, stored: &pb::TaskDef) -> pb::TaskDef
     requested
 }
 
-fn equals(requested: &pb::TaskDef, stored: &pb::TaskDef) -> bool {
-    let requested = pb::TaskDef { created_at: stored.created_at, ..requested.clone() };
-    same(&requested, stored)
+/// Returns the stored TaskDef with the inputs and defaults that the request adds, or `None` if the two differ in more
+/// than defaults and optional inputs at the end (TD-5). Nothing is removed, so an older program can register again.
+fn merge(mut requested: pb::TaskDef, stored: &pb::TaskDef) -> Option<pb::TaskDef> {
+    let inputs = std::mem::take(&mut requested.input_vars);
+    if required_inputs(&inputs) > stored.input_vars.len() || required_inputs(&stored.input_vars) > inputs.len() {
+        return None;
+    }
+    let mut merged = pb::TaskDef { created_at: stored.created_at, input_vars: stored.input_vars.clone(), ..requested };
+    if !same(&merged, stored) {
+        return None;
+    }
+    for (position, input) in inputs.into_iter().enumerate() {
+        let Some(before) = merged.input_vars.get_mut(position) else {
+            merged.input_vars.push(input);
+            continue;
+        };
+        if !same(&pb::VariableDef { default_value: before.default_value.clone(), ..input.clone() }, before) {
+            return None;
+        }
+        before.default_value = input.default_value.or(before.default_value.take());
+    }
+    Some(merged)
+}
+
+/// Returns how many inputs a TASK node must give: all but those at the end that have a default (TD-5).
+pub fn required_inputs(inputs: &[pb::VariableDef]) -> usize {
+    inputs.iter().rposition(|input| input.default_value.is_none()).map_or(0, |last| last + 1)
 }

@@ -1,5 +1,6 @@
 //! Executes nodes by kind: the action on arrival, and the check whether a node is finished. Each kind has its own file.
 
+mod error_text;
 mod exit;
 pub mod external_event;
 mod instant;

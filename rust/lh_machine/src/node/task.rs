@@ -1,7 +1,8 @@
 //! Executes TASK nodes: a TaskRun with its attempts, their queue entries, retries and the final failure (spec 04).
 
-use super::NodeProgress;
+use super::{NodeProgress, error_text};
 use crate::{
+    MachineVersion,
     internal::{self, deadline},
     limits,
     mutants::{self, Mutant},
@@ -44,7 +45,7 @@ pub(super) fn arrive(
 /// Creates a TaskRun with evaluated inputs and without attempts.
 ///
 /// # Errors
-/// An input cannot be evaluated, the number of inputs is not that of the TaskDef, or the TaskRun would be too large.
+/// An input cannot be evaluated, the number of inputs does not fit the TaskDef, or the TaskRun would be too large.
 pub(super) fn new_task_run(
     run: &mut Run,
     at: TaskRunRef,
@@ -111,8 +112,9 @@ fn inputs(
     task_def: &pb::TaskDef,
     context: &Context<'_>,
 ) -> Result<Vec<pb::VarNameAndVal>, VarSubError> {
-    if node.variables.len() != task_def.input_vars.len() {
-        let (given, expected) = (node.variables.len(), task_def.input_vars.len());
+    let (given, expected) = (node.variables.len(), task_def.input_vars.len());
+    let omits_optional = || (crate::check::required_inputs(&task_def.input_vars)..expected).contains(&given);
+    if given != expected && !(context.machine_version.allows_omitted_inputs() && omits_optional()) {
         return Err(VarSubError::new(format!("The TASK node gives {given} inputs, its TaskDef has {expected}.")));
     }
     let scope = RunScope::of(run, node_ref.thread, context);
@@ -287,11 +289,11 @@ pub(super) fn progress(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -
     match attempt.status() {
         TaskStatus::TaskScheduled | TaskStatus::TaskRunning | TaskStatus::TaskPending => NodeProgress::Waiting,
         TaskStatus::TaskSuccess => NodeProgress::Finished { output: output(), end_ms: context.now_ms },
-        status => NodeProgress::Failed(final_failure(status, attempt)),
+        status => NodeProgress::Failed(final_failure(status, attempt, context.machine_version)),
     }
 }
 
-fn final_failure(status: TaskStatus, attempt: &pb::TaskAttempt) -> pb::Failure {
+fn final_failure(status: TaskStatus, attempt: &pb::TaskAttempt, version: MachineVersion) -> pb::Failure {
     let (name, text) = match status {
         TaskStatus::TaskTimeout => ("TIMEOUT", "Task timed out"),
         TaskStatus::TaskOutputSerdeError => ("VAR_MUTATION_ERROR", "Failed serializing or deserializing Task Output"),
@@ -309,12 +311,11 @@ fn final_failure(status: TaskStatus, attempt: &pb::TaskAttempt) -> pb::Failure {
         }
         _ => ("TASK_FAILURE", "Task execution failed"),
     };
-    // One line of the worker's own error message is enough to explain the failure.
     let detail = match &attempt.result {
-        Some(task_attempt::Result::Error(error)) => main_line(&error.message),
-        _ => "",
+        Some(task_attempt::Result::Error(error)) => error_text::reason(&error.message, version),
+        _ => String::new(),
     };
-    let message = if detail.is_empty() { text.to_owned() } else { format!("{text}: {}", truncate_message(detail)) };
+    let message = if detail.is_empty() { text.to_owned() } else { format!("{text}: {}", truncate_message(&detail)) };
     failure::technical(name, message)
 }
 
@@ -324,18 +325,6 @@ const FAILURE_BYTES_MAX: usize = 8 << 10;
 
 fn truncate_message(words: &str) -> String {
     truncate_middle(words, FAILURE_BYTES_MAX).unwrap_or_else(|| words.to_owned())
-}
-
-/// First line of a Python traceback. It has no information; the last line does.
-const TRACEBACK_HEAD: &str = "Traceback (most recent call last):";
-
-/// Returns the most informative line of a worker's error message: the first one, or the last one of a traceback.
-fn main_line(text: &str) -> &str {
-    let first = text.lines().next().unwrap_or_default();
-    if first.trim_end() != TRACEBACK_HEAD {
-        return first;
-    }
-    text.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or(first)
 }
 
 /// Returns the task that a worker gets for a claimed attempt. It has the real values, also of masked inputs
@@ -376,26 +365,4 @@ pub fn masked_task_run(mut task_run: pb::TaskRun) -> pb::TaskRun {
         }
     }
     task_run
-}
-
-#[cfg(test)]
-mod tests {
-    use super::main_line;
-
-    #[test]
-    fn selects_the_most_informative_line() {
-        let traceback = "Traceback (most recent call last):\n  File \"a.py\", line 1, in work\nValueError: no card\n\n";
-        for (text, expected) in [
-            ("broken", "broken"),
-            ("java.lang.Error: no\n\tat a.b(C.java:1)", "java.lang.Error: no"),
-            (traceback, "ValueError: no card"),
-            ("Traceback (most recent call last):\r\n  File\r\nValueError: no\r\n", "ValueError: no"),
-            ("Traceback (most recent call last):", "Traceback (most recent call last):"),
-            ("Traceback of mine\nValueError: no", "Traceback of mine"),
-            ("\nlater", ""),
-            ("", ""),
-        ] {
-            assert_eq!(main_line(text), expected, "{text:?}");
-        }
-    }
 }

@@ -13,22 +13,46 @@ from littlehorse.model import (
     TaskDefIdList,
 )
 from littlehorse.server.definitions import Kind, MetadataChange
-from littlehorse.server.errors import not_found
+from littlehorse.server.errors import Code, RpcError, not_found
+from littlehorse.server.internal.cluster_pb2 import SERVER_REMOVED
 from littlehorse.server.rpc.definitions.paging import by_name
-from littlehorse.server.rpc.definitions.store_definition import store_once
+from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs, store_once
 from littlehorse.server.services import Call, Services
+
+OPTIONAL_INPUTS_SINCE = 9
+"""First machine version in which a TASK node may omit inputs (`allows_omitted_inputs` in version.rs)."""
 
 
 def put(services: Services, call: Call, request: PutTaskDefRequest) -> TaskDef:
-    """Stores a TaskDef, or returns the stored one if it is equal. ALREADY_EXISTS if it differs (02/TD-2)."""
+    """Stores a TaskDef, or adds optional inputs and defaults to it. ALREADY_EXISTS if more differs (02/TD-2, TD-5)."""
     serialized = request.SerializeToString()
     key = services.definitions.key(Kind.TASK_DEF, call.tenant, request.name)
 
     def evaluate() -> MetadataChange[TaskDef]:
-        checked = services.engine.check("PutTaskDef", call.tenant, serialized, services.clock_ms())
-        return store_once(services, call.tenant, key, TaskDef.FromString(checked))
+        stored = services.definitions.get(Kind.TASK_DEF, call.tenant, request.name)
+        checked = TaskDef.FromString(services.engine.check("PutTaskDef", call.tenant, serialized, services.clock_ms()))
+        if stored is None:
+            return store_once(services, call.tenant, key, checked)
+        change = MetadataChange(checked)
+        if checked != TaskDef.FromString(stored.value):
+            _require_upgraded_members(services, request.name)
+            change.put(key, checked.SerializeToString(deterministic=True), seen=stored)
+            expect_struct_defs(services, call.tenant, checked, change)
+        return change
 
     return services.definitions.change(evaluate)
+
+
+def _require_upgraded_members(services: Services, name: str) -> None:
+    """Raises FAILED_PRECONDITION while runs would fail at nodes that omit an optional input."""
+    members = {} if services.cluster is None else services.cluster.members.all()
+    for number, entry in members.items():
+        if entry.state != SERVER_REMOVED and entry.machine_version < OPTIONAL_INPUTS_SINCE:
+            raise RpcError(
+                Code.FAILED_PRECONDITION,
+                f"TaskDef '{name}' cannot get optional inputs yet: server {number} runs an earlier release. Upgrade "
+                "all servers first.",
+            )
 
 
 def get(services: Services, call: Call, request: TaskDefId) -> TaskDef:

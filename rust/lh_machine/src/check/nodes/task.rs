@@ -4,7 +4,7 @@ use pb::task_node::TaskToExecute;
 
 use super::super::static_type::{self, StaticType};
 use super::super::view::ThreadSpecView;
-use super::super::{Reason, assign};
+use super::super::{Reason, assign, required_inputs};
 use crate::{pb, value};
 
 /// Time limit of a task whose node sets none, in seconds (W-5, 04/TW-53).
@@ -53,7 +53,7 @@ fn require_inputs(
     given: &[pb::VariableAssignment],
     task_def: &pb::TaskDef,
 ) -> Result<(), Reason> {
-    if given.len() != task_def.input_vars.len() {
+    if !(required_inputs(&task_def.input_vars)..=task_def.input_vars.len()).contains(&given.len()) {
         let name = task_def.id.as_ref().map_or("", |id| id.name.as_str());
         return Err(format!(
             "TaskDef {name} takes {} input variables, but {} were given",

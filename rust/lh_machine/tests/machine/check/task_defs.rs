@@ -171,3 +171,29 @@ fn minus_one_stays_idempotent() {
     let explicit = store.put_task_def(taking(array_of(struct_type("car", 1)))).unwrap_err();
     assert_refusal(&explicit, RejectionCode::AlreadyExists, &["immutable"]);
 }
+
+/// 02/TD-5: optional inputs are added and defaults changed; nothing is removed, and nothing else may differ.
+#[test]
+fn optional_inputs_are_added() {
+    let input = |name: &str, default: Option<i64>| pb::VariableDef {
+        default_value: default.map(|int| pb::VariableValue { value: Some(pb::variable_value::Value::Int(int)) }),
+        ..variable_def(name, types::primitive(VariableType::Int))
+    };
+    let with = |more: &[pb::VariableDef]| pb::PutTaskDefRequest {
+        input_vars: [&request().input_vars, more].concat(),
+        ..request()
+    };
+    let mut store = Store::new();
+    let first = store.put_task_def(request()).unwrap();
+    assert!(store.put_task_def(with(&[input("dpi", None)])).is_err());
+    let extended = store.put_task_def(with(&[input("dpi", Some(72))])).unwrap();
+    assert_eq!(extended, pb::TaskDef { input_vars: with(&[input("dpi", Some(72))]).input_vars, ..first });
+    for older in [request(), with(&[input("dpi", None)])] {
+        assert_eq!(store.put_task_def(older).unwrap(), extended);
+    }
+    let changed = store.put_task_def(with(&[input("dpi", Some(96))])).unwrap();
+    assert_eq!(changed.input_vars[1], input("dpi", Some(96)));
+    for other in [with(&[input("size", Some(1))]), with(&[input("dpi", Some(96)), input("size", None)])] {
+        assert_refusal(&store.put_task_def(other).unwrap_err(), RejectionCode::AlreadyExists, &["immutable"]);
+    }
+}
