@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from littlehorse.story.tracebacks import own_part
+from littlehorse.story.tracebacks import own_part, reason_of
 
 SDK = """\
   File "/env/lib/python3.11/site-packages/littlehorse/worker/execution.py", line 61, in _outcome
@@ -53,3 +53,18 @@ def test_a_conversion_error_is_reduced_to_its_last_line() -> None:
 def test_other_text_stays(text: str) -> None:
     """Traces of other languages have other formats."""
     assert own_part(text) == text
+
+
+@pytest.mark.parametrize(
+    ("message", "reason"),
+    [
+        ("Task execution failed: ValueError: no card", "ValueError: no card"),
+        ("Task execution failed: Invalid: 1 error\ntable\n  Field required", "Invalid: 1 error table Field required"),
+        (f'{BEGIN}  File "a.py", line 1, in pay\n    pay()\nKeyError: 1\n  in row 2\n', "KeyError: 1 in row 2"),
+        ("x" * 600, "x" * 500 + "…"),
+        ("", ""),
+    ],
+)
+def test_a_reason_has_all_lines_of_the_exception(message: str, reason: str) -> None:
+    """As one line of limited length, for sentences, causes and notifications."""
+    assert reason_of(message) == reason

@@ -109,7 +109,15 @@ class PydanticCodec(ObjectCodec):
             # Parsed as JSON, because strict models accept text as dates in JSON only.
             return self._read(json.dumps(data), by_alias=True, by_name=True)
         except (TypeError, ValueError) as error:
-            raise ValueMismatch(f"not a valid {self.kind.__qualname__}: {error}") from error
+            raise ValueMismatch(f"not a valid {self.kind.__qualname__}: {_invalid_fields(error)}") from error
+
+
+def _invalid_fields(error: Exception) -> str:
+    """Returns the fields of a ValidationError with their problems, without its values and links."""
+    errors = getattr(error, "errors", None)
+    if not callable(errors):
+        return str(error)
+    return "; ".join(": ".join(filter(None, [".".join(map(str, each["loc"])), each["msg"]])) for each in errors())
 
 
 def _checked_schema(kind: Any) -> dict[str, Any]:

@@ -5,9 +5,6 @@ from __future__ import annotations
 import re
 from http import HTTPStatus
 
-from littlehorse.story.tracebacks import own_part
-from littlehorse.story.wait_reasons import SERVERS_PREFIX
-
 # Status and error codes, which name a cause: `HTTP 503`, `status code 404`, `[Errno 111]`, `503 Service Unavailable`.
 _PHRASES = "|".join(f"{status.value} {re.escape(status.phrase)}" for status in HTTPStatus if status >= 400)
 _CODES = (
@@ -28,11 +25,6 @@ def node_title(name: str) -> str:
     """Returns the purpose of a node from the name that the SDK gives it."""
     match = _NODE_NAME.fullmatch(name)
     return name if match is None else match["name"]
-
-
-def reason_of(message: str) -> str:
-    """Returns the line of an error text that names the reason. In a traceback, it is the last one."""
-    return own_part(message).strip().rpartition("\n")[2].removeprefix(SERVERS_PREFIX)
 
 
 def cause_of(text: str) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from littlehorse.story.error_causes import cause_of, node_title
 from littlehorse.story.final_failure import FAILED, final_failure
 from littlehorse.story.model import Step, Story, Thread
-from littlehorse.story.wait_reasons import SERVERS_PREFIX
+from littlehorse.story.tracebacks import reason_of
 
 # Kinds of steps that fail because another thread failed.
 _DERIVED_FAILURES = ("wait_for_threads", "exit")
@@ -15,7 +15,7 @@ _DERIVED_FAILURES = ("wait_for_threads", "exit")
 
 @dataclass(frozen=True, slots=True)
 class RootFailure:
-    """The failure that ended a run: the purpose of its step, its name, and the last line of its message.
+    """The failure that ended a run: the purpose of its step, its name, and its reason in one line.
 
     `thread` and `step` are those to rescue. Threads that failed because of them are rescued, too (03/E-735).
     """
@@ -42,7 +42,7 @@ def root_failure(story: Story) -> RootFailure | None:
     others = tuple(other for other in story.threads if other is not thread)
     final = final_failure(replace(story, threads=(thread, *others)))
     last, problem = (step, None) if final is None else (final.step, final.problem)
-    text = "" if problem is None else problem.told.strip().rpartition("\n")[2].removeprefix(SERVERS_PREFIX)
+    text = "" if problem is None else reason_of(problem.message)
     return RootFailure(thread, step, node_title(last.node), last.status if problem is None else problem.name, text)
 
 

@@ -1,8 +1,9 @@
-"""Shortens tracebacks to the part that is relevant to the author of a task: the frames from the task function on."""
+"""Shortens tracebacks to what is relevant to the author of a task: the frames from the function on, or the reason."""
 
 from __future__ import annotations
 
 import re
+from itertools import dropwhile
 
 _BEGIN = "Traceback (most recent call last):"
 _FRAME = re.compile(r'\s*(?:\| +)?File "(?P<file>[^"]+)", line \d+')
@@ -10,6 +11,23 @@ _FRAME = re.compile(r'\s*(?:\| +)?File "(?P<file>[^"]+)", line \d+')
 _CALLERS = re.compile(
     r"[/\\](?:littlehorse[/\\]worker|(?:site-packages|python)[/\\]littlehorse|asyncio|concurrent[/\\]futures)[/\\]\w+\.py$"
 )
+# The server prepends this text to the error of a task's last attempt. The name of the step already implies it.
+_SERVERS_PREFIX = "Task execution failed: "
+# Pydantic adds this line to each invalid field.
+_LINK = "For further information visit "
+_REASON_LENGTH_MAX = 500
+"""Maximum number of characters of a reason, which is part of sentences, tables and notifications."""
+
+
+def reason_of(message: str) -> str:
+    """Returns the reason of an error text as one line. Of a traceback, it is the last exception with all its lines."""
+    lines = message.strip().splitlines()
+    frames = [at for at, line in enumerate(lines) if _FRAME.match(line) or line.endswith(_BEGIN)]
+    if frames:
+        lines = list(dropwhile(lambda line: line.startswith(" "), lines[frames[-1] + 1 :])) or lines[-1:]
+    words = (line.strip() for line in lines)
+    text = " ".join(each for each in words if each and not each.startswith(_LINK)).removeprefix(_SERVERS_PREFIX)
+    return text if len(text) <= _REASON_LENGTH_MAX else f"{text[:_REASON_LENGTH_MAX]}…"
 
 
 def own_part(text: str) -> str:

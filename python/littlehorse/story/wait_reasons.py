@@ -23,13 +23,12 @@ from littlehorse.story.model import (
     Turn,
     UserTask,
 )
+from littlehorse.story.tracebacks import reason_of
 
 Kind = Literal[
     "no worker", "queue", "worker", "retry", "event", "person", "sleep", "run", "threads", "condition", "task to end",
     "resume", "failure", "turn",
 ]  # fmt: skip
-# The server prepends this text to the error of a task's last attempt. The name of the step already implies it.
-SERVERS_PREFIX = "Task execution failed: "
 _ACTIVE = ("STARTING", "RUNNING", "HALTING")
 
 
@@ -162,6 +161,6 @@ def _failures(story: Story) -> Iterator[WaitReason]:
     if failure is None:
         return
     problem, step = failure.problem, failure.step
-    text = "" if problem is None else problem.told.strip().rpartition("\n")[2].removeprefix(SERVERS_PREFIX)
+    text = "" if problem is None else reason_of(problem.message)
     words = f"it failed at {step.node}" + (f": {text}" if text else "")
     yield WaitReason("failure", step.node, words, failure.thread.number, step.position, step.arrived)

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 from littlehorse.model import ERROR, EXCEPTION, NodeRun, WfRun, WfRunId
 from littlehorse.run_ids import run_name
-from littlehorse.story.error_causes import node_title, reason_of
+from littlehorse.story.error_causes import node_title
+from littlehorse.story.tracebacks import reason_of
 
 # A WfRun and the current NodeRuns of its threads.
 RunWithNodes = tuple[WfRun, list[NodeRun]]

@@ -44,7 +44,8 @@ from littlehorse.server.rpc.runs.masked_variables import require_unmasked_access
 from littlehorse.server.rpc.runs.search_wf_run import require_legal
 from littlehorse.server.search.run_index import open_index
 from littlehorse.server.services import Call, Services
-from littlehorse.story.error_causes import cause_of, reason_of
+from littlehorse.story.error_causes import cause_of
+from littlehorse.story.tracebacks import reason_of
 
 # A higher rate would leave no time to notice a mistake.
 RATE_MAX = 100
