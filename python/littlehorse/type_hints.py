@@ -16,6 +16,7 @@ from littlehorse.converter.json_values import TEXT_WRITERS, UnsupportedJson
 from littlehorse.converter.unions import WRAPPER, UnionCodec
 from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import is_lh_struct
+from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import Array, Map, TypeDefinition, VariableValue
 from littlehorse.utils import extract_value, to_variable_type, to_variable_value, unwrap_annotation
 
@@ -88,6 +89,25 @@ def _to_json(value: Any) -> VariableValue:
     except (TypeError, ValueError, RecursionError, AttributeError) as error:
         raise SerdeException(f"Error when serializing value: '{_quote(value)}' of type '{type(value)}'") from error
     return VariableValue(json_arr=text) if text.startswith("[") else VariableValue(json_obj=text)
+
+
+def has_type(value: VariableValue, definition: TypeDefinition) -> bool:
+    """Returns whether a value has this type. An int is a valid float."""
+    case = value.WhichOneof("value")
+    kind = definition.WhichOneof("defined_type")
+    if kind == "inline_array_def":
+        element_type = definition.inline_array_def.array_type
+        return case == "array" and all(has_type(item, element_type) for item in value.array.items)
+    if kind == "inline_map_def":
+        types = definition.inline_map_def
+        return case == "map" and all(
+            has_type(entry.key, types.key_type) and has_type(entry.value, types.value_type)
+            for entry in value.map.entries
+        )
+    if kind == "struct_def_id":
+        return case == "struct" and value.struct.struct_def_id.name == definition.struct_def_id.name
+    expected = VariableType.Name(definition.primitive_type).lower()
+    return case in {"double": ("double", "int"), "timestamp": ("utc_timestamp",)}.get(expected, (expected,))
 
 
 def value_writer(annotation: Any, definition: TypeDefinition) -> Callable[[Any], VariableValue]:

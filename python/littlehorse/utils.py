@@ -1,6 +1,7 @@
 """Converts Python values and types to those of the contract and back (spec 09 section 5)."""
 
 import json
+import re
 from datetime import datetime
 from pathlib import Path
 from typing import Annotated, Any, Union, get_args, get_origin
@@ -37,6 +38,10 @@ _METACLASSES: dict[type, VariableType] = {
 
 _QUOTE_LENGTH_MAX = 60
 """Maximum number of characters of a text that an error quotes."""
+
+_NON_ASCII = re.compile(r"[^\x00-\x7e]+")
+_ESCAPED_BYTES_MAX = 3 * 1024 * 1024
+"""Limit of the server for a value (01/SIZ-1)."""
 
 _BARE_CONTAINERS: dict[Any, Any] = {dict: dict[str, Any], list: list[Any]}
 
@@ -102,6 +107,22 @@ def sendable(text: str) -> str:
     return text.encode(errors="backslashreplace").decode()
 
 
+def with_escaped_json(value: VariableValue) -> VariableValue:
+    """Escapes the non-ASCII characters of the JSON texts in a value, as published clients do; returns the value.
+
+    The server compares WfSpecs and schedules by their bytes, so another spelling would be a change (PY-51). A text that
+    would become too large for the server stays as it is.
+    """
+    case = value.WhichOneof("value")
+    if case in ("json_obj", "json_arr"):
+        escaped = _NON_ASCII.sub(lambda found: json.dumps(found[0])[1:-1], getattr(value, case))
+        if len(escaped) <= _ESCAPED_BYTES_MAX:
+            setattr(value, case, escaped)
+    for item in (*value.array.items, *(entry.value for entry in value.map.entries)):
+        with_escaped_json(item)
+    return value
+
+
 def _require_instant(value: datetime) -> None:
     """Raises SerdeException for a datetime without a time zone, unless the local time is UTC.
 
@@ -151,8 +172,8 @@ def to_variable_value(value: Any) -> VariableValue:
     if is_lh_struct(type(value)):
         return VariableValue(struct=serialize_to_struct(value))
     if isinstance(value, list):
-        return VariableValue(json_arr=_to_json_text(value))
-    return VariableValue(json_obj=_to_json_text(value))
+        return with_escaped_json(VariableValue(json_arr=_to_json_text(value)))
+    return with_escaped_json(VariableValue(json_obj=_to_json_text(value)))
 
 
 def extract_value(lh_value: VariableValue) -> Any:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, MutableMapping
 from dataclasses import asdict
 from datetime import datetime
@@ -12,6 +11,7 @@ from typing import Any
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.errors import ClientError, NotAllowed, NotFound
 from littlehorse.client.following import Progress, StepChange
+from littlehorse.converter import dump_json
 
 Scope = MutableMapping[str, Any]
 FindRun = Callable[[Scope, str], Awaitable[AsyncRun | None]]
@@ -140,7 +140,7 @@ def _events(news: Iterable[StepChange | Progress], id: str) -> str:
 
 
 def _event(kind: str, data: dict[str, Any], id: str = "") -> str:
-    line = f"event: {kind}\ndata: {json.dumps(data, default=_text)}\n\n"
+    line = f"event: {kind}\ndata: {dump_json(data, _text)}\n\n"
     return f"id: {id}\n{line}" if id else line
 
 

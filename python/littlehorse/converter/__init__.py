@@ -25,6 +25,6 @@ types of the contract, nor reports which field is unsupported when a function is
 
 from littlehorse.converter.codec import TypeCodec, UnsupportedAnnotation, ValueMismatch
 from littlehorse.converter.codec_builder import codec_for
-from littlehorse.converter.json_values import json_text
+from littlehorse.converter.json_values import dump_json, json_text
 
-__all__ = ["TypeCodec", "UnsupportedAnnotation", "ValueMismatch", "codec_for", "json_text"]
+__all__ = ["TypeCodec", "UnsupportedAnnotation", "ValueMismatch", "codec_for", "dump_json", "json_text"]

@@ -155,12 +155,18 @@ def to_json_value(value: Any) -> Any:
     return to_json_value(to_json_step(value))
 
 
+def dump_json(data: Any, default: Callable[[Any], Any] | None = None) -> str:
+    """Returns JSON text that UTF-8 can encode. Only surrogates are escaped, as an escape has six bytes or twelve."""
+    text = json.dumps(data, default=default, ensure_ascii=False)
+    return text if text.isascii() else text.encode(errors="backslashreplace").decode()
+
+
 def storable_json(value: Any, to_step: Callable[[Any], Any]) -> str:
     """Returns the JSON text of a value; `to_step` converts what `json.dumps` does not support.
 
     Raises TypeError, ValueError or RecursionError if there is none, and UnsupportedJson as `require_supported`.
     """
-    text = json.dumps(value, default=to_step)
+    text = dump_json(value, to_step)
     require_supported(text)
     return text
 

@@ -18,7 +18,7 @@ from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.type_hints import to_typed_value
-from littlehorse.utils import to_variable_value
+from littlehorse.utils import to_variable_value, with_escaped_json
 
 _descriptions: ContextVar[list[str] | None] = ContextVar("described", default=None)
 """Descriptions of runtime values that `str` has returned while the present workflow is built; None at other times."""
@@ -85,7 +85,7 @@ def literal(value: Any) -> VariableValue:
     try:
         return to_variable_value(value)
     except SerdeException:  # it supports the types of the published client, with identical bytes (PY-51)
-        return to_typed_value(value, TypeDefinition())
+        return with_escaped_json(to_typed_value(value, TypeDefinition()))
 
 
 def require_constant(value: Any, _seen: set[int] | None = None) -> None:

@@ -15,7 +15,7 @@ from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableMutationType
 from littlehorse.model.type_definition_pb2 import Comparator, TypeDefinition
 from littlehorse.type_hints import to_typed_value
-from littlehorse.utils import VARIABLE_TYPE_TO_TYPE_MAP
+from littlehorse.utils import VARIABLE_TYPE_TO_TYPE_MAP, with_escaped_json
 from littlehorse.workflow.literals import RuntimeValue, literal, value_case
 from littlehorse.workflow.truth import decides_nothing
 
@@ -101,7 +101,7 @@ def _is_container(value: Any) -> bool:
 def typed_like(operand: Any, constant: Any) -> Any:
     """Converts the constant to the type of `operand` if that is a native array or map; else returns it unchanged."""
     if isinstance(constant, (list, tuple, dict)) and _native_kind(operand) is not None:
-        return to_typed_value(constant, operand.known_type())
+        return with_escaped_json(to_typed_value(constant, operand.known_type()))
     return constant
 
 

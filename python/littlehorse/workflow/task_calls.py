@@ -9,12 +9,11 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple, get_args, get_orig
 
 import grpc
 
-from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment, VariableDef
 from littlehorse.model.service_pb2 import PutWfSpecRequest
-from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
-from littlehorse.type_hints import to_typed_value, value_writer
-from littlehorse.utils import extract_value
+from littlehorse.model.type_definition_pb2 import TypeDefinition
+from littlehorse.type_hints import has_type, to_typed_value, value_writer
+from littlehorse.utils import extract_value, with_escaped_json
 from littlehorse.worker.task_definition import function_name, known_task, task_def_name, task_inputs, task_result
 from littlehorse.workflow.expressions import Operand, to_variable_assignment
 from littlehorse.workflow.literals import require_constant, require_text
@@ -116,7 +115,8 @@ def _constant(value: Any, input: Input) -> VariableAssignment:
     """Converts a Python value to the type of a parameter."""
     require_constant(value)
     parameter, definition = input
-    return VariableAssignment(literal_value=value_writer(parameter.annotation, definition.type_def)(value))
+    constant = value_writer(parameter.annotation, definition.type_def)(value)
+    return VariableAssignment(literal_value=with_escaped_json(constant))
 
 
 def _check_input(value: Any, input: Input, usage: str) -> VariableAssignment:
@@ -125,7 +125,9 @@ def _check_input(value: Any, input: Input, usage: str) -> VariableAssignment:
         return value.to_assignment()
     assignment = _constant(value, input)
     parameter, definition = input
-    fits = _takes_none(parameter.annotation) if value is None else _fits(assignment.literal_value, definition.type_def)
+    fits = (
+        _takes_none(parameter.annotation) if value is None else has_type(assignment.literal_value, definition.type_def)
+    )
     if not fits and value is not parameter.default:
         raise TypeError(f"{value!r} is not a valid value for '{parameter.name}' of {usage}")
     return assignment
@@ -136,24 +138,6 @@ def _takes_none(annotation: Any) -> bool:
     if get_origin(annotation) is Annotated:
         return _takes_none(get_args(annotation)[0])
     return NoneType in get_args(annotation)
-
-
-def _fits(value: VariableValue, definition: TypeDefinition) -> bool:
-    """Returns whether a constant has this type. An int is a valid float."""
-    case = value.WhichOneof("value")
-    kind = definition.WhichOneof("defined_type")
-    if kind == "inline_array_def":
-        element_type = definition.inline_array_def.array_type
-        return case == "array" and all(_fits(item, element_type) for item in value.array.items)
-    if kind == "inline_map_def":
-        types = definition.inline_map_def
-        return case == "map" and all(
-            _fits(entry.key, types.key_type) and _fits(entry.value, types.value_type) for entry in value.map.entries
-        )
-    if kind == "struct_def_id":
-        return case == "struct" and value.struct.struct_def_id.name == definition.struct_def_id.name
-    expected = VariableType.Name(definition.primitive_type).lower()
-    return case in {"double": ("double", "int"), "timestamp": ("utc_timestamp",)}.get(expected, (expected,))
 
 
 def pass_native_values(request: PutWfSpecRequest, stub: LittleHorseStub, timeout: float | None = None) -> bool:
@@ -170,7 +154,7 @@ def pass_native_values(request: PutWfSpecRequest, stub: LittleHorseStub, timeout
                 continue
             for constant, declared in zip(constants, _registered_inputs(node.task, stub, timeout), strict=False):
                 if _is_native(declared.type_def) and constant.WhichOneof("value") in _JSON:
-                    constant.CopyFrom(to_typed_value(extract_value(constant), declared.type_def))
+                    constant.CopyFrom(with_escaped_json(to_typed_value(extract_value(constant), declared.type_def)))
                     is_converted = True
     return is_converted
 

@@ -10,6 +10,7 @@ from littlehorse.model.object_id_pb2 import StructDefId
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.model.wf_spec_pb2 import JsonIndex, ThreadVarDef, WfRunVariableAccessLevel
 from littlehorse.type_hints import to_typed_value
+from littlehorse.utils import with_escaped_json
 from littlehorse.workflow.expressions import LHExpression, Operand, primitive, to_json
 from littlehorse.workflow.literals import literal, require_fixed, require_text, track_description, value_case
 from littlehorse.workflow.operators import unsupported
@@ -135,7 +136,7 @@ class WfRunVariable(Operand):
     def _set_default(self, default_value: Any) -> None:
         require_fixed("A default value", default_value, "Use variable.assign(value)")
         if self._container_type is not None:
-            value = to_typed_value(default_value, self._container_type)
+            value = with_escaped_json(to_typed_value(default_value, self._container_type))
             expected = "array" if self._container_type.HasField("inline_array_def") else "map"
         else:
             value = literal(default_value)

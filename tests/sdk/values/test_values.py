@@ -3,6 +3,7 @@
 import dataclasses
 import decimal
 import enum
+import json
 import math
 from datetime import UTC, date, datetime, timedelta, timezone
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Annotated, Any, Optional
 import pytest
 
 from littlehorse import utils
+from littlehorse.converter import dump_json
 from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import lh_struct_def
 from littlehorse.model import (
@@ -249,3 +251,15 @@ def test_files(tmp_path: Path) -> None:
     path.write_bytes(b"\x00\r\n")
     assert utils.read_binary(path) == utils.read_binary(str(path)) == b"\x00\r\n"
     assert utils.get_event_loop_is_deprecated()
+
+
+def test_escapes_are_those_of_the_published_client_while_the_value_fits() -> None:
+    """09/PY-16, PY-51: another spelling of a constant would be a new version of its workflow."""
+    content = {"ж\x7f": ["😀", "\\u00fc\n"]}
+    assert to_variable_value(content).json_obj == json.dumps(content)
+    assert to_variable_value(["ж" * 1_000_000]).json_arr == f'["{"ж" * 1_000_000}"]'
+
+
+def test_json_can_always_be_encoded() -> None:
+    """Half a character, as in a file name that is not UTF-8, is escaped."""
+    assert dump_json(["ж\udc80\\"]).encode() == '["ж\\udc80\\\\"]'.encode()

@@ -24,6 +24,7 @@ from urllib.parse import SplitResult, urlsplit
 from google.protobuf.json_format import MessageToDict
 
 from littlehorse.admin.admin_pb2 import Change
+from littlehorse.converter import dump_json
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.search import change_feed
 from littlehorse.server.services import Services
@@ -195,7 +196,7 @@ class WebhookSender:
             "changes": [MessageToDict(it, always_print_fields_with_no_presence=True) for it in next_changes],
             "has_gap": progress.has_gap,
         }
-        body = json.dumps(message).encode()
+        body = dump_json(message).encode()
         delivery.size = len(body)
         arguments = (delivery, hook, body, now_ms // 1000)
         # The server does not wait for it when it stops: a message whose outcome is not recorded is sent again.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import smtplib
 import ssl
 from collections.abc import Sequence
@@ -12,6 +11,7 @@ from email.message import EmailMessage
 from email.utils import format_datetime, make_msgid
 from urllib.parse import unquote
 
+from littlehorse.converter import dump_json
 from littlehorse.server.jobs.webhooks import RESPONSE_TIMEOUT, DeliveryRejected
 from littlehorse.server.jobs.webhooks import send as send_webhook
 from littlehorse.server.notifications.channel import (
@@ -74,7 +74,7 @@ def send(channel: NotificationChannel, message: Message, now_ms: int) -> None:
     """Sends a message. Raises DeliveryRejected with the reason."""
     if channel.is_webhook:
         content = {"text": message.text, "tenant": message.tenant, "problems": message.problems}
-        send_webhook(channel.target, channel.secret, json.dumps(content).encode(), now_ms // 1000)
+        send_webhook(channel.target, channel.secret, dump_json(content).encode(), now_ms // 1000)
         return
     try:
         _send_mail(channel, _email(channel, message, now_ms))
