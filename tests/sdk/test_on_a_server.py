@@ -162,7 +162,7 @@ def test_lists_for_tasks_of_other_programs(client: Client, monkeypatch: pytest.M
 
 
 def test_a_worker_continues_when_its_function_has_gained_a_default(client: Client) -> None:
-    """The old TaskDef stays; a changed one is rejected with a list of the differences."""
+    """09/PY-28a: before and after the registration of the new parameter."""
 
     async def before(name: str) -> str:
         raise NotImplementedError
@@ -172,13 +172,10 @@ def test_a_worker_continues_when_its_function_has_gained_a_default(client: Clien
 
     name = client.register("notify", before)
     client.serve(name, after)
-    with pytest.raises(grpc.RpcError, match=r"Input 2 is missing there and 'urgent' \(BOOL\) here") as error:
-        littlehorse.create_task_def(after, name, client.config)
-    refusal: Any = error.value
-    assert refusal.code() is grpc.StatusCode.ALREADY_EXISTS
-    for called in (name, after):  # by its function, once the worker has started
+    for called in (name, after, name):  # by its function, once the worker has started
         body = lambda thread, called=called: thread.declare_str("said").assign(thread.execute(called, "Ann"))  # noqa: E731
         assert client.variable(client.run(client.deploy("notifies", body)), "said").str == "Ann False"
+        littlehorse.create_task_def(after, name, client.config)
 
 
 STARTING = """

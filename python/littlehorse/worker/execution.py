@@ -51,6 +51,10 @@ async def run_task(
     """
     scheduled_task = attempt.task
     current_task.set(scheduled_task)
+    if task.inputs.may_need_newer_function(scheduled_task.variables) and (
+        returned := await task.inputs.hand_back_if_newer(scheduled_task, client)
+    ):
+        return returned
     context = WorkerContext(scheduled_task, client, attempt)
     report = await _execute(task, attempt, context, threads)
     if log := context.log_output:

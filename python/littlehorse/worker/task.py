@@ -8,20 +8,21 @@ from inspect import Parameter, Signature
 from types import NoneType
 from typing import Any
 
-from littlehorse.exceptions import TaskSchemaMismatchException
+from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
-from littlehorse.type_hints import type_definition, value_reader, value_writer
+from littlehorse.type_hints import type_definition, value_writer
 from littlehorse.utils import to_type, unwrap_annotation
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.task_function import TaskFunction
 from littlehorse.worker.context import WorkerContext
+from littlehorse.worker.task_arguments import TaskArguments
 from littlehorse.worker.task_definition import (
     KnownTask,
     function_name,
@@ -62,13 +63,10 @@ class LHTask:
         inputs = parameters[:-1] if self._has_context else parameters
         _check_inputs(task_def, inputs)
         _check_result(task_def, signature.return_annotation)
-        # Parameters that the TaskDef does not declare keep their defaults.
-        known, additional = inputs[: len(task_def.input_vars)], inputs[len(task_def.input_vars) :]
-        self._readers = [value_reader(parameter.annotation) for parameter in known]
-        self._defaults = [parameter.default for parameter in additional]
+        self.inputs = TaskArguments(inputs, task_def)
         self._write_result = value_writer(signature.return_annotation, task_def.return_type.return_type)
         self._function = TaskFunction(callable, parameters, hooks, processes)
-        remember_task(task_def.id.name, KnownTask(callable, len(known)))
+        remember_task(task_def.id.name, KnownTask(callable, min(len(inputs), len(task_def.input_vars))))
 
     @property
     def task_name(self) -> str:
@@ -88,10 +86,7 @@ class LHTask:
 
         Raises SerdeException for a value that cannot be converted, and ValueError if their number is wrong.
         """
-        arguments = [
-            read(variable.value) for read, variable in zip(self._readers, scheduled_task.variables, strict=True)
-        ]
-        arguments += self._defaults
+        arguments = self.inputs.read(scheduled_task.variables)
         if self._has_context:
             arguments.append(context)
         return arguments
@@ -101,7 +96,13 @@ class LHTask:
 
         Raises SerdeException, TypeError or ValueError if it cannot be converted.
         """
-        return self._write_result(result)
+        try:
+            return self._write_result(result)
+        except Exception as error:
+            if not self.task_def.return_type.return_type.masked:
+                raise
+            kind = type(error).__name__  # the message may quote the value
+            raise SerdeException(f"The masked result cannot be converted ({kind})") from None
 
     async def call(
         self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt | None = None
@@ -135,13 +136,14 @@ def _check_parameters(parameters: list[Parameter]) -> None:
 
 
 def _check_inputs(task_def: TaskDef, inputs: list[Parameter]) -> None:
-    """Compares the parameters with the inputs of a TaskDef, by position. Additional parameters need defaults.
+    """Compares the parameters with the inputs of a TaskDef, by position. Additional ones of either need defaults.
 
     Raises TaskSchemaMismatchException if they do not match.
     """
     expected = task_def.input_vars
     additional = inputs[len(expected) :]
-    if len(expected) > len(inputs) or any(parameter.default is Parameter.empty for parameter in additional):
+    lacks_input = any(not variable.HasField("default_value") for variable in expected[len(inputs) :])
+    if lacks_input or any(parameter.default is Parameter.empty for parameter in additional):
         error = TaskSchemaMismatchException(
             f"Incorrect parameter list, expected: {[_python_type(variable.type_def) for variable in expected]}"
         )

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from inspect import Parameter, Signature
 from types import NoneType, SimpleNamespace
 from typing import Annotated, Any, NamedTuple, get_args, get_origin, get_type_hints
 
+from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.service_pb2 import PutTaskDefRequest
-from littlehorse.model.type_definition_pb2 import ReturnType, TypeDefinition
-from littlehorse.type_hints import type_definition
+from littlehorse.model.task_def_pb2 import TaskDef
+from littlehorse.model.type_definition_pb2 import ReturnType, TypeDefinition, VariableValue
+from littlehorse.type_hints import has_type, type_definition, value_writer
 from littlehorse.utils import unwrap_annotation
 from littlehorse.worker.context import WorkerContext
 
@@ -132,9 +134,26 @@ def _variable_def(parameter: Parameter) -> VariableDef:
         raise ValueError("a method without its object is not supported: write Courier().deliver, not Courier.deliver")
     if parameter.annotation is Parameter.empty:
         raise ValueError(f"a parameter without a type is not supported: write, for example, `{parameter.name}: str`")
+    return VariableDef(name=input_name(parameter), type_def=_type_definition(parameter.annotation))
+
+
+def input_name(parameter: Parameter) -> str:
+    """Returns the name of the input for a parameter."""
     metadata = _metadata_of(parameter.annotation)
-    name = parameter.name if metadata is None else metadata.name
-    return VariableDef(name=name, type_def=_type_definition(parameter.annotation))
+    return parameter.name if metadata is None else metadata.name
+
+
+def _default_value(parameter: Parameter, definition: TypeDefinition) -> VariableValue | None:
+    """Returns the default of a parameter for its TaskDef; None if it has none, or if it cannot be stored there."""
+    if parameter.default is Parameter.empty:
+        return None
+    try:
+        value = value_writer(parameter.annotation, definition)(parameter.default)
+    except (SerdeException, TypeError, ValueError):  # e.g. a sentinel
+        return None
+    # Every reader of a TaskDef sees its defaults, and a struct may have masked fields.
+    may_be_secret = (definition.masked and bool(parameter.default)) or value.HasField("struct")
+    return value if parameter.default is None or (has_type(value, definition) and not may_be_secret) else None
 
 
 def _return_type(annotation: Any) -> ReturnType | None:
@@ -194,6 +213,24 @@ def put_task_def_request(function: Callable[..., Any], name: str) -> PutTaskDefR
     if known is None or known.function != function:  # a worker may have recorded that the TaskDef has fewer inputs
         remember_task(name, KnownTask(function, len(request.input_vars)))
     return request
+
+
+def request_with_defaults(function: Callable[..., Any], name: str, stored: TaskDef) -> PutTaskDefRequest | None:
+    """Returns the request that adds the function's defaults and optional inputs to its TaskDef (PY-28a).
+
+    Returns None if the stored TaskDef has them all.
+    """
+    inputs = []
+    for parameter, definition in task_inputs(function):
+        default = _default_value(parameter, definition.type_def)
+        inputs.append(VariableDef(name=definition.name, type_def=definition.type_def, default_value=default))
+    if _defaults(inputs).items() <= _defaults(stored.input_vars).items():
+        return None
+    return PutTaskDefRequest(name=name, input_vars=inputs, return_type=task_result(function))
+
+
+def _defaults(inputs: Iterable[VariableDef]) -> dict[str, VariableValue]:
+    return {input.name: input.default_value for input in inputs if input.HasField("default_value")}
 
 
 # ---- which function is which TaskDef

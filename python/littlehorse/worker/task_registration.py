@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 import grpc
 
@@ -14,7 +14,13 @@ from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import PutTaskDefRequest
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import ReturnType, TypeDefinition
-from littlehorse.worker.task_definition import KnownTask, known_task, put_task_def_request, remember_task
+from littlehorse.worker.task_definition import (
+    KnownTask,
+    known_task,
+    put_task_def_request,
+    remember_task,
+    request_with_defaults,
+)
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseStub
@@ -57,38 +63,64 @@ class TaskDefDiffers(grpc.RpcError, grpc.Call):
 def register_task_def(
     stub: LittleHorseStub, function: Callable[..., Any], name: str, timeout: float | None = None
 ) -> None:
-    """Registers a function as a TaskDef. An existing TaskDef with the same signature stays unchanged.
+    """Registers a function as a TaskDef, as `put_task_def` does."""
+    put_task_def(lambda rpc, request: getattr(stub, rpc)(request, timeout=timeout), function, name)
 
-    Raises ValueError if the function cannot be a task, and grpc.RpcError if the server rejects the request.
+
+def put_task_def(call: Callable[[str, Any], Any], function: Callable[..., Any], name: str) -> TaskDef:
+    """Registers a function as a TaskDef, or adds its optional parameters and defaults to the existing one (PY-28a).
+
+    `call` calls an RPC by its name. Raises ValueError if the function cannot be a task, and grpc.RpcError if the server
+    rejects the request.
     """
     known_before = known_task(name)
     request = put_task_def_request(function, name)
     task = KnownTask(function, len(request.input_vars))
     try:
-        stub.PutTaskDef(request, timeout=timeout)
+        stored = _put(call, function, request)
     except grpc.RpcError as error:
         if known_task(name) == task:
             remember_task(name, known_before)
-        explanation = _explain(error, stub, request, timeout)
+        explanation = _explain(error, call, request)
         if explanation is None:
             raise
         raise TaskDefDiffers(error, explanation) from error
     remember_task(name, task)
+    return stored
 
 
-def _explain(error: Any, stub: LittleHorseStub, request: PutTaskDefRequest, timeout: float | None) -> str | None:
+def _put(call: Callable[[str, Any], Any], function: Callable[..., Any], request: PutTaskDefRequest) -> TaskDef:
+    """Sends the request as published clients do, and then the defaults, which not every server accepts."""
+    try:
+        stored: TaskDef = call("PutTaskDef", request)
+    except grpc.RpcError as error:
+        extension = request_with_defaults(function, request.name, TaskDef())
+        if error.code() is not grpc.StatusCode.ALREADY_EXISTS or extension is None:
+            raise
+        return cast(TaskDef, call("PutTaskDef", extension))
+    if stored.input_vars and (defaults := request_with_defaults(function, request.name, stored)) is not None:
+        try:
+            stored = call("PutTaskDef", defaults)
+        except grpc.RpcError as error:  # an earlier release; the TaskDef works without its defaults
+            if error.code() not in (grpc.StatusCode.ALREADY_EXISTS, grpc.StatusCode.FAILED_PRECONDITION):
+                raise
+    return stored
+
+
+def _explain(error: Any, call: Callable[[str, Any], Any], request: PutTaskDefRequest) -> str | None:
     """Explains an ALREADY_EXISTS error. Returns None for other errors, or if the existing TaskDef cannot be read."""
     if error.code() is not grpc.StatusCode.ALREADY_EXISTS:
         return None
     try:
-        registered = stub.GetTaskDef(TaskDefId(name=request.name), timeout=timeout)
+        registered = call("GetTaskDef", TaskDefId(name=request.name))
     except grpc.RpcError:  # deleted in the meantime, or no permission to read it: the original error is raised
         return None
     name = request.name
     return (
-        f"TaskDef '{name}' already exists with another signature, and a TaskDef cannot be changed. "
-        f"{'; '.join(differences(registered, request)) or error.details()}. Register the changed function under a "
-        f"new name, such as '{name}-2', and keep a worker for the old one while runs need it. Or, if no run does, "
+        f"TaskDef '{name}' already exists with another signature. "
+        f"{'; '.join(differences(registered, request)) or error.details()}. A TaskDef can only gain parameters at the "
+        "end that have a default, which must be None for a masked one or a struct. Register the changed function under "
+        f"a new name, such as '{name}-2', and keep a worker for the old one while runs need it. Or, if no run does, "
         f"delete the old one first: lh delete task-def {name}"
     )
 

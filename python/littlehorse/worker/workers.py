@@ -19,7 +19,8 @@ from littlehorse.worker.calling.processes import ProcessPool, check_for_process
 from littlehorse.worker.connection import describe
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
 from littlehorse.worker.task import LHTask
-from littlehorse.worker.task_definition import put_task_def_request, require_name
+from littlehorse.worker.task_definition import put_task_def_request, request_with_defaults, require_name
+from littlehorse.worker.task_registration import differences
 from littlehorse.worker.task_worker import HEARTBEAT_CHANNEL, LHTaskWorker
 
 
@@ -56,6 +57,22 @@ class _RetryingWorker(LHTaskWorker):
         return self._seconds
 
     async def _fetch_task_def(self) -> TaskDef | None:
+        """Returns the TaskDef as `_await_task_def` does, with the optional parameters of the function if it may."""
+        task_def = await self._await_task_def()
+        if task_def is None or not self._registers:
+            return task_def
+        request = request_with_defaults(self._callable, self._task_def_name, task_def)
+        if request is None:
+            return task_def
+        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
+        try:
+            return await client.PutTaskDef(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
+        except grpc.aio.AioRpcError as error:  # the function may match the TaskDef nevertheless
+            if found := differences(task_def, request):
+                self._log.warning("its TaskDef stays as it is. %s. %s", "; ".join(found), describe(error))
+            return task_def
+
+    async def _await_task_def(self) -> TaskDef | None:
         """Returns the TaskDef, after any number of retries; None after `stop()`.
 
         Raises AioRpcError if the server rejects the definition.
@@ -96,7 +113,7 @@ class Workers:
 
     Parameters: `functions` maps names of TaskDefs to their functions. Coroutine functions run in the event loop, others
     in threads, and those listed in `in_processes` in separate processes. `config` defaults to that of the environment.
-    With `registers`, missing TaskDefs are registered. `drain_seconds` is the time for running tasks to finish;
+    With `registers`, TaskDefs are registered or extended. `drain_seconds` is the time for running tasks to finish;
     containers are usually killed 10 seconds after the request to stop. `concurrency` is the maximum number of
     concurrent tasks, for all functions or by name; functions without one have LHW_NUM_WORKER_THREADS, which is 8 by
     default. In a cluster, it applies to each server that has tasks for this program. Each of `hooks` takes a TaskInfo
