@@ -8,18 +8,20 @@ import grpc
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.model import TaskDefId, WfSpecId
+from littlehorse.model import TaskDefId, TaskRunIdList, WfSpecId, WfSpecIdList
 from tests.cli.conftest import CannedServer, Result
 
 Lh = Callable[[str], Result]
 
 
 def test_a_task_def_is_deleted(lh: Lh, canned: CannedServer) -> None:
-    """By name; the output confirms it."""
-    canned.replies = {"DeleteTaskDef": Empty()}
+    """By name; the output confirms it, and says if the caller may not check what needs it."""
+    canned.replies = {"DeleteTaskDef": Empty(), "SearchTaskRun": TaskRunIdList(), "SearchWfSpec": WfSpecIdList()}
     result = lh("delete task-def charge-card")
     assert (result.exit_code, result.out.strip()) == (0, "Deleted TaskDef charge-card")
     assert [request.id for request in canned.requests("DeleteTaskDef")] == [TaskDefId(name="charge-card")]
+    canned.replies["SearchTaskRun"] = grpc.StatusCode.PERMISSION_DENIED, "no"
+    assert "Whether work still needs it was not checked" in lh("delete task-def charge-card").out
 
 
 def test_a_version_of_a_wf_spec_is_deleted(lh: Lh, canned: CannedServer) -> None:

@@ -61,6 +61,8 @@ def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.Argum
         subcommand.add_argument(
             "id", nargs="+", metavar=kind.form, help="the id; its parts may be separate or joined with /"
         )
+        if name == "task-def":
+            subcommand.add_argument("--force", action="store_true", help="even if tasks, WfRuns or schedules need it")
         subcommand.set_defaults(carry_out=definitions.delete, kind=name)
 
 

@@ -12,6 +12,8 @@ from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.ids import parse_quota_id
 from littlehorse.cli.input.values import id_number, id_parts
+from littlehorse.cli.lookup import if_permitted
+from littlehorse.cli.waiting_work import work_that_needs
 from littlehorse.model import (
     DeleteExternalEventDefRequest,
     DeletePrincipalRequest,
@@ -80,5 +82,19 @@ def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     """Calls Delete<Kind>. The server responds with an error if the definition does not exist."""
     kind = KINDS[arguments.kind]
     parts = id_parts(arguments.id, kind.form)
+    remark = _check_task_def(connection, parts[0]) if arguments.kind == "task-def" and not arguments.force else ""
     reply = connection.call(f"Delete{kind.name}", kind.request(id=kind.to_id(*parts)))
-    return CommandResult(reply, [], f"Deleted {kind.name} {'/'.join(parts)}")
+    return CommandResult(reply, [], f"Deleted {kind.name} {'/'.join(parts)}{remark}")
+
+
+def _check_task_def(connection: Connection, name: str) -> str:
+    """Raises CliError if work needs the TaskDef. Returns a remark if the caller may not search for such work."""
+    work = if_permitted(lambda: work_that_needs(connection, name), otherwise=None)
+    if work is None:
+        return ". Whether work still needs it was not checked, because you may not search for that."
+    if work:
+        raise CliError(
+            f"TaskDef {name} was not deleted, because work still needs it ({'; '.join(work)}). Let that work finish, "
+            f"or end it. To delete the TaskDef anyway: lh delete task-def {name} --force"
+        )
+    return ""
