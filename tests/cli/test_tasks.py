@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import subprocess
@@ -12,6 +13,8 @@ from textwrap import dedent
 
 import pytest
 
+from littlehorse import create_task_def
+from littlehorse.config import LHConfig
 from tests.cli.conftest import CannedServer, Result
 
 pytest.importorskip("littlehorse._core", reason="the extension is not built")
@@ -52,6 +55,10 @@ def test_workers_of_a_file_execute_single_tasks(real_lh: Lh, program: Path) -> N
         assert "Working on charge-card, ship for the server" in workers.stdout.readline()
         paid = real_lh("run-task charge-card --var amount=9.9 --var note=gift --id paid --wait")
         assert (paid.exit_code, "9.9 gift" in real_lh("describe wf-run paid").out) == (0, True), paid.err
+        plain = real_lh("run-task charge-card --var amount=1.5 --id plain --retries 2 --timeout 10m --wait")
+        assert (plain.exit_code, "1.5 none" in real_lh("describe wf-run plain").out) == (0, True), plain.err
+        (task,) = json.loads(real_lh("list task-runs plain -o json").out)["results"]
+        assert (task["totalAttempts"], task["timeoutSeconds"]) == (3, 600)
         sent = real_lh("run-task ship --var item=anvil --retries 1 --delay 1s --wait")
         assert (sent.exit_code, "too heavy" in sent.out) == (1, True)
         assert "paid" in real_lh("search wf-run task-charge-card --var amount=9.9").out
@@ -67,6 +74,33 @@ def test_mistakes_name_the_cause(real_lh: Lh, program: Path, tmp_path: Path) -> 
     (tmp_path / "no_tasks.py").write_text("")
     assert "has no tasks: write TASKS =" in real_lh(f"work {tmp_path / 'no_tasks.py'}").err
     assert "NOT_FOUND" in real_lh("run-task no-such-task").err
+    assert "give more than 0" in real_lh("run-task charge-card --timeout 0s").err
+
+
+def test_a_task_def_that_work_needs_is_not_deleted(real_lh: Lh) -> None:
+    """A queued job, a delayed one and a schedule each prevent it, unless it is forced."""
+
+    def refusal() -> str:
+        result = real_lh("delete task-def needed")
+        assert (result.exit_code, "--force" in result.err) == (1, True)
+        return result.err
+
+    async def needed() -> None: ...
+
+    with LHConfig() as config:
+        create_task_def(needed, "needed", config)
+        real_lh("run-task needed --id queued-job")
+        assert "open tasks, in the WfRuns: queued-job" in refusal()
+        real_lh("delete wf-run queued-job")
+        real_lh("run-task needed --id delayed-job --delay 1h --retries 1")
+        assert "open WfRuns of task-needed: delayed-job" in refusal()
+        real_lh("delete wf-run delayed-job")
+        real_lh("schedule task-needed '0 0 1 1 *' --id yearly-job")
+        assert "(schedules of task-needed: yearly-job)" in refusal()
+        assert real_lh("delete task-def needed --force").exit_code == 0
+        create_task_def(needed, "needed", config)
+        real_lh("delete schedule yearly-job")
+        assert real_lh("delete task-def needed").exit_code == 0
 
 
 @pytest.mark.parametrize("delay", ["10", "5M", "-3s", "soon", "1h 5"])

@@ -12,6 +12,7 @@ from littlehorse.client.errors import InvalidRequest
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.type_hints import from_typed_value, to_typed_value
+from littlehorse.utils import with_escaped_json
 
 _ANY_TYPE = TypeDefinition()
 
@@ -27,6 +28,11 @@ def to_request_value(value: Any, name: str, definition: TypeDefinition = _ANY_TY
 def to_request_values(inputs: Mapping[str, Any]) -> dict[str, VariableValue]:
     """Converts the inputs of a run, each by its Python type."""
     return {name: to_request_value(value, name) for name, value in inputs.items()}
+
+
+def to_scheduled_values(values: Mapping[str, VariableValue]) -> dict[str, VariableValue]:
+    """Returns the inputs of a schedule in the spelling of all releases, so that an existing schedule is equal."""
+    return {name: with_escaped_json(value) for name, value in values.items()}
 
 
 def inputs_as_declared(inputs: Mapping[str, Any], wf_spec: WfSpec) -> dict[str, VariableValue]:

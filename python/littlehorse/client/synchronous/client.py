@@ -5,7 +5,6 @@ Made of `asynchronous/client.py` by `python -m tests.client.make_twin`: change t
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Iterator, Mapping
 from datetime import datetime, timedelta
 from types import TracebackType
@@ -13,16 +12,23 @@ from typing import Any, Self
 
 from littlehorse.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.client.connection import CALL_SECONDS, Connection
-from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotAllowed, NotFound
+from littlehorse.client.errors import ClientError, Conflict, InvalidRequest
 from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
-from littlehorse.client.keys import id_of_key, user_task_id_of
-from littlehorse.client.single_task import DELAY, single_task_workflow, workflow_name
+from littlehorse.client.job_call import NOT_GIVEN, JobCall, Task
+from littlehorse.client.job_registry import JobRegistry
+from littlehorse.client.keys import Key, id_of_key, key_text, new_id, user_task_id_of
 from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.schedule import Schedule
+from littlehorse.client.synchronous.starts import JobStarter, existing_run, start_job
 from littlehorse.client.synchronous.user_task import Forms, UserTask
-from littlehorse.client.tasks import Task, inputs_of, seconds_of
-from littlehorse.client.values import inputs_as_declared, timestamp, to_request_value, to_request_values
+from littlehorse.client.values import (
+    inputs_as_declared,
+    timestamp,
+    to_request_value,
+    to_request_values,
+    to_scheduled_values,
+)
 from littlehorse.client.waiting import Status
 from littlehorse.config import LHConfig
 from littlehorse.limit import Limit
@@ -36,13 +42,10 @@ from littlehorse.model import (
     SearchScheduledWfRunRequest,
     SearchUserTaskRunRequest,
     SearchWfRunRequest,
-    TaskDef,
-    TaskDefId,
     VariableMatch,
     WfRunId,
 )
 from littlehorse.run_ids import run_id_of
-from littlehorse.worker.task_definition import put_task_def_request, task_def_name
 
 Rejections = type[ClientError] | tuple[type[ClientError], ...]
 
@@ -64,8 +67,7 @@ class Client:
 
     def __init__(self, config: LHConfig | None = None) -> None:
         self._connection = Connection(config)
-        # TaskDefs by the names of the workflows that `run_task` has registered.
-        self._task_defs: dict[str, TaskDef] = {}
+        self._jobs = JobRegistry()
 
     def __enter__(self) -> Self:
         return self
@@ -79,7 +81,7 @@ class Client:
         """Closes the connection."""
         self._connection.close()
 
-    def start(self, workflow: str, *, key: str | None = None, inputs: Mapping[str, Any] | None = None) -> Run:
+    def start(self, workflow: str, *, key: Key | None = None, inputs: Mapping[str, Any] | None = None) -> Run:
         """Starts a run, or finds the run that was started with this key.
 
         Therefore a request that arrives twice, or is repeated after Unreachable, starts one run. The inputs of the
@@ -90,91 +92,80 @@ class Client:
 
         Args:
             workflow: Name of the workflow; its latest version runs.
-            key: Any text that identifies what the run is for, such as an order number. None starts a new run each time.
+            key: A text, integer or UUID that identifies what the run is for, such as an order number. None starts a new
+                run each time.
             inputs: Values by the names of the workflow's variables: all types that tasks accept, including dataclasses.
         """
         request = RunWfRequest(
             wf_spec_name=workflow,
-            id=uuid.uuid4().hex if key is None else id_of_key(key),
+            id=new_id(key),
             variables=to_request_values(inputs or {}),
         )
-        id = WfRunId(id=request.id)
         try:
             run = self._call_with_inputs(self._connection.rpcs.RunWf, request, inputs or {})
         except Conflict as refused:
-            existing = self._connection.read(self._connection.rpcs.GetWfRun, id)
-            if existing is None:  # a limit has refused the run
-                raise refused
-            run = existing
-            if run.wf_spec_id.name != workflow:
-                raise Conflict(
-                    f"The key {key!r} belongs to a run of {run.wf_spec_id.name}, not of {workflow}"
-                ) from None
-            return Run(self._connection, run.id)
+            return existing_run(self._connection, request, key, refused, lambda name: name == workflow)
         return Run(self._connection, run.id, is_new=True)
 
     def run_task(
         self,
         task: Task,
         *inputs: Any,
-        key: str | None = None,
-        retries: int = 0,
-        delay: float | timedelta = 0,
+        key: Key | None = NOT_GIVEN,
+        retries: int = NOT_GIVEN,
+        timeout: Any = NOT_GIVEN,
+        delay: float | timedelta = NOT_GIVEN,
         **named: Any,
     ) -> Run:
-        """Executes one task on a worker, without a workflow of your own. The server keeps it until it is done.
+        """Starts a job: executes one task on a worker, without a workflow of your own.
 
             run = client.run_task(charge, 9.9, key="invoice-7", retries=5)
             receipt = run.result(str)
 
-        The task is a run of the workflow `task-NAME`, which this method registers, so it is found, shown and repaired
-        like all runs. Raises NotFound for an unknown task, TypeError for inputs that it does not take, and Conflict if
-        another run has the key.
+        The job is a run of the workflow `task-NAME`, which this method registers, so it is found, shown and repaired
+        like all runs. Raises NotFound for an unknown task, Conflict if another run has the key, and TypeError for
+        inputs that the task does not take. `key`, `retries` or `delay` is a TypeError, too, if it may be meant for a
+        parameter of that name; `task` keeps options and inputs apart.
 
         Args:
             task: The function of the task, or the name of its TaskDef. A function is registered if necessary.
             inputs: The inputs, as in a call of the function.
-            key: Any text that identifies the call: repeated calls with this key start the task once. Keys are shared
-                with `start`.
-            retries: How often the server retries the task after a failure. The delay between two attempts is a second
-                at first and doubles each time, up to ten minutes.
-            delay: Time until the task starts, in seconds or as a timedelta.
+            key: As for `task`.
+            retries: As for `task`.
+            timeout: As for `task`. If the function has a parameter of this name that `inputs` does not fill, the value
+                is that input instead.
+            delay: As for `task`.
             named: Inputs by name.
         """
-        if retries < 0:
-            raise ValueError(f"retries is {retries}: give 0 or more")
-        seconds = seconds_of(delay)
-        workflow = workflow_name(task if isinstance(task, str) else task_def_name(task), retries)
-        is_known = workflow in self._task_defs
-        if not is_known:
-            self._task_defs[workflow] = self._register_task(task, retries)
-        values = inputs_of(task, self._task_defs[workflow], inputs, named)
-        if seconds:
-            values[DELAY] = to_request_value(seconds, "delay")
-        try:
-            return self.start(workflow, key=key, inputs=values)
-        except NotFound:
-            del self._task_defs[workflow]  # the workflow was deleted
-            if not is_known:
-                raise
-        return self.run_task(task, *inputs, key=key, retries=retries, delay=delay, **named)
+        keywords = {"key": key, "retries": retries, "timeout": timeout, "delay": delay}
+        options = {name: value for name, value in keywords.items() if value is not NOT_GIVEN}
+        job_call = JobCall(task, inputs, named, options, shares_keywords=True)
+        return start_job(self._connection, self._jobs, job_call)
 
-    def _register_task(self, task: Task, retries: int) -> TaskDef:
-        """Registers the workflow of a task, and the TaskDef of a function if there is none. Returns the TaskDef."""
-        rpcs, name = self._connection.rpcs, task if isinstance(task, str) else task_def_name(task)
-        try:
-            task_def = self._connection.call(rpcs.GetTaskDef, TaskDefId(name=name))
-        except NotFound:
-            if isinstance(task, str):
-                raise
-            task_def = self._connection.call(rpcs.PutTaskDef, put_task_def_request(task, name))
-        request = single_task_workflow(task_def, retries)
-        try:
-            self._connection.call(rpcs.PutWfSpec, request)
-        except NotAllowed:  # a client that may only start runs needs a workflow that another one has registered
-            if self._connection.read(rpcs.GetLatestWfSpec, GetLatestWfSpecRequest(name=request.name)) is None:
-                raise
-        return task_def
+    def task(
+        self,
+        task: Task,
+        *,
+        key: Key | None = None,
+        retries: int = 0,
+        timeout: float | timedelta | None = None,
+        delay: float | timedelta = 0,
+    ) -> JobStarter:
+        """Returns a callable that starts jobs with these options, like `run_task`. All its arguments are inputs.
+
+            run = client.task(store, retries=3, timeout=600)("text", key="monday")
+
+        Args:
+            task: The function of the task, or the name of its TaskDef. A function is registered if necessary.
+            key: A text, integer or UUID that identifies the job: repeated calls with this key start the task once. Keys
+                are shared with `start`.
+            retries: How often the server retries the task after a failure or a timeout. The delay between two attempts
+                is a second at first and doubles each time, up to ten minutes.
+            timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
+            delay: Time until the task starts, in seconds or as a timedelta.
+        """
+        options = {"key": key, "retries": retries, "timeout": timeout, "delay": delay}
+        return JobStarter(self._connection, self._jobs, task, options)
 
     def _call_with_inputs(
         self, rpc: Any, request: Any, inputs: Mapping[str, Any], rejections: Rejections = InvalidRequest
@@ -186,6 +177,8 @@ class Client:
             latest = GetLatestWfSpecRequest(name=request.wf_spec_name)
             wf_spec = self._connection.call(self._connection.rpcs.GetLatestWfSpec, latest)
             declared = inputs_as_declared(inputs, wf_spec)
+            if isinstance(request, ScheduleWfRequest):
+                declared = to_scheduled_values(declared)
             if declared == dict(request.variables):
                 raise
         for name, value in declared.items():
@@ -193,7 +186,7 @@ class Client:
         return self._connection.call(rpc, request)
 
     def schedule(
-        self, workflow: str, cron: str, *, key: str | None = None, inputs: Mapping[str, Any] | None = None
+        self, workflow: str, cron: str, *, key: Key | None = None, inputs: Mapping[str, Any] | None = None
     ) -> Schedule:
         """Starts a run of a workflow in each minute that matches a cron expression, in the time zone of the server.
 
@@ -206,14 +199,14 @@ class Client:
         Args:
             workflow: Name of the workflow; each run uses the version that is the latest then.
             cron: Minute, hour, day of month, month and day of week, as in a crontab.
-            key: Any text that identifies the schedule. None creates a new schedule each time.
+            key: A text, integer or UUID that identifies the schedule. None creates a new schedule each time.
             inputs: Values by the names of the workflow's variables.
         """
         request = ScheduleWfRequest(
             wf_spec_name=workflow,
             cron_expression=cron,
-            id=uuid.uuid4().hex if key is None else id_of_key(key),
-            variables=to_request_values(inputs or {}),
+            id=new_id(key),
+            variables=to_scheduled_values(to_request_values(inputs or {})),
         )
         # An existing schedule with the same key has inputs of the declared types.
         rejections = InvalidRequest, Conflict
@@ -228,13 +221,13 @@ class Client:
             if scheduled is not None:  # it may have been deleted meanwhile
                 yield Schedule(self._connection, scheduled)
 
-    def run(self, key: str) -> Run:
+    def run(self, key: Key) -> Run:
         """Returns the run that was started with this key.
 
         Sends no request: the methods of the run raise NotFound if it does not exist.
 
         Args:
-            key: The text that was given to `start`.
+            key: The key that was given to `start` or `run_task`.
         """
         return Run(self._connection, WfRunId(id=id_of_key(key)))
 
@@ -287,7 +280,7 @@ class Client:
                 return
             request.bookmark = page.bookmark
 
-    def send_event(self, name: str, key: str, content: Any = None) -> SentEvent:
+    def send_event(self, name: str, key: Key, content: Any = None) -> SentEvent:
         """Sends an event to any run that waits for this key, now or later. A webhook needs no id of a run for it.
 
         The result is false if the server already has an event with this name and key; the call then has no effect. Its
@@ -297,17 +290,18 @@ class Client:
 
         Args:
             name: Name of the event, as in `thread.wait_for_event(name, correlation_id=...)`.
-            key: The `correlation_id` that the run waits for, such as the reference of a payment.
+            key: The `correlation_id` that the run waits for, such as the reference of a payment. An integer or a UUID
+                stands for its text.
             content: The content of the event.
         """
         definition, rpcs = ExternalEventDefId(name=name), self._connection.rpcs
         request = PutCorrelatedEventRequest(
-            key=key, external_event_def_id=definition, content=to_request_value(content, name)
+            key=key_text(key), external_event_def_id=definition, content=to_request_value(content, name)
         )
         try:
             return SentEvent.to_key(self._connection.call(rpcs.PutCorrelatedEvent, request), is_new=True)
         except Conflict:  # PutCorrelatedEvent returns this status for a duplicate key only (05/E-46)
-            id = CorrelatedEventId(key=key, external_event_def_id=definition)
+            id = CorrelatedEventId(key=request.key, external_event_def_id=definition)
             return SentEvent.to_key(self._connection.read(rpcs.GetCorrelatedEvent, id), is_new=False)
 
     def put_limit(self, limit: Limit) -> None:

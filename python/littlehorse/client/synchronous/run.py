@@ -17,7 +17,7 @@ from littlehorse.client.errors import Conflict, InvalidRequest, NotFound, TimedO
 from littlehorse.client.events import Event, SentEvent
 from littlehorse.client.failures import failure_of, reasons
 from littlehorse.client.following import Progress, StepChange
-from littlehorse.client.keys import id_of_key
+from littlehorse.client.keys import Key, id_of_key
 from littlehorse.client.migration import plan_migration
 from littlehorse.client.synchronous.follower import RunFollower
 from littlehorse.client.synchronous.user_task import Forms, UserTask
@@ -170,7 +170,7 @@ class Run:
         id = VariableId(wf_run_id=self.wf_run_id, thread_run_number=0, name=name)
         return read((self._connection.call(self._connection.rpcs.GetVariable, id)).value, annotation)
 
-    def send_event(self, name: str, content: Any = None, *, key: str | None = None) -> SentEvent:
+    def send_event(self, name: str, content: Any = None, *, key: Key | None = None) -> SentEvent:
         """Sends an event to this run. The run takes it now, or when it reaches the step that waits for it.
 
         The result is false if an event with this key has been sent before; the call then has no effect. Its attribute
@@ -179,7 +179,8 @@ class Run:
         Args:
             name: Name of the event, as in `thread.wait_for_event(name)`.
             content: The content of the event.
-            key: Any text that identifies this one event, such as the id of a delivery. It makes repeated calls safe.
+            key: A text, integer or UUID that identifies this one event, such as the id of a delivery. It makes repeated
+                calls safe.
         """
         request = PutExternalEventRequest(
             wf_run_id=self.wf_run_id,

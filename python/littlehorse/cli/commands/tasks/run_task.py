@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import argparse
 
-import grpc
-
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import run
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.durations import parse_duration
-from littlehorse.cli.lookup import find
 from littlehorse.cli.parser import whole_number
-from littlehorse.model import GetLatestWfSpecRequest, TaskDef, TaskDefId
+from littlehorse.model import TaskDef, TaskDefId
+from littlehorse.utils import extract_value
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -31,29 +30,36 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help="how often the server retries it after a failure (default: 0)",
     )
+    parser.add_argument(
+        "--timeout",
+        type=parse_duration,
+        default=60,
+        metavar="TIME",
+        help="how long each attempt may take, e.g. 10m (default: 60s)",
+    )
     parser.add_argument("--delay", type=parse_duration, default=0, metavar="TIME", help="wait first, e.g. 30s, 10m, 2h")
     until = parser.add_mutually_exclusive_group()
     until.add_argument(
         "--wait", action="store_true", help="wait until it ends; the exit code is 0 only if it succeeded"
     )
     until.add_argument("--follow", action="store_true", help=run.FOLLOW_HELP)
-    parser.set_defaults(major=None, revision=None, parent=None, awaited=[])
+    parser.set_defaults(parent=None, awaited=[])
 
 
 def run_task(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Registers the WfSpec of the task if necessary, and starts a WfRun."""
-    from littlehorse.client.single_task import DELAY, single_task_workflow  # slow to import
+    from littlehorse.client.job_workflow import Job, register_job_workflow  # slow to import
 
-    task_def: TaskDef = connection.call("GetTaskDef", TaskDefId(name=arguments.task_def))
-    request = single_task_workflow(task_def, arguments.retries)
     try:
-        connection.call("PutWfSpec", request)
-    except grpc.RpcError as error:
-        is_refused = error.code() is grpc.StatusCode.PERMISSION_DENIED
-        # A caller that may only start runs needs a WfSpec that another one has registered.
-        if not is_refused or find(connection, "GetLatestWfSpec", GetLatestWfSpecRequest(name=request.name)) is None:
-            raise
-    arguments.wf_spec = request.name
-    if arguments.delay:
-        arguments.var = [*arguments.var, f"{DELAY}={arguments.delay}"]
+        job = Job({}, None, arguments.retries, arguments.timeout, arguments.delay)
+    except ValueError as error:
+        raise CliError(f"{error}.", exit_code=2) from error
+    task_def: TaskDef = connection.call("GetTaskDef", TaskDefId(name=arguments.task_def))
+    _, request = register_job_workflow(connection.call, task_def, job)
+    arguments.wf_spec, arguments.major, arguments.revision = (
+        request.wf_spec_name,
+        request.major_version,
+        request.revision,
+    )
+    arguments.var = [*arguments.var, *(f"{name}={extract_value(value)}" for name, value in request.variables.items())]
     return run.run(connection, arguments)

@@ -1,0 +1,154 @@
+"""Converts the call of a task to the inputs and options of a job."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from inspect import Parameter
+from typing import Any
+
+from littlehorse.client.errors import InvalidRequest
+from littlehorse.client.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
+from littlehorse.client.keys import Key
+from littlehorse.client.values import to_request_value
+from littlehorse.exceptions import SerdeException
+from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
+from littlehorse.type_hints import value_writer
+from littlehorse.worker.task_definition import known_task, task_def_name, task_inputs
+
+Task = str | Callable[..., Any]
+"""The name of a TaskDef, or the function that implements it."""
+
+
+class _NotGiven:
+    def __repr__(self) -> str:
+        return "..."
+
+
+NOT_GIVEN: Any = _NotGiven()
+"""Default of an option of `run_task`. Any value, even None, may have been meant for a parameter of the task."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobCall:
+    """A call of `run_task` or of a `JobStarter`. With `shares_keywords`, an option may have been meant as an input."""
+
+    task: Task
+    positional: Sequence[Any]
+    named: Mapping[str, Any]
+    options: Mapping[str, Any]
+    shares_keywords: bool
+
+    @property
+    def name(self) -> str:
+        """Name of the TaskDef."""
+        return self.task if isinstance(self.task, str) else task_def_name(self.task)
+
+    @property
+    def function(self) -> Callable[..., Any] | None:
+        """The function of the task, if this program has it."""
+        if callable(self.task):
+            return self.task
+        known = known_task(self.task)
+        return None if known is None else known.function
+
+    def exceeds(self, task_def: TaskDef) -> bool:
+        """Returns whether the call has a value for a parameter that the function has, but the TaskDef does not."""
+        added = [parameter.name for parameter in self._parameters()[len(task_def.input_vars) :]]
+        has_more = len(self.positional) > len(task_def.input_vars)
+        is_timeout_input = self.shares_keywords and "timeout" in self.options and "timeout" in added
+        return bool(added) and (has_more or is_timeout_input or not self.named.keys().isdisjoint(added))
+
+    def to_job(self, task_def: TaskDef) -> Job:
+        """Returns the job with all its inputs, each in its declared type.
+
+        Omitted inputs have the defaults of the function, else those of the TaskDef. Raises TypeError as a call of the
+        function would, ValueError for an invalid option, and InvalidRequest for a value that cannot be sent.
+        """
+        name, declared, parameters = self.name, task_def.input_vars, self._parameters()
+        if len(self.positional) > len(declared):
+            raise TypeError(f"{name} takes {len(declared)} inputs, not {len(self.positional)}")
+        all_keywords = [each.name for each in parameters] + [each.name for each in declared[len(parameters) :]]
+        named, options = self._separate_keywords(all_keywords[len(self.positional) :])
+        keywords = all_keywords[: len(declared)]
+        if unknown := sorted(named.keys() - set(keywords)):
+            raise TypeError(f"{name} has no input {', '.join(unknown)}; it has {', '.join(keywords) or 'none'}")
+        given = dict(zip(keywords, self.positional, strict=False))
+        if twice := sorted(given.keys() & named.keys()):
+            raise TypeError(f"{name} got several values for its input {', '.join(twice)}")
+        values: dict[str, Any] = {
+            keyword: input.default_value
+            for keyword, input in zip(keywords, declared, strict=True)
+            if input.HasField("default_value")
+        }
+        values |= {each.name: each.default for each in parameters if each.default is not Parameter.empty}
+        values |= given | named
+        if missing := [keyword for keyword in keywords if keyword not in values]:
+            raise TypeError(f"{name} needs its input {', '.join(missing)}")
+        annotations = {parameter.name: parameter.annotation for parameter in parameters}
+        inputs = {
+            input.name: _to_value(values[keyword], annotations.get(keyword, Any), input)
+            for keyword, input in zip(keywords, declared, strict=True)
+        }
+        return _job(inputs, **options)
+
+    def _parameters(self) -> list[Parameter]:
+        function = self.function
+        return [] if function is None else [parameter for parameter, _ in task_inputs(function)]
+
+    def _separate_keywords(self, open_parameters: list[str]) -> tuple[dict[str, Any], dict[str, Any]]:
+        """Returns the named inputs and the options. Raises TypeError for a keyword that may be both."""
+        named, options = dict(self.named), dict(self.options)
+        if not self.shares_keywords:
+            return named, options
+        if "timeout" in options and "timeout" in open_parameters:  # released programs pass such an input by name
+            named["timeout"] = options.pop("timeout")
+        for keyword in options:
+            if keyword in open_parameters:
+                raise TypeError(
+                    f"{keyword} is both a parameter of {self.name} and an option of run_task. Write "
+                    f"client.task(task)(..., {keyword}=...) for the parameter, or "
+                    f"client.task(task, {keyword}=...)(...) for the option"
+                )
+        return named, options
+
+
+def _job(
+    inputs: dict[str, VariableValue],
+    key: Key | None = None,
+    retries: int = 0,
+    timeout: float | timedelta | None = None,
+    delay: float | timedelta = 0,
+) -> Job:
+    if not isinstance(retries, int):
+        raise TypeError(f"retries is {retries!r}: give a whole number")
+    timeout_seconds = TIMEOUT_SECONDS_DEFAULT if timeout is None else _seconds_of(timeout, "timeout")
+    return Job(inputs, key, int(retries), timeout_seconds, _seconds_of(delay, "delay"))
+
+
+def _seconds_of(duration: float | timedelta, option: str) -> int:
+    """Returns a duration in whole seconds, rounded up. Raises ValueError if it is negative or infinite."""
+    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    try:
+        is_valid = 0 <= seconds < math.inf
+    except TypeError:
+        raise TypeError(f"The {option} is {duration!r}: give a number of seconds or a timedelta") from None
+    if not is_valid:
+        raise ValueError(f"The {option} is {duration}: give a finite number of seconds that is not negative")
+    return math.ceil(seconds)
+
+
+def _to_value(value: Any, annotation: Any, input: VariableDef) -> VariableValue:
+    """Converts an argument as a workflow converts a constant. The annotation is Any without a function."""
+    declared = input.type_def
+    # Otherwise the run would keep an INT, whereas the function declares a float.
+    if type(value) is int and declared.HasField("primitive_type") and declared.primitive_type == VariableType.DOUBLE:
+        value = float(value)
+    if annotation is Any or isinstance(value, VariableValue):
+        return to_request_value(value, input.name, declared)
+    try:
+        return value_writer(annotation, declared)(value)
+    except (SerdeException, ValueError, TypeError) as error:
+        raise InvalidRequest(f"{input.name} cannot be sent: {error}") from error

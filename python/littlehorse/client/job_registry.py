@@ -1,0 +1,68 @@
+"""Registers the definitions that the jobs of a client need, and caches them, so that a job costs one call."""
+
+from __future__ import annotations
+
+import threading
+from typing import NamedTuple
+
+import grpc
+
+from littlehorse.client.job_call import JobCall
+from littlehorse.client.job_workflow import Job, JobWorkflow, register_job_workflow
+from littlehorse.model import RunWfRequest, TaskDef, TaskDefId
+from littlehorse.story.run_data import Call
+from littlehorse.worker.task_registration import put_task_def
+
+
+class PreparedJob(NamedTuple):
+    """A job, and the request that starts it, without its id."""
+
+    job: Job
+    request: RunWfRequest
+
+
+class JobRegistry:
+    """The workflows that a client has used for jobs, by the names of their tasks. It is thread-safe."""
+
+    def __init__(self) -> None:
+        self._workflows: dict[str, JobWorkflow] = {}
+        # Otherwise each of several concurrent calls would store a version without the options of the others.
+        self._registration = threading.Lock()
+
+    def prepare_from_cache(self, job_call: JobCall) -> PreparedJob | None:
+        """Returns the job; None if the cached definitions do not fit the call, since they may be outdated."""
+        workflow = self._workflows.get(job_call.name)
+        if workflow is None:
+            return None
+        try:
+            job = job_call.to_job(workflow.task_def)
+        except TypeError:  # `prepare` raises it again, unless the TaskDef has changed
+            return None
+        request = workflow.request(job)
+        return None if request is None else PreparedJob(job, request)
+
+    def prepare(self, job_call: JobCall, call: Call) -> PreparedJob:
+        """Returns the job, after registering what it needs. Raises grpc.RpcError, and as `JobCall.to_job`."""
+        with self._registration:
+            if (prepared := self.prepare_from_cache(job_call)) is not None:
+                return prepared
+            task_def = _task_def(job_call, call)
+            job = job_call.to_job(task_def)
+            self._workflows[job_call.name], request = register_job_workflow(call, task_def, job)
+            return PreparedJob(job, request)
+
+    def forget(self, task: str) -> None:
+        """Removes the definitions of a task from the cache."""
+        self._workflows.pop(task, None)
+
+
+def _task_def(job_call: JobCall, call: Call) -> TaskDef:
+    """Returns the TaskDef. Registers the function if there is none, or if the call uses a parameter that it lacks."""
+    name, function = job_call.name, job_call.function
+    try:
+        task_def: TaskDef = call("GetTaskDef", TaskDefId(name=name))
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.NOT_FOUND or not callable(job_call.task):
+            raise
+        return put_task_def(call, job_call.task, name)
+    return put_task_def(call, function, name) if function is not None and job_call.exceeds(task_def) else task_def

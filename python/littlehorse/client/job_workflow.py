@@ -1,0 +1,230 @@
+"""Builds and registers the workflow `task-NAME`, whose runs are the jobs of a task (09/PY-60).
+
+Retries and timeout are constants of a TASK node. So the workflow has a branch for each combination of options that its
+jobs have used, and a variable selects one. Its latest version therefore serves all callers, and a run that is started
+without options, as by a schedule, never gets those of another caller.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any
+
+import grpc
+
+from littlehorse.client.keys import Key
+from littlehorse.model import (
+    ExponentialBackoffRetryPolicy,
+    GetLatestWfSpecRequest,
+    PutWfSpecRequest,
+    RunWfRequest,
+    TaskDef,
+    ThreadSpec,
+    VariableDef,
+    VariableValue,
+    WfSpec,
+)
+from littlehorse.story.run_data import Call
+from littlehorse.workflow.thread import WorkflowThread
+from littlehorse.workflow.variables import WfRunVariable
+from littlehorse.workflow.workflow import Workflow
+from littlehorse.workflow_release import set_release
+
+DELAY = "delay-seconds"
+"""Name of the variable with the delay before the task. No parameter of a Python function can have this name."""
+OPTIONS = "job-options"
+"""Name of the variable that selects the branch. It is declared once there are several."""
+
+BACKOFF = ExponentialBackoffRetryPolicy(base_interval_ms=1000, multiplier=2.0, max_delay_ms=600_000)
+"""Delay before a retry: a second at first, then twice as long each time, up to ten minutes."""
+TIMEOUT_SECONDS_DEFAULT = 60
+"""That of every task (04/TW-53)."""
+EXACT_BRANCHES_MAX = 32
+"""Number of branches from which new timeouts are rounded up, so that computed ones cannot add versions without end."""
+_OPTION_MAX = 2**30
+"""Largest number of retries, and of seconds of a timeout: the largest power of two that a TASK node can hold."""
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """A request to execute a task. Inputs have the names of the TaskDef. Raises ValueError for an invalid option."""
+
+    inputs: Mapping[str, VariableValue]
+    key: Key | None = None
+    retries: int = 0
+    timeout_seconds: int = TIMEOUT_SECONDS_DEFAULT
+    delay_seconds: int = 0
+
+    def __post_init__(self) -> None:
+        if not 0 <= self.retries <= _OPTION_MAX:
+            raise ValueError(f"retries is {self.retries}: give 0 or more, up to {_OPTION_MAX:,}")
+        if not 0 < self.timeout_seconds <= _OPTION_MAX:
+            raise ValueError(f"The timeout is {self.timeout_seconds} s: give more than 0, up to {_OPTION_MAX:,}")
+
+
+@dataclass(frozen=True, slots=True)
+class _Branch:
+    """The constants of one TASK node. `nulls` are inputs that are None: a variable would use its default instead."""
+
+    retries: int = 0
+    timeout_seconds: int = TIMEOUT_SECONDS_DEFAULT
+    nulls: tuple[str, ...] = ()
+
+    @property
+    def label(self) -> str:
+        """Value of the variable OPTIONS that selects the branch; empty for the default options."""
+        words = [f"retries={self.retries}", f"timeout={self.timeout_seconds}s", *(f"{n}=None" for n in self.nulls)]
+        return "" if self == _Branch() else " ".join(words)
+
+
+def _branch_for(job: Job, variables: Iterable[VariableDef], branches: Sequence[_Branch]) -> _Branch:
+    """Returns the branch that a job needs, which may not be one of `branches` yet."""
+    null = VariableValue()
+    nulls = tuple(each.name for each in variables if each.default_value != null and job.inputs.get(each.name) == null)
+    branch = _Branch(job.retries, job.timeout_seconds, nulls)
+    if branch in branches or len(branches) < EXACT_BRANCHES_MAX or job.timeout_seconds == TIMEOUT_SECONDS_DEFAULT:
+        return branch
+    return replace(branch, timeout_seconds=1 << (job.timeout_seconds - 1).bit_length())
+
+
+class JobWorkflow:
+    """A registered version of the workflow of a task."""
+
+    def __init__(self, task_def: TaskDef, wf_spec: WfSpec) -> None:
+        self.task_def = task_def
+        self.wf_spec = wf_spec
+        thread = _entrypoint(wf_spec)
+        self._variables = {variable.var_def.name: variable.var_def for variable in thread.variable_defs}
+        self.branches = _branches_of(thread)
+
+    def request(self, job: Job) -> RunWfRequest | None:
+        """Returns the request that starts a job, without its id; None if this version lacks its options or inputs."""
+        branch = _branch_for(job, self._variables.values(), self.branches)
+        defaults = {
+            each.name: each.default_value for each in self.task_def.input_vars if each.HasField("default_value")
+        }
+        # A version from before the TaskDef got an optional input serves the jobs that leave it at its default.
+        variables = {
+            name: value for name, value in job.inputs.items() if name in self._variables or value != defaults.get(name)
+        }
+        if branch not in self.branches or not variables.keys() <= self._variables.keys():
+            return None
+        if branch.label and OPTIONS in self._variables:
+            variables[OPTIONS] = VariableValue(str=branch.label)
+        if job.delay_seconds:
+            variables[DELAY] = VariableValue(int=job.delay_seconds)
+        id = self.wf_spec.id  # not the latest version, which a concurrent client may have replaced
+        return RunWfRequest(
+            wf_spec_name=id.name, major_version=id.major_version, revision=id.revision, variables=variables
+        )
+
+
+def is_job_workflow(workflow: str, task: str) -> bool:
+    """Returns whether a workflow has jobs of a task. Earlier releases had one for each number of retries."""
+    return re.fullmatch(rf"task-{re.escape(task)}(-\d+-retries)?", workflow) is not None
+
+
+def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobWorkflow, RunWfRequest]:
+    """Returns a version that can execute the job, and the request that starts it. Registers one if necessary.
+
+    Raises grpc.RpcError.
+    """
+    name = f"task-{task_def.id.name}"
+    latest = _find_latest(call, task_def, name)
+    branches = list(dict.fromkeys([_Branch(), *([] if latest is None else latest.branches)]))
+    if (branch := _branch_for(job, task_def.input_vars, branches)) not in branches:
+        branches.append(branch)
+    wanted = _compile(name, task_def, branches)
+    candidates = [latest]
+    if latest is None or latest.branches != branches or _interface(latest.wf_spec) != _interface(wanted):
+        try:
+            candidates = [JobWorkflow(task_def, call("PutWfSpec", wanted))]
+        except grpc.RpcError as error:
+            if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+                raise
+            # A caller that may only start runs needs a version that another one has registered, in any release.
+            candidates.append(_find_latest(call, task_def, f"{name}-{job.retries}-retries") if job.retries else None)
+            if not any(workflow is not None and workflow.request(job) for workflow in candidates):
+                raise
+    return next(
+        (workflow, request) for workflow in candidates if workflow and (request := workflow.request(job)) is not None
+    )
+
+
+def _find_latest(call: Call, task_def: TaskDef, name: str) -> JobWorkflow | None:
+    """Returns the latest version; None if there is none, or the caller may not read it."""
+    try:
+        return JobWorkflow(task_def, call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name)))
+    except grpc.RpcError as error:
+        if error.code() not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
+            raise
+        return None
+
+
+def _entrypoint(spec: WfSpec | PutWfSpecRequest) -> ThreadSpec:
+    return spec.thread_specs[spec.entrypoint_thread_name]
+
+
+def _interface(spec: WfSpec | PutWfSpecRequest) -> tuple[list[VariableDef], bool]:
+    """Returns what a workflow takes from its TaskDef: the variables, and whether it has a result."""
+    thread = _entrypoint(spec)
+    has_result = any(node.exit.HasField("return_content") for node in thread.nodes.values())
+    return [variable.var_def for variable in thread.variable_defs], has_result
+
+
+def _branches_of(thread: ThreadSpec) -> list[_Branch]:
+    """Returns the branches in the order of their nodes, whose names differ only in the number at their start."""
+    names = sorted((name for name, node in thread.nodes.items() if node.HasField("task")), key=lambda n: (len(n), n))
+    branches = []
+    for task in (thread.nodes[name].task for name in names):
+        inputs = zip(thread.variable_defs, task.variables, strict=False)
+        nulls = tuple(variable.var_def.name for variable, input in inputs if input.HasField("literal_value"))
+        branches.append(_Branch(task.retries, task.timeout_seconds or TIMEOUT_SECONDS_DEFAULT, nulls))
+    return branches
+
+
+def _compile(name: str, task_def: TaskDef, branches: Sequence[_Branch]) -> PutWfSpecRequest:
+    """Returns the workflow that takes the inputs of a task, executes it, and returns its result."""
+
+    def execute(branch: _Branch, inputs: list[WfRunVariable], thread: WorkflowThread) -> None:
+        result = thread.execute(
+            task_def.id.name,
+            *(None if input.name in branch.nulls else input for input in inputs),
+            retries=branch.retries,
+            timeout_seconds=branch.timeout_seconds,
+            exponential_backoff=BACKOFF if branch.retries else None,
+        )
+        if task_def.return_type.HasField("return_type"):
+            thread.complete(result)
+        elif len(branches) > 1:
+            thread.complete()
+
+    def entrypoint(thread: WorkflowThread) -> None:
+        inputs = [_declare_input(thread, input) for input in task_def.input_vars]
+        delay = thread.declare_int(DELAY, 0)
+        thread.do_if(delay.is_greater_than(0), lambda then: then.sleep(delay))
+        if len(branches) == 1:
+            execute(branches[0], inputs, thread)
+            return
+        options = thread.declare_str(OPTIONS, "")
+        choice: Any = None
+        for branch in branches:
+            add = thread.do_if if choice is None else choice.do_else_if
+            choice = add(options.is_equal_to(branch.label), partial(execute, branch, inputs))
+        thread.fail("unknown-options", f"This version has no step for the value of {OPTIONS}: use lh run-task")
+
+    request = Workflow(name, entrypoint).compile()
+    set_release(request, None)  # programs of all releases share the workflow, and each may add a branch (02/V-8)
+    return request
+
+
+def _declare_input(thread: WorkflowThread, input: VariableDef) -> WfRunVariable:
+    variable = thread.add_variable(input.name, container_type=input.type_def)
+    if not input.HasField("default_value"):
+        return variable.required()
+    if input.default_value.WhichOneof("value") is not None:
+        variable.default_value = input.default_value
+    return variable

@@ -1,0 +1,16 @@
+"""docs/jobs.md is correct: its programs and commands work as described, from an empty directory."""
+
+from pathlib import Path
+
+from tests.docs.pages import Reader, blocks
+
+
+def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
+    """Every block, in order."""
+    reader = Reader(tmp_path)
+    try:
+        for block in blocks((repository / "docs/jobs.md").read_text(encoding="utf-8")):
+            reader.follow(block)
+    finally:
+        reader.leave()
+    assert "COMPLETED" in reader.printed

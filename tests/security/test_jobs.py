@@ -1,0 +1,40 @@
+"""A client that may only start runs uses the workflows that others have registered for jobs."""
+
+import pytest
+
+from littlehorse.client import Client, NotAllowed
+from littlehorse.config import LHConfig
+from littlehorse.model import WfRunId
+from littlehorse.workflow import Workflow, WorkflowThread
+from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
+from tests.wire.driver import ServerProcess
+
+
+async def export(customer: str) -> None:
+    """The task of the jobs."""
+
+
+def with_retries(thread: WorkflowThread) -> None:
+    """The workflow that earlier releases registered for jobs with three retries."""
+    thread.execute("export", thread.declare_str("customer").required(), retries=3)
+
+
+def test_existing_options_need_no_right_to_register(open_server: ServerProcess) -> None:
+    """09/PY-60: other options are refused, not ignored."""
+    host, _, port = open_server.address.rpartition(":")
+    with LHConfig() as config, Callers(open_server.address) as callers:
+        config.load({"LHC_API_HOST": host, "LHC_API_PORT": port})
+        Client(config).run_task(export, "ada", timeout=600)
+        config.stub().PutWfSpec(Workflow("task-export-3-retries", with_retries).compile())
+        callers.put("anonymous", ADMIN, ALL_PERMISSIONS)
+        callers.put("anonymous", "anonymous", acls(("ACL_ALL_RESOURCES", "READ"), ("ACL_WORKFLOW", "RUN")))
+        client = Client(config)
+        runs = [
+            client.run_task(export, "ada"),
+            client.run_task(export, "ada", timeout=600),
+            client.run_task(export, "ada", retries=3),
+        ]
+        names = [config.stub().GetWfRun(WfRunId(id=run.id)).wf_spec_id.name for run in runs]
+        assert names == ["task-export", "task-export", "task-export-3-retries"]
+        with pytest.raises(NotAllowed):
+            client.run_task(export, "ada", retries=4)
