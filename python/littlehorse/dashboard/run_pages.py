@@ -81,14 +81,18 @@ def fetch_page(
     return RunPage(rows, base64.urlsafe_b64encode(found.bookmark).decode(), found.looked_at, found.until_ms)
 
 
-def run_counts(client: ServerClient, days: int, workflow: str = "") -> Iterator[DailyRunCounts]:
+def run_counts(
+    client: ServerClient, days: int, workflow: str = "", *, with_late_failures: bool = False
+) -> Iterator[DailyRunCounts]:
     """Yields the counts of the last days, including today, for one workflow or for all.
 
-    0 days = all runs, in total.
+    0 days = all runs, in total. `with_late_failures` adds the runs that started earlier and failed in these days.
     """
-    request = CountWfRunsRequest(wf_spec=workflow, earliest_ms=first_day_ms(days), all_days=days == 0)
+    request = CountWfRunsRequest(
+        wf_spec=workflow, earliest_ms=first_day_ms(days), all_days=days == 0, by_cause=with_late_failures
+    )
     found: CountWfRunsResponse = client.call_admin("CountWfRuns", request)
-    for row in found.counts:
+    for row in (*found.counts, *found.late_failures):
         yield DailyRunCounts(
             workflow=row.wf_spec,
             version=(row.major_version, row.revision),

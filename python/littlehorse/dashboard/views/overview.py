@@ -32,7 +32,8 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     causes = sorted(map(cause_row, counted.failures), key=lambda cause: (-int(cause["count"]), -int(cause["last"])))
     known = [cause for cause in causes if cause["status"] == "ERROR" and cause["acknowledged"]]
     return {
-        "failed": sum(part.runs.get("ERROR", 0) for part in counted.counts) - sum(cause["count"] for cause in known),
+        "failed": sum(part.runs.get("ERROR", 0) for part in (*counted.counts, *counted.late_failures))
+        - sum(cause["count"] for cause in known),
         "failures": [cause for cause in causes if cause["status"] == "ERROR" and cause not in known][:CAUSES_MAX],
         "known": known,
         "exceptions": [cause for cause in causes if cause["status"] == "EXCEPTION"][:CAUSES_MAX],

@@ -20,7 +20,7 @@ from littlehorse.model import (
 )
 from littlehorse.run_ids import run_id_of
 
-# Failures of runs that started within this number of days are counted.
+# Failures within this number of days are counted.
 DAYS = 7
 # Durations are calculated from this many of the newest completed runs. Each costs a call.
 TIMED = 20
@@ -50,7 +50,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     numbers: dict[StepKey, Counter[str]] = {key: Counter() for key in own}
     other_versions = 0
     for days, kinds in ((0, _NOW), (DAYS, _FAILED)):
-        for part in run_counts(client, days, id.name):
+        for part in run_counts(client, days, id.name, with_late_failures=days > 0):
             is_other = part.version != (id.major_version, id.revision)
             for step in part.step_counts:
                 kind, key = kinds.get(step.status), (step.thread, step.node)

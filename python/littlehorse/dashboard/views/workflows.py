@@ -16,7 +16,7 @@ from littlehorse.dashboard.versions import changes
 from littlehorse.model import SearchWfSpecRequest, WfSpecId
 
 VERSIONS_MAX = 5000
-# Failures of runs that started within this number of days are counted.
+# Failures within this number of days are counted.
 DAYS = 7
 _SCHEDULES_MAX = 100
 # Maximum number of next starts, of all workflows together.
@@ -33,7 +33,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         counts[id.name] = counts.get(id.name, 0) + 1
     runs: dict[str, Counter[str]] = {name: Counter() for name in latest}
     for days, statuses in ((0, ("RUNNING",)), (DAYS, ("ERROR",))):
-        for part in run_counts(client, days):
+        for part in run_counts(client, days, with_late_failures=days > 0):
             found = {status: part.runs.get(status, 0) for status in statuses}
             runs.setdefault(part.workflow, Counter()).update(found)
     return {

@@ -90,6 +90,8 @@ class RepairJob:
     node: str = ""
     failure: str = ""
     cause: str = ""
+    # Runs that ended earlier, or have not ended, do not match.
+    ended_since_ms: int | None = None
     skips: bool = False
     rate: int = 5
     state: str = TRIAL
@@ -122,7 +124,7 @@ class RepairJob:
 
     def to_json(self) -> bytes:
         """Returns the stored form. Empty fields that older releases do not know are left out."""
-        optional = ("runs", "plan", "parts", "step", "variables", "principal")
+        optional = ("ended_since_ms", "runs", "plan", "parts", "step", "variables", "principal")
         content = {name: value for name, value in self.as_dict().items() if name not in optional or value}
         return json.dumps(content, sort_keys=True).encode()
 
@@ -180,6 +182,8 @@ class RepairJob:
         """Returns where the run failed or is now, if the repair applies to it; else None."""
         status = STATUS_BY_ACTION[self.does]
         if self.runs and wf_run.status not in (ENDED if status is None else (status,)):
+            return None
+        if self.ended_since_ms and wf_run.end_time.ToMilliseconds() < self.ended_since_ms:
             return None
         failure = failure_of(wf_run, nodes)
         if failure is None:

@@ -35,7 +35,7 @@ from littlehorse.story import RunData, describe_run, wait_reasons
 from littlehorse.story.error_causes import node_title
 
 DAY_MS = 24 * 60 * 60 * 1000
-# Failures of runs that started within this time, as on the start page of the dashboard.
+# Failures within this time, as on the start page of the dashboard.
 FAILURE_DAYS = 7
 # A task waits longer than this before its queue is a problem. Workers may restart meanwhile.
 UNSERVED_MS = 2 * 60 * 1000
@@ -96,7 +96,7 @@ def find_problems(services: Services, tenant: str, topics: Collection[Topic]) ->
 def _failures(services: Services, tenant: str) -> Iterator[Problem]:
     """Yields the causes of failures that no operator has acknowledged."""
     first_day = services.clock_ms() // DAY_MS - FAILURE_DAYS + 1
-    causes, _ = services.failure_counts.by_cause(services, tenant, None, first_day)
+    causes = services.failure_counts.by_cause(services, tenant, None, first_day).causes
     known = acknowledged(services, tenant)
     for cause, count in causes.items():
         if cause.status != ERROR or cause in known:

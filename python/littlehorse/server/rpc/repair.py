@@ -84,6 +84,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         node=request.node,
         failure=request.failure,
         cause=cause_of(reason_of(request.cause)),
+        ended_since_ms=request.ended_since_ms or None,
         skips=request.skips,
         rate=_rate(request) or 5,
         state=ACTIVE if runs else TRIAL,
@@ -181,7 +182,7 @@ def _runs(request: CreateRepairRequest) -> list[str]:
     """Returns the ids of listed runs without duplicates."""
     if not request.runs:
         return []
-    if request.node or request.failure or request.cause or request.search.ListFields():
+    if request.node or request.failure or request.cause or request.ended_since_ms or request.search.ListFields():
         raise invalid("runs cannot be given together with search, node, failure or cause.")
     names = list(dict.fromkeys(run.strip() for run in request.runs))
     if not all(map(is_run_name, names)):

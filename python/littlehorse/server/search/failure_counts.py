@@ -2,10 +2,14 @@
 
 The server keeps the cause of each failed WfRun in memory, so that a request reads only those that have failed since the
 last one. Days whose run counts have not changed are not read at all.
+
+A failure counts by its own time. Runs are stored by the day of their start, so all days are examined; failures from
+before the requested time are not kept.
 """
 
 from __future__ import annotations
 
+import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -26,6 +30,9 @@ DAY_MS = 24 * 60 * 60 * 1000
 EXAMINATION_SECONDS = 0.25
 _FAILED = (ERROR, EXCEPTION)
 _MESSAGE_LENGTH_MAX = 1000
+
+# ThreadSpec, node and status of a thread that has not completed.
+ThreadPosition = tuple[str, str, LHStatus]
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +55,7 @@ class Failure:
     run: str
     ended_ms: int
     message: str
+    positions: tuple[ThreadPosition, ...] = ()
 
 
 @dataclass(slots=True)
@@ -60,14 +68,27 @@ class CauseCount:
 
 
 @dataclass(slots=True)
+class FailureTotals:
+    """The failures since some day."""
+
+    causes: dict[Cause, CauseCount] = field(default_factory=dict)
+    late: list[tuple[tuple[str, int, int, int], Failure]] = field(default_factory=list)
+    """Those of WfRuns that started before that day, with WfSpec, major version, revision and day of the start."""
+    left_out: int = 0
+    """Number of failed WfRuns that have not been examined yet."""
+
+
+@dataclass(slots=True)
 class _Examination:
     """A pass over the failures of a day, which may take several requests."""
 
     counts: bytes
     """The record of the run counts when it began."""
     present: set[bytes] = field(default_factory=set)
-    """Ids of the failed WfRuns up to `last`."""
+    """Ids of the kept failures up to `last`."""
     last: Position | None = None
+    runs: int = 0
+    """Number of failed WfRuns up to `last`, including those that failed too early to be kept."""
 
 
 @dataclass(slots=True)
@@ -80,6 +101,12 @@ class _Day:
     counts: bytes = b""
     failures: dict[bytes, Failure] = field(default_factory=dict)
     examination: _Examination | None = None
+    since_ms: int = 0
+    """Earlier failures are not in `failures`."""
+    runs: int = 0
+    """Number of failed WfRuns in the latest complete examination."""
+    examined_at: float = 0.0
+    """Monotonic time at which that examination ended."""
 
 
 class FailureCounts:
@@ -90,47 +117,51 @@ class FailureCounts:
         # By tenant, shard and key of the run counts.
         self._days: dict[tuple[str, int, bytes], _Day] = {}
 
-    def by_cause(
-        self, services: Services, tenant: str, wf_spec: str | None, first_day: int
-    ) -> tuple[dict[Cause, CauseCount], int]:
-        """Counts the failures of WfRuns that started on `first_day` or later, in days since the epoch.
-
-        Also returns the number of failures that have not been examined yet.
-        """
+    def by_cause(self, services: Services, tenant: str, wf_spec: str | None, first_day: int) -> FailureTotals:
+        """Counts the WfRuns that failed on `first_day` or later, in days since the epoch."""
+        since_ms = first_day * DAY_MS
         with self._lock, open_stores(services, is_exact=False) as views:
             index = RunIndex(services, tenant, views)
-            found = list(_failed_days(services, views, services.keys.counts_prefix(tenant, wf_spec), first_day))
+            found = list(_failed_days(services, views, services.keys.counts_prefix(tenant, wf_spec)))
             if wf_spec is None:
                 present = {(tenant, shard, key) for shard, key, *_ in found}
                 self._days = {key: day for key, day in self._days.items() if key in present or key[0] != tenant}
-            until, left_out = time.monotonic() + EXAMINATION_SECONDS, 0
-            totals: dict[Cause, CauseCount] = {}
-            for shard, key, counts, failed in found:
-                day = self._days.setdefault((tenant, shard, key), _Day())
+            days = [(self._day((tenant, row[0], row[1]), since_ms), *row) for row in found]
+            # Days before the first one take turns, so that one that changes all the time does not hold up the others.
+            parse = services.keys.parse_counts_key
+            days.sort(key=lambda row: row[0].examined_at if parse(row[2])[3] < first_day else -1)
+            until, totals = time.monotonic() + EXAMINATION_SECONDS, FailureTotals()
+            for day, shard, key, counts, failed in days:
                 if day.counts != counts:
-                    day.examination = day.examination or _Examination(counts)
-                    if not _examine(services, index, shard, key, day, day.examination, until):
-                        left_out += max(failed - len(day.failures), 0)
-                _add_up(totals, day)
-            return totals, left_out
+                    examination = day.examination = day.examination or _Examination(counts)
+                    if not _examine(services, index, shard, key, day, examination, until):
+                        totals.left_out += max(failed - max(day.runs, examination.runs), 0)
+                _add_up(totals, day, parse(key), first_day)
+            return totals
+
+    def _day(self, key: tuple[str, int, bytes], since_ms: int) -> _Day:
+        """Returns the state of a day, or a new one if it lacks failures of the requested time."""
+        # Another request may include one more day, because the clock of its client differs.
+        kept_ms = since_ms - DAY_MS
+        day = self._days.get(key)
+        if day is None or since_ms < day.since_ms:
+            day = self._days[key] = _Day(since_ms=kept_ms)
+        elif kept_ms > day.since_ms:
+            day.since_ms = kept_ms
+            day.failures = {id: failure for id, failure in day.failures.items() if failure.ended_ms >= kept_ms}
+        return day
 
 
-def _failed_days(
-    services: Services, views: dict[int, View], prefix: bytes, first_day: int
-) -> Iterator[tuple[int, bytes, bytes, int]]:
+def _failed_days(services: Services, views: dict[int, View], prefix: bytes) -> Iterator[tuple[int, bytes, bytes, int]]:
     """Yields shard, key and value of the run counts with failures, and their number; the latest day first."""
     rows = []
     for shard, view in views.items():
         # Keys of a WfSpec continue with twelve bytes, as in `run_counts`.
         for key, value in view.scan(prefix, prefix + b"\xff" * 13):
-            day = services.keys.parse_counts_key(key)[3]
-            if day >= first_day:
-                rows.append((-day, shard, key, value))
-    for _, shard, key, value in sorted(rows):
-        runs = RunCounts.FromString(value.removeprefix(FORMAT)).runs
-        failed = sum(runs.get(status, 0) for status in _FAILED)
-        if failed:
-            yield shard, key, value, failed
+            runs = RunCounts.FromString(value.removeprefix(FORMAT)).runs
+            if failed := sum(runs.get(status, 0) for status in _FAILED):
+                rows.append((-services.keys.parse_counts_key(key)[3], shard, key, value, failed))
+    return (row[1:] for row in sorted(rows))
 
 
 def _examine(
@@ -140,7 +171,8 @@ def _examine(
     wf_spec, major_version, revision, number = services.keys.parse_counts_key(key)
     times = TimeRange(number * DAY_MS, (number + 1) * DAY_MS - 1)
     prefixes = [index.prefix(Index.WF_RUN, wf_spec, str(status)) for status in _FAILED]
-    for found in index.entries_in(shard, prefixes, times, examination.last):
+    resumed_at = examination.last
+    for found in index.entries_in(shard, prefixes, times, resumed_at):
         if time.monotonic() > until:
             return False
         examination.last = found.position
@@ -150,13 +182,18 @@ def _examine(
         record = index.run_record(shard, WfRunId.FromString(entry.id))
         if record is None:
             continue
-        examination.present.add(entry.id)
-        known = day.failures.get(entry.id)
-        if known is None or known.record_hash != hash(record):
-            day.failures[entry.id] = _failure(services, wf_spec, record)
+        failure = day.failures.get(entry.id)
+        if failure is None or failure.record_hash != hash(record):
+            failure = _failure(services, wf_spec, record)
+        # An examination continues with the entry at which it has stopped.
+        examination.runs += found.position != resumed_at
+        if failure.ended_ms >= day.since_ms:
+            examination.present.add(entry.id)
+            day.failures[entry.id] = failure
     # The others have been rescued or deleted.
     day.failures = {id: failure for id, failure in day.failures.items() if id in examination.present}
-    day.counts, day.examination = examination.counts, None
+    day.counts, day.runs, day.examination = examination.counts, examination.runs, None
+    day.examined_at = time.monotonic()
     return True
 
 
@@ -165,22 +202,31 @@ def _failure(services: Services, wf_spec: str, record: bytes) -> Failure:
     if row is None:
         return Failure(hash(record), None, "", 0, "")
     run = WfRun.FromString(row[0])
+    nodes = [NodeRun.FromString(node) for node in row[2]]
     # The failures of the nodes are sufficient. Tasks have the same error once per attempt.
-    failure = root_failure(describe_run(RunData(run, nodes=[NodeRun.FromString(node) for node in row[2]])))
+    failure = root_failure(describe_run(RunData(run, nodes=nodes)))
     ended = (run.end_time if run.HasField("end_time") else run.start_time).ToMilliseconds()
+    statuses = {thread.number: thread.status for thread in run.thread_runs}
+    positions = tuple(
+        (sys.intern(node.thread_spec_name), sys.intern(node.node_name), statuses[node.id.thread_run_number])
+        for node in nodes
+    )
     if failure is None:
-        return Failure(hash(record), Cause(wf_spec, run.status, "", "", ""), run_name(run.id), ended, "")
+        return Failure(hash(record), Cause(wf_spec, run.status, "", "", ""), run_name(run.id), ended, "", positions)
     cause = Cause(wf_spec, run.status, failure.title, failure.name, failure.cause)
-    return Failure(hash(record), cause, run_name(run.id), ended, failure.text[:_MESSAGE_LENGTH_MAX])
+    return Failure(hash(record), cause, run_name(run.id), ended, failure.text[:_MESSAGE_LENGTH_MAX], positions)
 
 
-def _add_up(totals: dict[Cause, CauseCount], day: _Day) -> None:
+def _add_up(totals: FailureTotals, day: _Day, started: tuple[str, int, int, int], first_day: int) -> None:
+    """Adds the failures of a day, which has this WfSpec, major version, revision and number."""
     for failure in day.failures.values():
-        if failure.cause is None:
+        if failure.cause is None or failure.ended_ms < first_day * DAY_MS:
             continue
-        total = totals.get(failure.cause)
+        if started[3] < first_day:
+            totals.late.append((started, failure))
+        total = totals.causes.get(failure.cause)
         if total is None:
-            totals[failure.cause] = CauseCount(1, failure.ended_ms, failure)
+            totals.causes[failure.cause] = CauseCount(1, failure.ended_ms, failure)
             continue
         total.runs += 1
         total.first_ms = min(total.first_ms, failure.ended_ms)

@@ -98,6 +98,13 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             "--status", choices=ENDED, type=str.upper, required=True, metavar="STATUS", help=", ".join(ENDED)
         )
     add_run_filters(parser)
+    if does in ("rescue", "delete", "rerun"):
+        parser.add_argument(
+            "--ended-since",
+            type=earliest,
+            metavar="TIME",
+            help="only runs that failed or ended since then, however old",
+        )
     if does == "rescue":
         parser.add_argument("--skip", action="store_true", help="continue after the failed node")
     if does == "rerun":
@@ -157,6 +164,7 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         does=arguments.does,
         node=arguments.node,
         failure=arguments.failure,
+        ended_since_ms=since.ToMilliseconds() if (since := getattr(arguments, "ended_since", None)) else 0,
         cause=arguments.cause,
         search=search_of(connection, arguments),
         skips=arguments.skip,

@@ -21,7 +21,7 @@ from littlehorse.admin.admin_pb2 import (
 from littlehorse.model import LHStatus, SearchWfRunRequest
 from littlehorse.server.rpc.acknowledgement import Acknowledgement, acknowledged
 from littlehorse.server.rpc.runs.search_wf_run import WfRunPage, newest_first, oldest_first
-from littlehorse.server.search.failure_counts import Cause, CauseCount
+from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals
 from littlehorse.server.search.run_counts import counts_of
 from littlehorse.server.services import Call, Services
 from littlehorse.shard.scan import decode_position
@@ -41,8 +41,8 @@ class _RunTotal:
 def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountWfRunsResponse:
     """Counts the WfRuns of `wf_spec` (all, if empty), by version, day of their start, status and step.
 
-    With `all_days` all days are added up, and `day_ms` is the first one included. With `by_cause` the failed ones are
-    also counted by step and cause.
+    With `all_days` all days are added up, and `day_ms` is the first one included. With `by_cause` those that failed on
+    these days are also counted by step and cause.
     """
     first_day = request.earliest_ms // DAY_MS
     sums: dict[tuple[str, int, int, int], _RunTotal] = {}
@@ -57,12 +57,23 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
             total.standing[position.thread_spec_name, position.node_name, position.status] += position.count
     response = CountWfRunsResponse(counts=[_to_count(*key, sums[key]) for key in sorted(sums)])
     if request.by_cause:
-        failures, response.failures_left_out = services.failure_counts.by_cause(
-            services, call.tenant, request.wf_spec or None, first_day
-        )
+        failures = services.failure_counts.by_cause(services, call.tenant, request.wf_spec or None, first_day)
         known = acknowledged(services, call.tenant)
-        response.failures.extend(_to_failure(cause, counted, known.get(cause)) for cause, counted in failures.items())
+        response.failures.extend(_to_failure(cause, it, known.get(cause)) for cause, it in failures.causes.items())
+        response.failures_left_out = failures.left_out
+        response.late_failures.extend(_late_counts(failures))
     return response
+
+
+def _late_counts(failures: FailureTotals) -> list[WfRunCount]:
+    """Counts the failed WfRuns that started before the first day."""
+    sums: dict[tuple[str, int, int, int], _RunTotal] = {}
+    for key, failure in failures.late:
+        if failure.cause is not None:
+            total = sums.setdefault(key, _RunTotal())
+            total.runs[LHStatus.Name(failure.cause.status)] += 1
+            total.standing.update(failure.positions)
+    return [_to_count(*key, sums[key]) for key in sorted(sums)]
 
 
 def _to_failure(cause: Cause, counted: CauseCount, acknowledgement: Acknowledgement | None) -> FailureCount:
