@@ -317,9 +317,15 @@ def run_row(run_record: bytes, /) -> tuple[bytes, list[bytes], list[bytes], list
     Masked as clients may see them; None if the record does not belong to a run.
     """
 
-def values_in(key: bytes, record: bytes, name: str, /) -> tuple[bytes, list[bytes]] | None:
-    """Returns the serialized id of the run in a record of a tree, and the serialized, unmasked values that its
-    ThreadRuns have in Variables of this name; None if the record is of another kind."""
+def message_in(key: bytes, record: bytes, /) -> tuple[str, bytes] | None:
+    """Returns the full name of the message in a whole record of a tree, and that message, NOT masked; None for a record
+    that is a part of others."""
+
+def run_path_of(key: bytes, /) -> list[str]:
+    """Returns the ids of the run to which the record of a tree with this key belongs, that of the root first."""
+
+def is_masked_in(run_record: bytes, thread: int, name: str, /) -> bool:
+    """Returns whether a run record has this Variable, and it is masked."""
 
 def schedule_row(record: bytes, /) -> tuple[bytes, int, tuple[int, str] | None] | None:
     """Returns a schedule as lists show it: the serialized ScheduledWfRun, its next start, its latest refused start.

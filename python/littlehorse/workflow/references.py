@@ -15,10 +15,10 @@ def variables_in(message: Message) -> frozenset[str]:
     return frozenset(part.variable_name for part in _assignments_in(message) if part.HasField("variable_name"))
 
 
-def variables_copied_by(message: Message) -> frozenset[str]:
-    """Returns the names of the variables whose values the message passes on; comparisons and sizes pass none on."""
+def reads_copied_by(message: Message) -> list[VariableAssignment]:
+    """Returns the reads of variables and outputs that the message passes on; comparisons and sizes pass none on."""
     parts = _assignments_in(message, lambda part: part.HasField("size_of") or part.expression.HasField("comparator"))
-    return frozenset(part.variable_name for part in parts if part.HasField("variable_name"))
+    return [part for part in parts if part.HasField("variable_name") or part.HasField("node_output")]
 
 
 def outputs_in(message: Message) -> frozenset[str]:

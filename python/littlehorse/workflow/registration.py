@@ -13,6 +13,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 import grpc
+from google.protobuf.message import Message
 
 from littlehorse import lh_struct
 from littlehorse.config import LHConfig
@@ -30,6 +31,7 @@ from littlehorse.model.wf_spec_pb2 import WfSpec
 from littlehorse.worker.task_registration import register_task_def
 from littlehorse.workflow.expressions import to_json
 from littlehorse.workflow.task_calls import pass_native_values
+from littlehorse.workflow.unmasked_copies import unmasked_copies
 from littlehorse.workflow.workflow import Workflow
 from littlehorse.workflow_release import RELEASE_SETTING, release_of, set_release
 
@@ -49,8 +51,8 @@ _NEW_FOR = timedelta(days=1)
 def create_workflow_spec(workflow: Workflow, config: LHConfig, timeout: int | None = None) -> None:
     """Registers the events that the workflow defines, then the workflow itself (PY-50).
 
-    Logs a warning if an earlier version is in force again, or a newer release stays in force. Raises ValueError if the
-    workflow function does not build the same steps each time.
+    Logs a warning if an earlier version is in force again, a newer release stays in force, or a step shows a masked
+    value. Raises ValueError if the workflow function does not build the same steps each time.
     """
     request = workflow.compile_repeatably()
     stub = config.stub()
@@ -73,6 +75,26 @@ def create_workflow_spec(workflow: Workflow, config: LHConfig, timeout: int | No
         stored = stub.PutWfSpec(request, timeout=timeout)
     _log.info("Registered WfSpec %s", workflow.name)
     _report_registration(stub, workflow.release, stored, timeout)
+    _report_unmasked_copies(stub, workflow, stored, timeout)
+
+
+def _report_unmasked_copies(stub: LittleHorseStub, workflow: Workflow, stored: WfSpec, timeout: int | None) -> None:
+    """Logs a warning for each place at which readers see a masked value."""
+    definitions: dict[tuple[str, bytes], Any] = {}
+
+    def get(rpc: str, request: Message) -> Any:
+        key = rpc, request.SerializeToString()
+        if key not in definitions:
+            try:
+                definitions[key] = getattr(stub, rpc)(request, timeout=timeout)
+            except grpc.RpcError as rpc_error:
+                error: Any = rpc_error
+                definitions[key] = None
+                workflow.warn(f"Workflow {workflow.name}: not all masked values could be checked: {error.details()}")
+        return definitions[key]
+
+    for origin, place in unmasked_copies(stored, get):
+        workflow.warn(f"Workflow {workflow.name}: the value of the masked {origin} is shown in {place}")
 
 
 def create_task_def(task: Callable[..., Any], name: str, config: LHConfig, timeout: int | None = None) -> None:

@@ -17,7 +17,6 @@ from littlehorse.workflow.literals import require_text, track_descriptions
 from littlehorse.workflow.repeatability import require_equal
 from littlehorse.workflow.thread import WorkflowThread
 from littlehorse.workflow.thread_graph import ThreadInitializer
-from littlehorse.workflow.unmasked_copies import unmasked_copies
 from littlehorse.workflow_release import RELEASE_SETTING, checked_release, set_release
 
 _log = logging.getLogger(__name__)
@@ -155,8 +154,7 @@ class Workflow:
         """Compiles several times, and returns the request.
 
         Raises ValueError if the results differ, as they do with `random()` or `now()`: those would be constants of the
-        registered workflow. Logs a warning about a clock that gives the same result each time, as `date.today()` does,
-        and about each copy of a masked variable that readers see.
+        registered workflow. Logs a warning about a clock that gives the same result each time, as `date.today()` does.
         """
         calls = ChangingCalls(self._entrypoint)
         with calls.record():
@@ -168,8 +166,6 @@ class Workflow:
                 f"Workflow {self.name}: {call} reads the clock only when the workflow is deployed, so the result "
                 "is the same in all runs. Call it in a task"
             )
-        for name, place in unmasked_copies(request.thread_specs):
-            self.warn(f"Workflow {self.name}: the value of the masked variable {name} is shown in {place}")
         return request
 
     def _build_threads(self) -> dict[str, ThreadSpec]:

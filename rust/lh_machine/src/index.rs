@@ -45,38 +45,40 @@ pub fn node_runs_in(key: &[u8], value: &[u8], status: i32) -> Result<Vec<Indexed
     Ok(found.collect())
 }
 
-/// Returns the unmasked value of a Variable of this ThreadRun in a stored run record;
-/// `None` if there is no such Variable.
+/// Returns a Variable of this ThreadRun in a stored run record, with its real value; `None` if there is none.
 ///
 /// # Errors
 /// [`CorruptRecord`] if the record cannot be read.
-pub fn variable_in(run_record: &[u8], thread: i32, name: &str) -> Result<Option<pb::VariableValue>, CorruptRecord> {
+pub fn variable_in(run_record: &[u8], thread: i32, name: &str) -> Result<Option<pb::Variable>, CorruptRecord> {
     let variables = archived_parts::decode_variables(run_record)?;
     let is_wanted = |id: &pb::VariableId| id.thread_run_number == thread && id.name == name;
-    let found = variables.into_iter().find(|variable| variable.id.as_ref().is_some_and(is_wanted));
-    Ok(found.map(|variable| variable.value.unwrap_or_default()))
+    Ok(variables.into_iter().find(|variable| variable.id.as_ref().is_some_and(is_wanted)))
 }
 
-/// Returns the id of the run in a record of a tree, and the unmasked values that its ThreadRuns have in Variables of this
-/// name; `None` if the record is of another kind.
+/// Returns the full name of the message in a record of a tree, and that message, complete and not masked; `None` for
+/// archived parts and large values, which must have been joined with the records that refer to them.
 ///
 /// # Errors
 /// [`CorruptRecord`] if the record cannot be read.
-pub fn values_in(
-    key: &[u8],
-    record: &[u8],
-    name: &str,
-) -> Result<Option<(pb::WfRunId, Vec<pb::VariableValue>)>, CorruptRecord> {
-    let Some(id) = run_id(key) else { return Ok(None) };
-    let variables = archived_parts::decode_variables(record)?;
-    let has_name = |variable: &pb::Variable| variable.id.as_ref().is_some_and(|id| id.name == name);
-    let found = variables.into_iter().filter(has_name).map(|variable| variable.value.unwrap_or_default());
-    Ok(Some((id, found.collect())))
+pub fn message_in(key: &[u8], value: &[u8]) -> Result<Option<(&'static str, Vec<u8>)>, CorruptRecord> {
+    let name = if key::is_run(key) {
+        return Ok(Some(("lhinternal.RunRecord", record::decode(value)?.encode_to_vec())));
+    } else if key::is_archived_part(key) || key::parse_large_value(key).is_some() {
+        return Ok(None);
+    } else if key::is_node(key) {
+        "lhinternal.NodeRecord"
+    } else if key::is_workflow_event(key) {
+        "littlehorse.WorkflowEvent"
+    } else {
+        "littlehorse.Checkpoint"
+    };
+    Ok(Some((name, record::payload(value)?.to_vec())))
 }
 
-/// Returns the id of the run whose record has this key.
-fn run_id(key: &[u8]) -> Option<pb::WfRunId> {
-    let (_, mut rest) = key::take_text(&key[1..]).filter(|_| key::is_run(key))?;
+/// Returns the ids of the run to which a record of a tree belongs, that of the root first.
+pub fn run_path_of(key: &[u8]) -> Option<Vec<String>> {
+    let run_key = key::run_of(key)?;
+    let (_, mut rest) = key::take_text(&run_key[1..])?;
     let mut path = Vec::new();
     // The kind of the record follows the ids.
     while rest.len() > 1 {
@@ -84,7 +86,7 @@ fn run_id(key: &[u8]) -> Option<pb::WfRunId> {
         path.push(id);
         rest = after;
     }
-    key::wf_run_id(path.iter().map(String::as_str))
+    Some(path)
 }
 
 /// Value of the entry of a TaskRun. Its key contains all data, and there are more of these

@@ -129,10 +129,22 @@ impl MachineVersion {
         self.0 >= 7
     }
 
+    /// Returns whether masked results, events and struct fields mask what is computed from them, too, and whether that
+    /// includes variables, results of threads and error messages. Before version 9, all of these were shown (01/MSK-4).
+    pub fn masks_all_by_source(self) -> bool {
+        self.0 >= 9 && !mutants::is_on(Mutant::MaskLostWithResult)
+    }
+
     /// Returns whether the changes of deleted runs can be removed from the change feed. Before version 7, the command for
     /// it was rejected as unknown (07/T-10).
     pub fn erases_changes(self) -> bool {
         self.0 >= 7
+    }
+
+    /// Returns whether an erasure deletes events that were posted to an id without a run. Before version 9, they stayed
+    /// (07/T-11).
+    pub fn erases_early_events(self) -> bool {
+        self.0 >= 9
     }
 
     /// Returns whether shards know the command that carries several messages of another shard. Before version 7, each

@@ -22,8 +22,6 @@ use crate::errors;
 type Messages<'py> = Vec<Bound<'py, PyBytes>>;
 /// ScheduledWfRun, the minute of its next start, and minute and reason of the latest start that was refused.
 type ScheduleRow<'py> = (Bound<'py, PyBytes>, i64, Option<(i64, String)>);
-/// Serialized id of a run, and values of its Variables.
-type RunValues<'py> = (Bound<'py, PyBytes>, Messages<'py>);
 type RunRow<'py> = (Bound<'py, PyBytes>, Messages<'py>, Messages<'py>, Messages<'py>);
 
 fn meta_kind(kind: u8) -> PyResult<MetaKind> {
@@ -271,19 +269,35 @@ pub fn variable_in<'py>(
     name: &str,
 ) -> PyResult<Option<Bound<'py, PyBytes>>> {
     let found = index::variable_in(run_record, thread, name).map_err(|corrupt| PyValueError::new_err(corrupt.0))?;
-    Ok(found.map(|value| PyBytes::new(py, &value.encode_to_vec())))
+    Ok(found.map(|variable| PyBytes::new(py, &variable.value.unwrap_or_default().encode_to_vec())))
 }
 
-/// Returns the serialized id of the run in a record of a tree, and the serialized, unmasked values that its ThreadRuns
-/// have in Variables of this name; `None` if the record is of another kind.
+/// Returns whether a run record has this Variable, and it is masked.
 #[pyfunction]
-#[pyo3(signature = (key, record, name, /))]
-pub fn values_in<'py>(py: Python<'py>, key: &[u8], record: &[u8], name: &str) -> PyResult<Option<RunValues<'py>>> {
-    let found = index::values_in(key, record, name).map_err(|corrupt| PyValueError::new_err(corrupt.0))?;
-    let bytes = |message: &[u8]| PyBytes::new(py, message);
-    Ok(found.map(|(id, values)| {
-        (bytes(&id.encode_to_vec()), values.iter().map(|value| bytes(&value.encode_to_vec())).collect())
-    }))
+#[pyo3(signature = (run_record, thread, name, /))]
+pub fn is_masked_in(run_record: &[u8], thread: i32, name: &str) -> PyResult<bool> {
+    let found = index::variable_in(run_record, thread, name).map_err(|corrupt| PyValueError::new_err(corrupt.0))?;
+    Ok(found.is_some_and(|variable| variable.masked))
+}
+
+/// Returns the full name of the message in a whole record of a tree, and that message, not masked; `None` for a record
+/// that is a part of others.
+#[pyfunction]
+#[pyo3(signature = (key, record, /))]
+pub fn message_in<'py>(
+    py: Python<'py>,
+    key: &[u8],
+    record: &[u8],
+) -> PyResult<Option<(&'static str, Bound<'py, PyBytes>)>> {
+    let found = index::message_in(key, record).map_err(|corrupt| PyValueError::new_err(corrupt.0))?;
+    Ok(found.map(|(name, message)| (name, PyBytes::new(py, &message))))
+}
+
+/// Returns the ids of the run to which the record of a tree with this key belongs, that of the root first.
+#[pyfunction]
+#[pyo3(signature = (key, /))]
+pub fn run_path_of(key: &[u8]) -> PyResult<Vec<String>> {
+    index::run_path_of(key).ok_or_else(|| PyValueError::new_err("the key is not that of a record of a tree"))
 }
 
 /// Returns the prefixes of every WfSpec in the store of a run shard that a run of this name can be bound to: the

@@ -7,13 +7,14 @@ import sys
 import uuid
 from collections.abc import Callable
 from datetime import UTC, datetime
-from typing import Any
+from typing import Annotated, Any
 
 import pytest
 
-from littlehorse import create_workflow_event_def, create_workflow_spec
+from littlehorse import create_task_def, create_workflow_event_def, create_workflow_spec
 from littlehorse.config import LHConfig
 from littlehorse.model import PutUserTaskDefRequest, SearchWfSpecRequest, VariableType
+from littlehorse.worker import LHType
 from littlehorse.workflow import Workflow, WorkflowThread
 
 pytestmark = pytest.mark.usefixtures("lh_server")
@@ -31,6 +32,13 @@ def test_a_changing_value_is_not_deployed(changing: Callable[[], object]) -> Non
         assert not config.stub().SearchWfSpec(SearchWfSpecRequest(name="example")).results
 
 
+def throw_note(thread: WorkflowThread) -> None:
+    """Shows its input, by way of another variable."""
+    text = thread.declare_str("text")
+    text.assign(thread.format("by {0}", thread.declare_str("note")))
+    thread.throw_event("paid", text)
+
+
 def deploy_with_card(copy: Copy) -> None:
     """Deploys a workflow with a masked variable, which `copy` uses."""
     with LHConfig() as config:
@@ -43,11 +51,9 @@ def deploy_with_card(copy: Copy) -> None:
 @pytest.mark.parametrize(
     ("copy", "place"),
     [
-        (lambda t, card: t.declare_str("note").assign(t.format("by {0}", card)), "the variable note, which is not"),
-        (lambda t, card: t.spawn_thread(lambda c: c.declare_str("note").assign(card), "c"), "the variable note"),
-        (lambda t, card: t.spawn_thread(lambda c: c.declare_str("own"), "c", {"own": card}), "the variable own"),
-        (lambda t, card: t.complete(card), "the result of step 1-complete-EXIT"),
-        (lambda t, card: t.fail("declined", "by the bank", card), "the result of step 1-declined-EXIT"),
+        (lambda t, card: t.fail("declined", "by the bank", card), "the failure of step 1-declined-EXIT"),
+        (lambda t, card: t.assign_user_task("check", card), "the assignee of step 1-check-USER_TASK"),
+        (lambda t, card: t.spawn_thread(throw_note, "c", {"note": card}), "the event of step 1-throw-paid"),
         (lambda t, card: t.throw_event("paid", card), "the event of step 1-throw-paid-THROW_EVENT"),
         (lambda t, card: t.assign_user_task("check", "ada").with_notes(card), "the notes of step 1-check-USER_TASK"),
     ],
@@ -61,13 +67,40 @@ def test_visible_copies_of_a_masked_variable_are_named(
     assert warning.startswith(f"Workflow pays: the value of the masked variable card is shown in {place}")
 
 
+def test_visible_copies_of_a_masked_result_are_named(caplog: pytest.LogCaptureFixture) -> None:
+    """01/MSK-3: also in a child workflow, and behind the result of one."""
+
+    async def issue() -> Annotated[str, LHType("code", masked=True)]:
+        return "secret"
+
+    def body(thread: WorkflowThread) -> None:
+        thread.run_wf("throws", {"note": thread.execute("issue")})
+        code = thread.wait_for_child_wf(thread.run_wf("issues"))
+        thread.assign_user_task("check", "ada").with_notes(code)
+
+    deploy_with_card(lambda _thread, _card: None)
+    with LHConfig() as config:
+        create_task_def(issue, "issue", config)
+        create_workflow_spec(Workflow("throws", throw_note), config)
+        create_workflow_spec(Workflow("issues", lambda thread: thread.complete(thread.execute("issue"))), config)
+        assert caplog.messages == []
+        create_workflow_spec(Workflow("passes", body), config)
+    start = "Workflow passes: the value of the masked result of task issue is shown in the"
+    assert caplog.messages == [
+        f"{start} event of step 1-throw-paid-THROW_EVENT of the child workflow throws",
+        f"{start} notes of step 5-check-USER_TASK",
+    ]
+
+
 def test_other_uses_of_a_masked_variable_are_not_logged(caplog: pytest.LogCaptureFixture) -> None:
-    """Masked copies and comparisons show no value."""
+    """The server masks copies and results, and comparisons show no value."""
 
     def use(thread: WorkflowThread, card: Any) -> None:
-        thread.declare_str("again").masked().assign(card)
+        thread.declare_str("again").assign(card)
+        thread.throw_event("paid", thread.format("{0}", card.is_equal_to("")))
         thread.declare_bool("is-empty").assign(card.is_equal_to(""))
-        thread.spawn_thread(lambda child: child.declare_str("own").masked() and None, "child", {"own": card})
+        thread.spawn_thread(lambda child: child.declare_str("own") and None, "child", {"own": card})
+        thread.complete(card)
 
     deploy_with_card(use)
     assert caplog.messages == []

@@ -78,7 +78,7 @@ def test_masking_follows_a_variable_into_a_task(execute: Any) -> None:
 
 
 def test_masking_follows_a_variable_into_a_child_run(execute: Any) -> None:
-    """01/MSK-2: the run that starts the child shows its inputs, too."""
+    """01/MSK-2: the run that starts the child shows its inputs, too, and the result comes back masked."""
 
     def child(thread: WorkflowThread) -> None:
         card, note = thread.declare_str("card"), thread.declare_str("note").masked()
@@ -95,4 +95,4 @@ def test_masking_follows_a_variable_into_a_child_run(execute: Any) -> None:
         return await run.result(), [inputs[name].str for name in ("card", "note")]
 
     create_workflow_spec(Workflow("pays", child), LHConfig())
-    assert execute(body, inputs={"card": "4111"}, read=shown) == ("4111 tea", ["*****", "*****"])
+    assert execute(body, inputs={"card": "4111"}, read=shown) == ("*****", ["*****", "*****"])

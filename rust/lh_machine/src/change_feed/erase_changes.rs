@@ -3,8 +3,10 @@
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
-    command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
+    command::{AdmissionClass, CommandBehavior, CommandProperties, auxiliary_record, empty_command},
     internal::EraseChanges,
+    key,
+    missing_records::ancestor_records,
 };
 
 impl CommandBehavior for EraseChanges {
@@ -12,17 +14,19 @@ impl CommandBehavior for EraseChanges {
         CommandProperties::new("EraseChanges", AdmissionClass::Removal)
     }
 
+    fn records(&self, _state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
+        ancestor_records(tenant, self.early_events.as_ref())
+    }
+
     /// Replaces records that are still retained.
-    fn apply(
-        &self,
-        state: &mut State,
-        stamp: &Stamp,
-        tenant: &str,
-        _effects: &mut Effects,
-    ) -> Result<Reply, Rejection> {
+    fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         // Older machine versions decode this command as an empty one.
         if !MachineVersion::from_stamp(stamp).erases_changes() {
             return Err(empty_command());
+        }
+        if let Some(id) = self.early_events.as_ref().filter(|_| MachineVersion::from_stamp(stamp).erases_early_events())
+        {
+            auxiliary_record::delete_early_events(state, stamp, &key::run(tenant, id), effects);
         }
         state.change_feeds.replace(tenant, &self.records, &mut state.pending_writes);
         super::record_erasures(state, tenant, &self.erased_runs);

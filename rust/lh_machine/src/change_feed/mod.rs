@@ -145,7 +145,7 @@ pub(crate) fn finish_command(state: &mut State, stamp: &Stamp, tenant: &str, rep
         let Some(run) = state.with_events_mut(run_key) else { continue };
         let changed = run_changes::RunChanges::of(run, &before.nodes);
         if tracked.is_changed && !run_start::is_undecided(run) {
-            changed.record(run, &tracked.previous, stamp.now_ms, &mut changes);
+            changed.record(run, &tracked.previous, stamp, &mut changes);
         }
     }
     let Some(reply) = reply else { return };
@@ -155,6 +155,9 @@ pub(crate) fn finish_command(state: &mut State, stamp: &Stamp, tenant: &str, rep
         let id = checkpoint.id.as_ref().and_then(|id| id.task_run.as_ref()?.wf_run_id.as_ref());
         let hidden = run_changes::masked_checkpoint(state, tenant, checkpoint);
         changes.add(id.map_or("", key::root_id), stamp.now_ms, Payload::TaskCheckpoint(hidden));
+    }
+    if MachineVersion::from_stamp(stamp).masks_all_by_source() {
+        changes.middle.iter_mut().for_each(|change| run_changes::mask_event(state, tenant, change));
     }
     let CommandChanges { first, middle, last, .. } = changes;
     state.change_feeds.record(tenant, first.into_iter().chain(middle).chain(last));

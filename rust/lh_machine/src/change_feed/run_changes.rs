@@ -5,12 +5,18 @@ use std::collections::BTreeMap;
 
 use super::{CommandChanges, PreviousRun};
 use crate::{
-    State,
-    internal::NodeRecord,
+    MachineVersion, Stamp, State,
+    internal::{
+        NodeRecord,
+        changes::{Change, change::Record},
+    },
     key,
     node::task,
     pb::{self, WfRunVariableAccessLevel::PrivateVar, output_topic_record::Payload},
-    read::{public_variable, public_wf_run},
+    read::{
+        events::{public_correlated_event, public_external_event},
+        public_variable, public_wf_run,
+    },
     run::{Run, TaskRunRef, events::workflow_event_def_name, task_run_ref},
     value::mask,
 };
@@ -43,10 +49,11 @@ impl RunChanges {
     }
 
     /// Records these changes, and that of the run itself.
-    pub fn record(self, run: &Run, previous: &PreviousRun, now_ms: i64, changes: &mut CommandChanges) {
+    pub fn record(self, run: &Run, previous: &PreviousRun, stamp: &Stamp, changes: &mut CommandChanges) {
+        let now_ms = stamp.now_ms;
         let root = run.wf_run.id.as_ref().map_or("", key::root_id);
         if !run.is_auxiliary() && previous.status != Some(run.wf_run.status) {
-            changes.add(root, now_ms, Payload::WfRun(public_wf_run(run)));
+            changes.add(root, now_ms, Payload::WfRun(public_wf_run(run, MachineVersion::from_stamp(stamp))));
         }
         for (node, previous) in &self.nodes {
             record_node_run(root, node, previous.as_deref(), now_ms, changes);
@@ -88,6 +95,20 @@ fn record_node_run(
         && previous.and_then(|previous| previous.user_task_run.as_ref()) != Some(user_task_run)
     {
         changes.add(root, now_ms, Payload::UserTaskRun((**user_task_run).clone()));
+    }
+}
+
+/// Masks the content of an event in a change.
+pub(super) fn mask_event(state: &State, tenant: &str, change: &mut Change) {
+    let Some(Record::Execution(record)) = &mut change.record else { return };
+    match &mut record.payload {
+        Some(Payload::ExternalEvent(event)) => {
+            *event = public_external_event(&state.definitions, tenant, std::mem::take(event));
+        }
+        Some(Payload::CorrelatedEvent(event)) => {
+            *event = public_correlated_event(&state.definitions, tenant, std::mem::take(event));
+        }
+        _ => {}
     }
 }
 

@@ -6,6 +6,7 @@ use crate::{
     key,
     missing_records::ancestor_records,
     pb::{self, variable_assignment::Source},
+    read::public_wf_run,
     run::{
         advance,
         migration::{self, Migration},
@@ -48,7 +49,7 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
         }
         let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
         let run = advance::advance(run, &mut context);
-        let reply = Reply::WfRun(Box::new(run.wf_run.clone()));
+        let reply = Reply::WfRun(Box::new(public_wf_run(&run, context.machine_version)));
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
         Ok(reply)

@@ -3,7 +3,7 @@
 
 pub mod apply_definitions;
 pub mod apply_migration_plan;
-mod auxiliary_record;
+pub(crate) mod auxiliary_record;
 pub mod claim_task;
 pub mod conditional;
 pub mod correction;

@@ -8,7 +8,7 @@ use crate::{
     mutants::{self, Mutant},
     node::task,
     pb::{self, TaskStatus, report_task_run, task_attempt},
-    run::{Run, TaskRunRef, advance, edge, milliseconds, size_limit, task_run_ref, timestamp},
+    run::{Run, TaskRunRef, advance, edge, milliseconds, scope::masking, size_limit, task_run_ref, timestamp},
     value,
 };
 
@@ -155,6 +155,9 @@ fn record_result(
     attempt.masked_value = masked;
     attempt.set_status(status);
     attempt.result = result;
+    if context.machine_version.masks_all_by_source() {
+        masking::mask_report(&task_run.input_variables, attempt);
+    }
     task_run.set_status(status);
     size_limit::enforce(task_run, report.attempt_number as usize, context.machine_version);
 }

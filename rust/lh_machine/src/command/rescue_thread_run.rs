@@ -9,6 +9,7 @@ use crate::{
     limits::delayed_rescue,
     missing_records::ancestor_records,
     pb::{self, LhStatus, node_run::NodeType, wait_for_threads_run::WaitingThreadStatus},
+    read::public_wf_run,
     run::{NodeRunRef, Run, advance, edge, halt, handler, is_terminal, related_runs::RelatedRuns},
     state::Context,
 };
@@ -42,7 +43,7 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
         match outcome {
             Ok(rescued) => {
                 let run = advance::advance(rescued, &mut context);
-                let reply = Reply::WfRun(Box::new(run.wf_run.clone()));
+                let reply = Reply::WfRun(Box::new(public_wf_run(&run, context.machine_version)));
                 let related_runs = context.related_runs;
                 state.put_back(run, related_runs);
                 Ok(reply)

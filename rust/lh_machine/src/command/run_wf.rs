@@ -12,7 +12,7 @@ use crate::{
     mutants::{self, Mutant},
     node::run_child_wf::require_depth,
     pb,
-    read::response_size::fit,
+    read::{public_wf_run, response_size::fit},
     request_size,
     run::{Run, early_events, events, related_runs, start},
     spec::CompiledWfSpec,
@@ -77,7 +77,7 @@ impl CommandBehavior for internal::RunWf {
         start::start_thread(&mut run, &thread_name, pb::ThreadType::Entrypoint, None, values, &mut context);
         run_start::schedule(&mut run, Some(self), &mut context);
         let run = run_start::advance_unless_undecided(run, &mut context);
-        let wf_run = Box::new(fit(run.wf_run.clone()));
+        let wf_run = Box::new(fit(public_wf_run(&run, context.machine_version)));
         let reply = match run_start::may_be_refused_by(&run, &context) {
             Some(limit) => Reply::RequestedWfRun { wf_run, limit },
             None => Reply::WfRun(wf_run),

@@ -54,6 +54,7 @@ pub fn put_key(tenant: &str, command: &internal::ScheduleWf) -> Option<Vec<u8>> 
 /// Returns the public form of a schedule, without the values of masked variables (07/S-13).
 pub fn masked_schedule(schedule: &internal::Schedule) -> pb::ScheduledWfRun {
     let mut request = schedule.command.as_ref().and_then(|command| command.request.clone()).unwrap_or_default();
+    request.variables.values_mut().for_each(mask::mask_structs);
     for name in &schedule.masked {
         request.variables.insert(name.clone(), mask::mask_value());
     }

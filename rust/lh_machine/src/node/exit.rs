@@ -9,7 +9,7 @@ use crate::{
     value,
 };
 
-pub(super) fn progress(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> NodeProgress {
+pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) -> NodeProgress {
     let spec = run.spec_of(node_ref.thread).clone();
     let Some(node_run) = run.nodes.get(&node_ref).and_then(|record| record.node_run.as_ref()) else {
         return NodeProgress::Waiting;
@@ -26,8 +26,13 @@ pub(super) fn progress(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -
     }
     match &exit.result {
         None => NodeProgress::done(context),
-        Some(ExitResult::ReturnContent(content)) => match value::resolve::resolve(content, &scope) {
-            Ok(output) => NodeProgress::Finished { output: Some(output), end_ms: context.now_ms },
+        Some(ExitResult::ReturnContent(content)) => match scope.track(|| value::resolve::resolve(content, &scope)) {
+            Ok(output) => {
+                if let Some(state) = run.threads.get_mut(&node_ref.thread) {
+                    state.has_masked_output = output.is_masked && context.machine_version.masks_all_by_source();
+                }
+                NodeProgress::Finished { output: Some(output.value), end_ms: context.now_ms }
+            }
             Err(error) => NodeProgress::Failed(failure::value_failure("VAR_ERROR", error)),
         },
         Some(ExitResult::FailureDef(definition)) => NodeProgress::Failed(defined_failure(definition, &scope)),

@@ -18,9 +18,10 @@ pub(super) fn arrive(
 ) -> Result<(), pb::Failure> {
     let invalid = |error| failure::value_failure("VAR_ERROR", error);
     if let Some(key) = &node.correlation_key {
-        let key = correlation_key(run, node_ref, key, context).map_err(invalid)?;
+        let (key, is_masked) = correlation_key(run, node_ref, key, context).map_err(invalid)?;
         if let Some(waiting) = waiting_mut(run, node_ref) {
             waiting.correlation_key = Some(key);
+            waiting.mask_correlation_key |= is_masked && context.machine_version.masks_all_by_source();
         }
     }
     if let Some(timeout) = &node.timeout_seconds {
@@ -54,18 +55,20 @@ fn timeout_seconds(
 }
 
 /// Evaluates the correlation key. It must be a STR (05/E-48) that is not empty, because no event can have an empty key
-/// (05/E-44).
+/// (05/E-44). Also returns whether it is computed from a masked value.
 fn correlation_key(
     run: &Run,
     node_ref: NodeRunRef,
     key: &pb::VariableAssignment,
     context: &Context<'_>,
-) -> Result<String, VarSubError> {
-    match value::resolve::resolve(key, &RunScope::of(run, node_ref.thread, context))?.value {
+) -> Result<(String, bool), VarSubError> {
+    let scope = RunScope::of(run, node_ref.thread, context);
+    let computed = scope.track(|| value::resolve::resolve(key, &scope))?;
+    match computed.value.value {
         Some(Value::Str(key)) if key.is_empty() && context.machine_version.takes_any_key() => {
             Err(VarSubError::new("The correlation key is empty: no event can have it."))
         }
-        Some(Value::Str(key)) => Ok(key),
+        Some(Value::Str(key)) => Ok((key, computed.is_masked)),
         _ => Err(VarSubError::new("The correlation key must be STR.")),
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     pb::{self, node_run::NodeType, run_child_wf_node::WfSpec, variable_value::Value},
     run::{
         NodeRunRef, Run, events, failure, related_runs,
-        scope::{MaskTrackingScope, RunScope},
+        scope::{RunScope, masking},
         start,
     },
     spec::CompiledWfSpec,
@@ -41,9 +41,11 @@ pub(super) fn arrive(
 ) -> Result<(), pb::Failure> {
     let invalid = |error: VarSubError| failure::value_failure("VAR_SUB_ERROR", error);
     let spec = spec(run, node_ref.thread, node, context)?;
-    let ChildInputs { values, shown } = inputs(run, node_ref.thread, node, &spec, context).map_err(invalid)?;
     let entrypoint = spec.wf_spec.entrypoint_thread_name.clone();
-    let values = start::initial_values(&spec, &entrypoint, values, &context.definitions.of(&run.tenant))
+    let inputs =
+        start::evaluate_inputs(run, node_ref.thread, (&spec, &entrypoint), &node.inputs, context).map_err(invalid)?;
+    let shown = shown_inputs(&inputs, &spec, context);
+    let values = start::initial_values(&spec, &entrypoint, inputs.values, &context.definitions.of(&run.tenant))
         .map_err(|rejected| invalid(VarSubError::new(rejected.message)))?;
     let id = child_id(run, node_ref, node, context).map_err(invalid)?;
     if related_runs::child(&run.children, &id.id).is_some() {
@@ -70,6 +72,7 @@ pub(super) fn arrive(
         events::adopt_early_events(&mut child, *early_events);
     }
     start::start_thread(&mut child, &entrypoint, pb::ThreadType::Entrypoint, None, values, context);
+    masking::mask_inputs(&mut child, 0, &inputs.masked, context);
     run_start::schedule(&mut child, None, context);
     context.related_runs.start(child);
     Ok(())
@@ -101,33 +104,19 @@ fn spec(
     }
 }
 
-/// Inputs of a child run: the values for its variables, and those that clients see in the NodeRun of its parent.
-#[derive(Default)]
-struct ChildInputs {
-    values: BTreeMap<String, pb::VariableValue>,
-    shown: BTreeMap<String, pb::VariableValue>,
-}
-
-fn inputs(
-    run: &Run,
-    thread: i32,
-    node: &pb::RunChildWfNode,
+/// Returns the inputs of a child run as clients see them in the NodeRun of its parent.
+fn shown_inputs(
+    inputs: &start::ThreadInputs,
     spec: &CompiledWfSpec,
     context: &Context<'_>,
-) -> Result<ChildInputs, VarSubError> {
-    let scope = RunScope::of(run, thread, context);
-    let mut inputs = ChildInputs::default();
-    for (name, assignment) in &node.inputs {
+) -> BTreeMap<String, pb::VariableValue> {
+    let shown = inputs.values.iter().map(|(name, value)| {
         let declared = spec.declared(&spec.wf_spec.entrypoint_thread_name, name);
-        let source = MaskTrackingScope::new(&scope);
-        let value = value::resolve::resolve_for(assignment, declared, &source)
-            .map_err(|error| error.at(format!("Variable {name}")))?;
-        let is_masked = source.has_read_masked() || declared.is_some_and(|declared| declared.masked);
+        let is_masked = inputs.masked.contains(name) || declared.is_some_and(|declared| declared.masked);
         let is_hidden = is_masked && context.machine_version.masks_inputs_by_source();
-        inputs.shown.insert(name.clone(), if is_hidden { value::mask::mask_value() } else { value.clone() });
-        inputs.values.insert(name.clone(), value);
-    }
-    Ok(inputs)
+        (name.clone(), if is_hidden { value::mask::mask_value() } else { value.clone() })
+    });
+    shown.collect()
 }
 
 /// Returns the id that the node specifies, otherwise a generated one (03/E-482, E-485).

@@ -122,7 +122,8 @@ fn wake_time(run: &Run, node_ref: NodeRunRef, node: &pb::SleepNode, context: &Co
         },
         Some(SleepLength::IsoDate(text)) => match value::resolve::resolve(text, &scope)?.value {
             Some(Value::Str(text)) => instant::parse_ms(&text).ok_or_else(|| {
-                VarSubError::new(format!("'{text}' is not an ISO-8601 instant like 2026-12-31T00:00:00Z."))
+                let text = format!("'{text}' is not an ISO-8601 instant like 2026-12-31T00:00:00Z.");
+                value::Scope::mask_error(&scope, VarSubError::new(text))
             }),
             _ => Err(VarSubError::new("The date to sleep until is not STR.")),
         },

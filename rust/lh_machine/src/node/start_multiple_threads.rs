@@ -5,7 +5,11 @@ use std::collections::BTreeMap;
 use super::NodeProgress;
 use crate::{
     pb::{self, node_run::NodeType, variable_value::Value},
-    run::{NodeRunRef, Run, failure, scope::RunScope, start},
+    run::{
+        NodeRunRef, Run, failure,
+        scope::{RunScope, masking},
+        start,
+    },
     spec::INPUT,
     state::Context,
     value::{self, VarSubError},
@@ -22,12 +26,14 @@ pub(super) fn arrive(
     node: &pb::StartMultipleThreadsNode,
     context: &mut Context<'_>,
 ) -> Result<(), pb::Failure> {
-    let children =
+    let (children, masked) =
         children(run, node_ref, node, context).map_err(|error| failure::value_failure("VAR_SUB_ERROR", error))?;
     let kind = pb::ThreadType::Child;
     let mut numbers = Vec::with_capacity(children.len());
     for values in children {
-        numbers.push(start::start_thread(run, &node.thread_spec_name, kind, Some(node_ref.thread), values, context));
+        let number = start::start_thread(run, &node.thread_spec_name, kind, Some(node_ref.thread), values, context);
+        masking::mask_inputs(run, number, &masked, context);
+        numbers.push(number);
     }
     if let Some(NodeType::StartMultipleThreads(started)) =
         run.node_run_mut(node_ref).and_then(|it| it.node_type.as_mut())
@@ -39,23 +45,27 @@ pub(super) fn arrive(
 
 type Values = BTreeMap<String, pb::VariableValue>;
 
+/// Returns the initial values of each child, and the names of the variables that are computed from masked values.
 fn children(
     run: &Run,
     node_ref: NodeRunRef,
     node: &pb::StartMultipleThreadsNode,
     context: &Context<'_>,
-) -> Result<Vec<Values>, VarSubError> {
+) -> Result<(Vec<Values>, Vec<String>), VarSubError> {
     let scope = RunScope::of(run, node_ref.thread, context);
     let iterable = node.iterable.as_ref().ok_or_else(|| VarSubError::new("The node has nothing to iterate over."))?;
-    let elements = elements(value::resolve::resolve(iterable, &scope)?)?;
+    let list = scope.track(|| value::resolve::resolve(iterable, &scope))?;
+    let elements = elements(list.value)?;
     if elements.len() > STARTED_MAX {
         return Err(VarSubError::new(format!(
             "There are {} elements; one node can start {STARTED_MAX} threads.",
             elements.len()
         )));
     }
-    let inputs = start::evaluate_inputs(run, node_ref.thread, &node.thread_spec_name, &node.variables, context)?;
     let name = &node.thread_spec_name;
+    let start::ThreadInputs { values: inputs, mut masked } =
+        start::evaluate_inputs(run, node_ref.thread, (&run.spec, name), &node.variables, context)?;
+    masked.extend(list.is_masked.then(|| INPUT.to_owned()));
     let takes_input = run.spec.thread(name).is_some_and(|thread| {
         thread.variable_defs.iter().filter_map(|it| it.var_def.as_ref()).any(|variable| variable.name == INPUT)
     });
@@ -68,7 +78,7 @@ fn children(
         start::initial_values(&run.spec, name, inputs, &definitions)
             .map_err(|rejected| VarSubError::new(rejected.message))
     };
-    elements.into_iter().map(of_element).collect()
+    Ok((elements.into_iter().map(of_element).collect::<Result<_, _>>()?, masked))
 }
 
 /// Returns the elements: those of a JSON_ARR typed by their JSON type, those of an Array unchanged.

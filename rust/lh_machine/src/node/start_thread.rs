@@ -3,7 +3,7 @@
 use super::NodeProgress;
 use crate::{
     pb::{self, node_run::NodeType, variable_value::Value},
-    run::{NodeRunRef, Run, failure, start},
+    run::{NodeRunRef, Run, failure, scope::masking, start},
     state::Context,
     value::{self, VarSubError},
 };
@@ -16,13 +16,14 @@ pub(super) fn arrive(
     context: &mut Context<'_>,
 ) -> Result<(), pb::Failure> {
     let invalid = |error| failure::value_failure("VAR_SUB_ERROR", error);
-    let inputs = start::evaluate_inputs(run, node_ref.thread, &node.thread_spec_name, &node.variables, context);
-    let inputs = inputs.map_err(invalid)?;
+    let child = (&*run.spec, node.thread_spec_name.as_str());
+    let inputs = start::evaluate_inputs(run, node_ref.thread, child, &node.variables, context).map_err(invalid)?;
     let definitions = context.definitions.of(&run.tenant);
-    let values = start::initial_values(&run.spec, &node.thread_spec_name, inputs, &definitions)
+    let values = start::initial_values(&run.spec, &node.thread_spec_name, inputs.values, &definitions)
         .map_err(|rejected| invalid(VarSubError::new(rejected.message)))?;
     let kind = pb::ThreadType::Child;
     let number = start::start_thread(run, &node.thread_spec_name, kind, Some(node_ref.thread), values, context);
+    masking::mask_inputs(run, number, &inputs.masked, context);
     if let Some(NodeType::StartThread(started)) = run.node_run_mut(node_ref).and_then(|it| it.node_type.as_mut()) {
         started.child_thread_id = Some(number);
     }

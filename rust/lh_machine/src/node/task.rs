@@ -8,11 +8,7 @@ use crate::{
     mutants::{self, Mutant},
     pb,
     pb::{TaskStatus, node_run::NodeType, task_attempt, task_node::TaskToExecute, task_run_source::TaskRunSource},
-    run::{
-        self, NodeRunRef, Run, TaskRunRef, failure, metric_events,
-        scope::{MaskTrackingScope, RunScope},
-        size_limit, timestamp,
-    },
+    run::{self, NodeRunRef, Run, TaskRunRef, failure, metric_events, scope::RunScope, size_limit, timestamp},
     state::Context,
     value::{self, VarSubError, mask, truncate::truncate_middle},
 };
@@ -121,14 +117,13 @@ fn inputs(
     let mut inputs = Vec::with_capacity(node.variables.len());
     for (assignment, definition) in node.variables.iter().zip(&task_def.input_vars) {
         let declared = value::types::var_def_type(definition);
-        let source = MaskTrackingScope::new(&scope);
-        let value = value::resolve::resolve(assignment, &source)
-            .and_then(|value| value::ingress::task_input(&declared, value, &scope))
+        let input = scope
+            .track(|| value::ingress::task_input(&declared, value::resolve::resolve(assignment, &scope)?, &scope))
             .map_err(|error| VarSubError::new(format!("Input variable {}: {}", definition.name, error.message)))?;
         inputs.push(pb::VarNameAndVal {
             var_name: definition.name.clone(),
-            value: Some(value),
-            masked: declared.masked || source.has_read_masked() && context.machine_version.masks_inputs_by_source(),
+            value: Some(input.value),
+            masked: declared.masked || input.is_masked && context.machine_version.masks_inputs_by_source(),
         });
     }
     Ok(inputs)

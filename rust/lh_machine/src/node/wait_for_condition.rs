@@ -6,7 +6,7 @@ use crate::{
     pb::{self, wait_for_condition_node::NodeCondition},
     run::{NodeRunRef, Run, failure, scope::RunScope},
     state::Context,
-    value::condition,
+    value::{Scope, condition},
 };
 
 /// Finishes the node once the condition holds.
@@ -23,7 +23,7 @@ pub(super) fn progress(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -
         Some(NodeCondition::LegacyCondition(legacy)) => condition::legacy_holds(legacy, &scope),
         None => Ok(true),
     };
-    match holds {
+    match holds.map_err(|error| scope.mask_error(error)) {
         Ok(true) => NodeProgress::done(context),
         Ok(false) => NodeProgress::Waiting,
         Err(error) => NodeProgress::Failed(failure::value_failure("VAR_SUB_ERROR", error)),

@@ -19,7 +19,10 @@ use crate::{
         encoding::record,
         events::{RunEvents, names, workflow_event_def_name},
         milliseconds,
+        scope::masking::is_masked_event,
     },
+    state::Definitions,
+    value::mask,
 };
 
 const MARK_EXTERNAL_EVENTS: u8 = 4;
@@ -33,7 +36,7 @@ pub(super) fn external_event(
 ) -> Result<Vec<u8>, ReadInterrupt> {
     let (definition, guid) = names(id);
     with_events(state, tenant, id.wf_run_id.as_ref(), fetched, |events| match events.external(&definition, &guid) {
-        Some(event) => Ok(event.encode_to_vec()),
+        Some(event) => Ok(public_external_event(&state.definitions, tenant, event.clone()).encode_to_vec()),
         None => Err(not_found("ExternalEvent", &format!("{}/{definition}/{guid}", id_text(id.wf_run_id.as_ref())))),
     })
 }
@@ -56,7 +59,31 @@ pub(super) fn correlated_event(
     event
         .external_events
         .retain(|_| !sent.next().is_some_and(|sent| state.outbox.contains_key(&(sent.target_shard, sent.sequence))));
-    Ok(event.encode_to_vec())
+    Ok(public_correlated_event(&state.definitions, tenant, event).encode_to_vec())
+}
+
+/// Returns the public form of an ExternalEvent (01/MSK-2).
+pub(crate) fn public_external_event(
+    definitions: &Definitions,
+    tenant: &str,
+    mut event: pb::ExternalEvent,
+) -> pb::ExternalEvent {
+    let definition = event.id.as_ref().and_then(|id| id.external_event_def_id.as_ref());
+    let is_masked = is_masked_event(definitions, tenant, definition);
+    event.content.iter_mut().for_each(|content| mask::apply(content, is_masked));
+    event
+}
+
+/// Returns the public form of a CorrelatedEvent (01/MSK-2).
+pub(crate) fn public_correlated_event(
+    definitions: &Definitions,
+    tenant: &str,
+    mut event: pb::CorrelatedEvent,
+) -> pb::CorrelatedEvent {
+    let definition = event.id.as_ref().and_then(|id| id.external_event_def_id.as_ref());
+    let is_masked = is_masked_event(definitions, tenant, definition);
+    event.content.iter_mut().for_each(|content| mask::apply(content, is_masked));
+    event
 }
 
 pub(super) fn workflow_event(
@@ -99,7 +126,7 @@ pub(super) fn external_events(
         let events = events.external_events().filter_map(|posted| posted.event.as_ref());
         let mut wanted = events.filter(|event| event_ref(event) >= from);
         let mut page = Page::new(limit);
-        let next = wanted.find(|event| !page.add((*event).clone()));
+        let next = wanted.find(|event| !page.add(public_external_event(&state.definitions, tenant, (*event).clone())));
         let bookmark = next.map(|event| {
             let (definition, guid) = event_ref(event);
             let mut mark = vec![MARK_EXTERNAL_EVENTS];

@@ -27,19 +27,13 @@ pub(super) fn wf_run(
 ) -> Result<Vec<u8>, ReadInterrupt> {
     let mut wf_run = with_run(state, tenant, id, fetched, |view| {
         let mut wf_run = view.wf_run.clone();
-        wf_run.thread_runs.iter_mut().for_each(|thread| mask_error(&view, thread));
+        wf_run.thread_runs.iter_mut().for_each(|thread| view.mask_thread(thread));
         Ok(wf_run)
     })?;
     if let (Some(trigger), Some(parent)) = (&mut wf_run.parent_trigger, &id.parent_wf_run_id) {
         trigger.waiting_node_run = waiting_node_run(state, tenant, parent, &id.id, fetched)?;
     }
     Ok(fit_wf_run(wf_run).encode_to_vec())
-}
-
-pub(super) fn mask_error(view: &ReadView<'_>, thread: &mut pb::ThreadRun) {
-    if let Some(error) = &mut thread.error_message {
-        view.mask_error(error);
-    }
 }
 
 /// Returns a schedule (07/SC-12).
@@ -103,7 +97,7 @@ pub(super) fn inactive_thread_run(
         });
         let id_text = || format!("{}/{number}", key::path(wf_run_id).join("_"));
         let (mut thread, reason) = archived.or(queued).ok_or_else(|| not_found("InactiveThreadRun", &id_text()))?;
-        mask_error(&view, &mut thread);
+        view.mask_thread(&mut thread);
         let inactive =
             pb::InactiveThreadRun { thread_run: Some(thread), inactive_reason: Some(reason), id: Some(id.clone()) };
         Ok(fit(inactive).encode_to_vec())
@@ -228,11 +222,7 @@ pub(super) fn variable(
 
 /// Returns the public form of a Variable (01/MSK-2).
 pub(crate) fn public_variable(mut variable: pb::Variable) -> pb::Variable {
-    match &mut variable.value {
-        Some(value) if variable.masked => *value = mask::mask_value(),
-        Some(value) => mask::mask_structs(value),
-        None => {}
-    }
+    variable.value.iter_mut().for_each(|value| mask::apply(value, variable.masked));
     variable
 }
 

@@ -22,7 +22,9 @@ pub(super) fn public_node_run(view: &ReadView<'_>, record: internal::NodeRecord)
     let is_over = is_terminal(node_run.status());
     let errors = node_run.failures.iter_mut().map(|failure| &mut failure.message).chain(&mut node_run.error_message);
     errors.for_each(|error| view.mask_error(error));
+    node_run.failures.iter_mut().filter_map(|failure| failure.content.as_mut()).for_each(mask::mask_structs);
     match &mut node_run.node_type {
+        Some(NodeType::RunChildWf(started)) => started.inputs.values_mut().for_each(mask::mask_structs),
         Some(NodeType::ExternalEvent(waiting)) if waiting.mask_correlation_key => {
             if let Some(key) = &mut waiting.correlation_key {
                 mask::MASK.clone_into(key);

@@ -2,7 +2,7 @@
 //! a schedule to another kind of row.
 
 use super::{
-    get::{mask_error, public_variable},
+    get::public_variable,
     node_run::public_node_run,
     response_size::{ValueHolder, shorten_values},
     view::ReadView,
@@ -50,7 +50,7 @@ pub fn row(stored: &[u8]) -> Result<Option<RunRow>, CorruptRecord> {
     let open = view.wf_run.thread_runs.iter().filter(is_open);
     let nodes: Vec<_> = open.filter_map(|thread| view.nodes.get(&NodeRunRef::current(thread)).copied()).collect();
     let mut wf_run = view.wf_run.clone();
-    wf_run.thread_runs.iter_mut().for_each(|thread| mask_error(&view, thread));
+    wf_run.thread_runs.iter_mut().for_each(|thread| view.mask_thread(thread));
     Ok(Some(RunRow {
         wf_run: short(wf_run),
         variables: variables.collect(),

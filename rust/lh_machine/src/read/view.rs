@@ -4,7 +4,7 @@ use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap};
 
 use super::{FetchedRecords, ReadInterrupt};
 use crate::{
-    Rejection, RejectionCode, State, internal, key, pb,
+    MachineVersion, Rejection, RejectionCode, State, internal, key, pb,
     run::{
         NodeRunRef, Run,
         encoding::{large_values::is_referring, record},
@@ -25,6 +25,8 @@ pub(super) struct ReadView<'a> {
     pub(super) deadlines: &'a [internal::Deadline],
     /// What limits mean for the run itself.
     pub(super) limits: Option<&'a internal::RunLimits>,
+    /// Numbers of the ThreadRuns whose output is masked, ascending.
+    masked_outputs: Vec<i32>,
     /// ThreadRuns by number, created at the first use: nodes can wait for thousands.
     threads: OnceCell<BTreeMap<i32, &'a pb::ThreadRun>>,
 }
@@ -39,7 +41,20 @@ impl<'a> ReadView<'a> {
         let variables = record.variables.iter().collect();
         let (deadlines, threads) = (record.deadlines.as_slice(), OnceCell::new());
         let limits = record.threads.iter().find_map(|thread| thread.limits.as_deref());
-        Some(ReadView { state, wf_run, nodes, variables, archived, queued, children, deadlines, limits, threads })
+        let masked_outputs = masked_outputs(record.threads.iter());
+        Some(ReadView {
+            state,
+            wf_run,
+            nodes,
+            variables,
+            archived,
+            queued,
+            children,
+            deadlines,
+            limits,
+            masked_outputs,
+            threads,
+        })
     }
 
     /// Returns the ThreadRun with this number: active, archived or queued.
@@ -56,6 +71,19 @@ impl<'a> ReadView<'a> {
     pub(super) fn mask_error(&self, error: &mut String) {
         mask_error(self.variables.iter().copied(), error);
     }
+
+    /// Converts a ThreadRun to its public form.
+    pub(super) fn mask_thread(&self, thread: &mut pb::ThreadRun) {
+        thread.error_message.iter_mut().for_each(|error| self.mask_error(error));
+        let is_masked = self.masked_outputs.binary_search(&thread.number).is_ok();
+        thread.output.iter_mut().for_each(|output| mask::apply(output, is_masked));
+    }
+}
+
+fn masked_outputs<'a>(threads: impl Iterator<Item = &'a internal::ThreadState>) -> Vec<i32> {
+    let mut numbers: Vec<i32> = threads.filter(|it| it.has_masked_output).map(|it| it.number).collect();
+    numbers.sort_unstable();
+    numbers
 }
 
 fn mask_error<'a>(variables: impl Iterator<Item = &'a pb::Variable>, error: &mut String) {
@@ -65,10 +93,13 @@ fn mask_error<'a>(variables: impl Iterator<Item = &'a pb::Variable>, error: &mut
 }
 
 /// Returns the public form of a WfRun in memory.
-pub(crate) fn public_wf_run(run: &Run) -> pb::WfRun {
+pub(crate) fn public_wf_run(run: &Run, machine_version: MachineVersion) -> pb::WfRun {
     let mut wf_run = run.wf_run.clone();
-    for error in wf_run.thread_runs.iter_mut().filter_map(|thread| thread.error_message.as_mut()) {
-        mask_error(run.variables.values(), error);
+    for thread in &mut wf_run.thread_runs {
+        thread.error_message.iter_mut().for_each(|error| mask_error(run.variables.values(), error));
+        if let Some(output) = thread.output.as_mut().filter(|_| machine_version.masks_all_by_source()) {
+            mask::apply(output, run.threads.get(&thread.number).is_some_and(|state| state.has_masked_output));
+        }
     }
     wf_run
 }
@@ -114,6 +145,7 @@ pub(super) fn with_any_run<T>(
             children,
             deadlines,
             limits,
+            masked_outputs: masked_outputs(run.threads.values()),
             threads,
         });
     }

@@ -8,14 +8,14 @@ use super::{
     encoding::archived_parts,
     failure,
     history::{self, VariableWriter},
-    scope::{RunScope, VariableLocation},
+    scope::{ComputedValue, RunScope, VariableLocation, masking},
 };
 use crate::{
     key,
     node::external_event,
     pb,
     state::{Context, RECORD_BYTES_MAX},
-    value::{self, VarSubError},
+    value::{self, Scope, VarSubError},
 };
 
 /// Takes the first edge whose condition holds, applies its mutations and activates its sink. If a condition or a
@@ -41,16 +41,17 @@ pub fn sink(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Result<St
     choose(run, node_ref, context).map(|(sink, _)| sink)
 }
 
-type VariableWrites = BTreeMap<VariableLocation, pb::VariableValue>;
+type VariableWrites = BTreeMap<VariableLocation, ComputedValue>;
 
 /// Sets a variable of this run or, if it is inherited, of an ancestor, which is then advanced (03/E-805).
 pub(crate) fn write(
     run: &mut Run,
     mut writer: VariableWriter,
     (depth, thread, name): VariableLocation,
-    value: pb::VariableValue,
+    value: impl Into<ComputedValue>,
     context: &mut Context<'_>,
 ) {
+    let ComputedValue { value, is_masked } = value.into();
     let (mut owner, now_ms) = (run, context.now_ms);
     if depth > 0 {
         writer = VariableWriter::Other;
@@ -69,6 +70,7 @@ pub(crate) fn write(
     archived_parts::restore_thread(owner, thread);
     let variable_ref = VariableRef::new(thread, name);
     if let Some(variable) = owner.variables.get_mut(&variable_ref) {
+        variable.masked |= is_masked && context.machine_version.masks_all_by_source();
         let correction = matches!(writer, VariableWriter::Client(_)).then(|| value.clone());
         let before = variable.value.replace(value).unwrap_or_default();
         history::record_write(owner, writer, variable_ref, (before, correction), now_ms);
@@ -95,7 +97,7 @@ fn choose(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Result<(Str
                 edge.sink_node_name, error.message
             ))
         };
-        if !value::condition::edge_holds(edge, &scope).map_err(named)? {
+        if !value::condition::edge_holds(edge, &scope).map_err(|error| named(scope.mask_error(error)))? {
             continue;
         }
         // Mutations are skipped if the NodeRun had any failure, even a handled one (03/E-321).
@@ -118,7 +120,7 @@ fn mutate(
     let mut written = VariableWrites::new();
     let source_output = output_of(run, node_ref);
     for mutation in &edge.variable_mutations {
-        let scope = RunScope { written: Some(&written), ..RunScope::of(run, node_ref.thread, context) };
+        let scope = RunScope::of(run, node_ref.thread, context).with_written(&written);
         let name = &mutation.lhs_name;
         let operation = mutation.operation().as_str_name();
         let named = |error: VarSubError| {
@@ -133,9 +135,16 @@ fn mutate(
             .spec_of(owner.1)
             .declared(owner_thread, name)
             .ok_or_else(|| named(VarSubError::new(format!("Variable {name} is not declared."))))?;
-        let current = value::Scope::variable(&scope, name).map_err(named)?;
-        let new = value::mutation::mutate(mutation, source_output, declared, current, &scope).map_err(named)?;
-        let bytes = prost::Message::encoded_len(&new);
+        let new = scope.track(|| {
+            if matches!(mutation.rhs_value, Some(pb::variable_mutation::RhsValue::NodeOutput(_)))
+                && run.nodes.get(&node_ref).is_some_and(|it| masking::has_masked_output(run, it, context.definitions))
+            {
+                scope.on_masked_read();
+            }
+            value::mutation::mutate(mutation, source_output, declared, scope.variable(name)?, &scope)
+        });
+        let new = new.map_err(named)?;
+        let bytes = prost::Message::encoded_len(&new.value);
         if bytes > RECORD_BYTES_MAX && !context.machine_version.shares_values() {
             let text =
                 format!("RESOURCE_EXHAUSTED: the value would have {bytes} bytes, the limit is {RECORD_BYTES_MAX}.");

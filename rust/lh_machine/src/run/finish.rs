@@ -1,6 +1,6 @@
 //! Finishes NodeRuns, completes ThreadRuns and ends WfRuns (03/E-302, E-221).
 
-use super::{NodeRunRef, Run, edge, handler, is_terminal, migration, thread_limit, timestamp};
+use super::{NodeRunRef, Run, edge, handler, is_terminal, migration, scope::masking, thread_limit, timestamp};
 use crate::{
     internal::deadline::{Kind, Retention},
     mutants::{self, Mutant},
@@ -24,6 +24,9 @@ pub fn finish_node(
     if is_exit {
         complete_thread(run, node_ref.thread, output, context);
         return;
+    }
+    if output.is_some() && context.machine_version.masks_all_by_source() {
+        masking::mask_output(run, node_ref, &node_name, context.definitions);
     }
     store_output(run, node_ref.thread, &node_name, output);
     edge::take_edge(run, node_ref, context);

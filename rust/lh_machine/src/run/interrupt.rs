@@ -1,9 +1,10 @@
 //! Processes interrupts: an ExternalEvent halts the threads that declare it, and starts a
 //! handler for each (03/E-610..640).
 
-use super::{Run, events, failure, halt, handler, is_terminal, start};
+use super::{Run, events, failure, halt, handler, is_terminal, scope::masking, start};
 use crate::{
     pb::{self, LhStatus, thread_halt_reason::Reason},
+    spec::INPUT,
     state::Context,
 };
 
@@ -74,6 +75,9 @@ fn start_handler(run: &mut Run, pending: &pb::PendingInterrupt, context: &mut Co
     let values = handler::values_with_input(&run.spec, name, content);
     let kind = pb::ThreadType::Interrupt;
     let number = start::start_thread(run, name, kind, Some(interrupted), values, context);
+    if masking::is_masked_event(context.definitions, &run.tenant, id.external_event_def_id.as_ref()) {
+        masking::mask_inputs(run, number, &[INPUT.to_owned()], context);
+    }
     if let Some(thread) = run.thread_mut(number) {
         thread.interrupt_trigger_id = Some(id.clone());
     }

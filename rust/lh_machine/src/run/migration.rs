@@ -217,11 +217,14 @@ pub(super) fn set_variables(run: &mut Run, number: i32, context: &mut Context<'_
         let owning_run = scope.run_above(owner.0).unwrap_or(run);
         let thread = owning_run.thread(owner.1).map(|thread| thread.thread_spec_name.as_str()).unwrap_or_default();
         let declared = owning_run.spec_of(owner.1).declared(thread, name);
-        let mut value = value::resolve::resolve_for(assignment, declared, &scope).map_err(unresolved)?;
-        if let Some(declared) = declared.filter(|_| value.value.is_some()) {
-            value = value::ingress::accept(declared, value, &scope).map_err(unresolved)?;
-        }
-        written.push((owner, value));
+        let value = scope.track(|| {
+            let value = value::resolve::resolve_for(assignment, declared, &scope)?;
+            match declared.filter(|_| value.value.is_some()) {
+                Some(declared) => value::ingress::accept(declared, value, &scope),
+                None => Ok(value),
+            }
+        });
+        written.push((owner, value.map_err(unresolved)?));
     }
     written.into_iter().for_each(|(owner, value)| edge::write(run, VariableWriter::Other, owner, value, context));
     Ok(())

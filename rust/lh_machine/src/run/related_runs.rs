@@ -163,6 +163,7 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns) {
         _ => {}
     }
     let output = run.thread(0).and_then(|thread| thread.output.clone());
+    let has_masked_output = run.threads.get(&0).is_some_and(|thread| thread.has_masked_output);
     let failure = run.threads.get(&0).and_then(|thread| thread.failure.clone());
     if mutants::is_on(Mutant::ChildEndUntold) && parent.is_some_and(|parent| parent.stored.is_unchanged()) {
         return;
@@ -172,6 +173,7 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns) {
     child.id.clone_from(&id.id);
     child.set_status(status);
     child.output = output;
+    child.has_masked_output = has_masked_output;
     child.failure = failure;
     child.awaits_inherited_variable = watches;
 }

@@ -170,24 +170,35 @@ pub(super) fn create_variables(
     }
 }
 
-/// Evaluates the inputs that a node of `thread` passes to the variables of the ThreadSpec
-/// `child` that it starts (03/E-440).
+/// Values for the variables of a new thread or child run.
+#[derive(Clone, Debug, Default)]
+pub struct ThreadInputs {
+    /// The real values.
+    pub values: BTreeMap<String, pb::VariableValue>,
+    /// Names of those that were computed from a masked value.
+    pub masked: Vec<String>,
+}
+
+/// Evaluates the inputs that a node of `thread` passes to the variables of the ThreadSpec `child` of `spec` that it
+/// starts (03/E-440).
 ///
 /// # Errors
 /// The first value that cannot be evaluated, with the variable's name.
 pub fn evaluate_inputs(
     run: &Run,
     thread: i32,
-    child: &str,
-    inputs: &BTreeMap<String, pb::VariableAssignment>,
+    (spec, child): (&CompiledWfSpec, &str),
+    assignments: &BTreeMap<String, pb::VariableAssignment>,
     context: &Context<'_>,
-) -> Result<BTreeMap<String, pb::VariableValue>, VarSubError> {
+) -> Result<ThreadInputs, VarSubError> {
     let scope = RunScope::of(run, thread, context);
-    let evaluate = |(name, assignment): (&String, &pb::VariableAssignment)| {
-        let declared = run.spec.declared(child, name);
-        let value = value::resolve::resolve_for(assignment, declared, &scope)
+    let mut inputs = ThreadInputs::default();
+    for (name, assignment) in assignments {
+        let input = scope
+            .track(|| value::resolve::resolve_for(assignment, spec.declared(child, name), &scope))
             .map_err(|error| error.at(format!("Variable {name}")))?;
-        Ok((name.clone(), value))
-    };
-    inputs.iter().map(evaluate).collect()
+        inputs.values.insert(name.clone(), input.value);
+        inputs.masked.extend(input.is_masked.then(|| name.clone()));
+    }
+    Ok(inputs)
 }

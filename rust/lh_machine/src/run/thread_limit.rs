@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{NodeRunRef, Run, deadline, halt, milliseconds, start};
+use super::{NodeRunRef, Run, deadline, halt, milliseconds, scope::masking, start};
 use crate::{
     internal::{self, deadline::Archive, deadline::Kind},
     pb::{self, LhStatus, ThreadType, thread_retention_policy::ThreadGcPolicy},
@@ -58,10 +58,11 @@ pub(super) fn start_queued(run: &mut Run, context: &mut Context<'_>) -> bool {
             at += 1;
         } else {
             run.wf_run.thread_run_queue.remove(at);
-            if let Some(internal::QueuedThread { thread: Some(thread), inputs, .. }) =
+            if let Some(internal::QueuedThread { thread: Some(thread), inputs, masked }) =
                 run.queued_threads.remove(&number)
             {
                 start::activate_thread(run, thread, inputs, context);
+                masking::mask_inputs(run, number, &masked, context);
                 changed = true;
             }
         }

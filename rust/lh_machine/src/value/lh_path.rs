@@ -120,6 +120,9 @@ fn no_parts(value: &VariableValue) -> VarSubError {
 fn field<'a>(structure: &'a pb::Struct, name: &str, scope: &'a dyn Scope) -> &'a VariableValue {
     let present = structure.r#struct.as_ref().and_then(|inline| inline.fields.get(name));
     if let Some(field) = present {
+        if field.masked {
+            scope.on_masked_read();
+        }
         return field.value.as_ref().unwrap_or(&NULL);
     }
     let schema = structure.struct_def_id.as_ref().and_then(|id| scope.struct_def(id)?.struct_def.as_ref());

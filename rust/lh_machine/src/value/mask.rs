@@ -2,7 +2,7 @@
 
 use crate::pb::{VariableValue, variable_value::Value};
 
-use super::{of, text};
+use super::{json, of, text};
 
 /// Text that clients get instead of a masked value (MSK-1).
 pub const MASK: &str = "*****";
@@ -18,6 +18,100 @@ pub fn mask_quoted(error: &mut String, secret: &VariableValue) {
     let quoted = format!("'{}'", text::excerpt(secret));
     if error.contains(&quoted) {
         *error = error.replace(&quoted, &format!("'{MASK}'"));
+    }
+}
+
+/// Masks everything in an error of an evaluation that can come from a value: quoted text, indexes and the operands of a
+/// power (MSK-5).
+pub fn mask_operands(error: &str) -> String {
+    // The quoted text may contain apostrophes.
+    let error = match (error.find('\''), error.rfind('\'')) {
+        (Some(first), Some(last)) if first < last => format!("{}{MASK}{}", &error[..=first], &error[last..]),
+        _ => error.to_owned(),
+    };
+    let words: Vec<&str> = error.split(' ').collect();
+    let shown = words.iter().enumerate().map(|(at, word)| {
+        let is_operand = at > 0 && matches!(words[at - 1], "index" | "POW") || words.get(at + 1) == Some(&"POW");
+        if is_operand && word.parse::<i64>().is_ok() { MASK } else { word }
+    });
+    shown.collect::<Vec<_>>().join(" ")
+}
+
+/// Minimum length of a secret that is searched in the texts of a worker, in bytes. Shorter ones occur by chance.
+const SECRET_BYTES_MIN: usize = 4;
+
+/// Maximum number of secrets that are searched in a text, because each takes a pass over it.
+const SECRETS_MAX: usize = 256;
+
+/// The texts and numbers inside masked values, which are masked in what a worker reports (MSK-5).
+#[derive(Debug, Default)]
+pub struct Secrets(Vec<String>);
+
+impl Secrets {
+    /// Adds all parts of a masked value, or the masked fields of another one.
+    pub fn add(&mut self, value: &VariableValue, is_masked: bool) {
+        match &value.value {
+            Some(Value::Struct(structure)) => {
+                for field in structure.r#struct.iter().flat_map(|inline| inline.fields.values()) {
+                    field.value.iter().for_each(|inner| self.add(inner, is_masked || field.masked));
+                }
+            }
+            Some(Value::Array(array)) => array.items.iter().for_each(|item| self.add(item, is_masked)),
+            Some(Value::Map(map)) => {
+                let parts = map.entries.iter().flat_map(|entry| entry.key.iter().chain(&entry.value));
+                parts.for_each(|part| self.add(part, is_masked));
+            }
+            _ if !is_masked => {}
+            Some(Value::Str(text)) => self.add_text(text),
+            Some(Value::Int(number)) => self.add_text(&number.to_string()),
+            Some(Value::Double(number)) => self.add_text(&number.to_string()),
+            _ => json::of_json_value(value).into_iter().flatten().for_each(|json| self.add_json(&json)),
+        }
+    }
+
+    fn add_json(&mut self, json: &serde_json::Value) {
+        match json {
+            serde_json::Value::String(text) => self.add_text(text),
+            serde_json::Value::Number(number) => self.add_text(&number.to_string()),
+            serde_json::Value::Array(items) => items.iter().for_each(|item| self.add_json(item)),
+            serde_json::Value::Object(members) => members.values().for_each(|member| self.add_json(member)),
+            serde_json::Value::Null | serde_json::Value::Bool(_) => {}
+        }
+    }
+
+    fn add_text(&mut self, text: &str) {
+        if text.len() >= SECRET_BYTES_MIN && self.0.len() < SECRETS_MAX {
+            // The longest come first: one secret may be a part of another.
+            let at = self.0.partition_point(|other| other.len() >= text.len());
+            self.0.insert(at, text.to_owned());
+        }
+    }
+
+    /// Masks each secret in a text.
+    pub fn mask_in(&self, text: &mut String) {
+        for secret in &self.0 {
+            if text.contains(secret.as_str()) {
+                *text = text.replace(secret.as_str(), MASK);
+            }
+        }
+    }
+}
+
+/// Replaces a masked value, or the masked fields of another one (MSK-2).
+pub fn apply(value: &mut VariableValue, is_masked: bool) {
+    if is_masked { *value = mask_value() } else { mask_structs(value) }
+}
+
+/// Returns whether a struct in the value has a masked field.
+pub fn has_masked_fields(value: &VariableValue) -> bool {
+    match &value.value {
+        Some(Value::Struct(structure)) => {
+            let mut fields = structure.r#struct.iter().flat_map(|inline| inline.fields.values());
+            fields.any(|field| field.masked || field.value.as_ref().is_some_and(has_masked_fields))
+        }
+        Some(Value::Array(array)) => array.items.iter().any(has_masked_fields),
+        Some(Value::Map(map)) => map.entries.iter().filter_map(|entry| entry.value.as_ref()).any(has_masked_fields),
+        _ => false,
     }
 }
 

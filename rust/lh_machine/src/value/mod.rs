@@ -80,6 +80,14 @@ pub trait Scope: StructDefs {
     fn machine_version(&self) -> MachineVersion {
         MachineVersion::CURRENT
     }
+    /// Records that the evaluation has read a masked value (MSK-4).
+    fn on_masked_read(&self) {}
+    /// Records that the evaluation has read this value, which may have masked fields.
+    fn on_read(&self, _value: &pb::VariableValue) {}
+    /// Masks the values that an error quotes, if the evaluation has read a masked value (MSK-5).
+    fn mask_error(&self, error: VarSubError) -> VarSubError {
+        error
+    }
 }
 
 /// The NULL value: an unset oneof (VAL-1).

@@ -60,7 +60,7 @@ fn right_hand_side<'m>(
         Some(RhsValue::LiteralValue(value)) => Ok(Cow::Borrowed(value)),
         Some(RhsValue::NodeOutput(source)) => {
             let output = source_output.ok_or_else(|| VarSubError::new("Specified node has no output."))?;
-            output_at(source, output, scope)
+            output_at(source, output, scope).inspect(|value| scope.on_read(value))
         }
         None => Err(VarSubError::new("the mutation has no right-hand side")),
     }

@@ -105,7 +105,7 @@ fn verb(operation: VariableMutationType) -> &'static str {
     }
 }
 
-/// Removes the mask: it belongs to a variable or a field, not to values computed from it (MSK-1: no taint tracking).
+/// Removes the mask: it belongs to a declaration. Computed values are masked at run time (MSK-4).
 fn without_mask(def: &TypeDefinition) -> TypeDefinition {
     TypeDefinition { masked: false, ..def.clone() }
 }

@@ -27,7 +27,7 @@ pub fn resolve_for(
     declared: Option<&TypeDefinition>,
     scope: &dyn Scope,
 ) -> Result<VariableValue, VarSubError> {
-    resolve_borrowed(assignment, declared, scope).map(Cow::into_owned)
+    resolve_borrowed(assignment, declared, scope).map(Cow::into_owned).map_err(|error| scope.mask_error(error))
 }
 
 /// Resolves an assignment like [`resolve_for`], without copying values that are only read.
@@ -43,6 +43,9 @@ pub(super) fn resolve_borrowed<'s>(
         Some(Path::JsonPath(path)) => Cow::Owned(read_json_path(&source, path)?),
         Some(Path::LhPath(path)) => Cow::Owned(read_lh_path(&source, path, scope)?),
     };
+    if matches!(assignment.source, Some(Source::VariableName(_) | Source::NodeOutput(_))) {
+        scope.on_read(&value);
+    }
     match &assignment.target_type {
         Some(target) => convert::cast_to(value.into_owned(), target).map(Cow::Owned),
         None => Ok(value),

@@ -1,6 +1,7 @@
 """Restricts searches by the value of a masked variable, which would reveal the value by trial and error (07/V-8).
 
-They require the right to change the workflow, which is enough to reveal the value anyway.
+They require the right to change the workflow, which is enough to reveal the value anyway. A variable that is masked
+only in the runs in which it has got a masked value (01/MSK-4) can be searched by all, but these runs do not match.
 """
 
 from __future__ import annotations
@@ -24,10 +25,13 @@ SPECS_CACHED = 512
 
 def require_unmasked_access(
     services: Services, call: Call, index: RunIndex, wf_spec_name: str, variables: Collection[str]
-) -> None:
-    """Raises PERMISSION_DENIED if one of these variables is masked in any version and the caller may not read it."""
+) -> Collection[str]:
+    """Raises PERMISSION_DENIED if one of these variables is masked in any version and the caller may not read it.
+
+    Returns the variables that must not match in runs in which they are masked.
+    """
     if not variables or has_grant(services, call, "PutWfSpec", PutWfSpecRequest(name=wf_spec_name)):
-        return
+        return ()
     for name, type_def in _declared(index, wf_spec_name):
         if name in variables and _is_masked(services, call, type_def):
             raise RpcError(
@@ -35,6 +39,7 @@ def require_unmasked_access(
                 f"Missing permissions: '{name}' is masked, and a search by its value needs WRITE_METADATA over "
                 f"ACL_WORKFLOW in the tenant {call.tenant}",
             )
+    return variables
 
 
 def _declared(index: RunIndex, wf_spec_name: str) -> Iterator[tuple[str, TypeDefinition]]:

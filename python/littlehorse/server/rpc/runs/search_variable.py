@@ -20,7 +20,7 @@ from littlehorse.server.rpc.definitions.paging import limit_of, start_of
 from littlehorse.server.rpc.definitions.wf_spec import resolve
 from littlehorse.server.rpc.runs.masked_variables import require_unmasked_access
 from littlehorse.server.rpc.runs.variable_filters import index_texts
-from littlehorse.server.search.run_index import Index, open_index, page_of
+from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of
 from littlehorse.server.services import Call, Services
 from littlehorse.shard.scan import FoundEntry, TimeRange
 
@@ -46,7 +46,7 @@ def search(services: Services, call: Call, request: SearchVariableRequest) -> Va
     if not texts:
         raise _unsupported(value)
 
-    def has_version(_found: FoundEntry, entry: IndexEntry) -> bool:
+    def has_version(entry: IndexEntry) -> bool:
         """Checks the version (07/V-3); a revision without a major version is ignored (07/V-2.1)."""
         return not request.HasField("wf_spec_major_version") or (
             (entry.major_version, entry.revision) == (request.wf_spec_major_version, request.wf_spec_revision)
@@ -54,10 +54,20 @@ def search(services: Services, call: Call, request: SearchVariableRequest) -> Va
 
     with open_index(services, call.tenant) as index:
         compared = {request.var_name, request.var_name.partition(PATH_MARK)[0]}
-        require_unmasked_access(services, call, index, request.wf_spec_name, compared)
+        hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
+
+        def accept(found: FoundEntry, entry: IndexEntry) -> bool:
+            return has_version(entry) and not (hidden and _is_masked(services, index, found.shard, entry))
+
         prefixes = [index.prefix(Index.VARIABLE, request.wf_spec_name, request.var_name, text) for text in texts]
-        page = page_of(_distinct(index.entries(prefixes, TimeRange(), start)), limit, has_version)
+        page = page_of(_distinct(index.entries(prefixes, TimeRange(), start)), limit, accept)
     return VariableIdList(results=[VariableId.FromString(entry.id) for entry in page.entries], bookmark=page.bookmark)
+
+
+def _is_masked(services: Services, index: RunIndex, shard: int, entry: IndexEntry) -> bool:
+    id = VariableId.FromString(entry.id)
+    record = index.run_record(shard, id.wf_run_id)
+    return record is not None and services.keys.is_masked_in(record, id.thread_run_number, id.name)
 
 
 def _distinct(entries: Iterator[FoundEntry]) -> Iterator[FoundEntry]:

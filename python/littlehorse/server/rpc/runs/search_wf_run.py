@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
 from littlehorse.model import LHStatus, SearchWfRunRequest, VariableMatch, WfRunId, WfRunIdList, WfSpec
@@ -31,8 +31,8 @@ def search(services: Services, call: Call, request: SearchWfRunRequest) -> WfRun
     limit, start = limit_of(request), start_of(request)
     with open_index(services, call.tenant) as index:
         compared = {match.var_name for match in request.variable_filters}
-        require_unmasked_access(services, call, index, request.wf_spec_name, compared)
-        search = WfRunSearch(services, call, request, wf_spec, index)
+        hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
+        search = WfRunSearch(services, call, request, wf_spec, index, hidden)
         page = page_of(search.candidates(start), limit, search.accepts)
     return WfRunIdList(results=[WfRunId.FromString(entry.id) for entry in page.entries], bookmark=page.bookmark)
 
@@ -66,8 +66,8 @@ def _list_page(services: Services, call: Call, request: SearchWfRunRequest, *, n
     limit, start = limit_of(request), start_of(request)
     with open_index(services, call.tenant, is_exact=False) as index:
         compared = {match.var_name for match in request.variable_filters}
-        require_unmasked_access(services, call, index, request.wf_spec_name, compared)
-        search = WfRunSearch(services, call, request, wf_spec, index)
+        hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
+        search = WfRunSearch(services, call, request, wf_spec, index, hidden)
         found = {}
         examined = 0
         next_bookmark: bytes | None = None
@@ -102,8 +102,16 @@ class WfRunSearch:
     """
 
     def __init__(
-        self, services: Services, call: Call, request: SearchWfRunRequest, wf_spec: WfSpec | None, index: RunIndex
+        self,
+        services: Services,
+        call: Call,
+        request: SearchWfRunRequest,
+        wf_spec: WfSpec | None,
+        index: RunIndex,
+        hidden: Collection[str] = (),
     ) -> None:
+        """`hidden` are variables that do not match in runs in which they are masked."""
+        self._hidden = hidden
         self._services = services
         self._call = call
         self._request = request
@@ -147,9 +155,11 @@ class WfRunSearch:
         attributes = entry if self._indexed[found.shard] else self._attributes_of(found, entry)
         if attributes is None or not self._has_version(attributes):
             return False
-        return self._filters is None or self._filters.match(
-            found.shard, WfRunId.FromString(entry.id), self._remaining[found.shard]
-        )
+        if self._filters is None:
+            return True
+        id = WfRunId.FromString(entry.id)
+        is_match = self._filters.match(found.shard, id, self._remaining[found.shard])
+        return is_match and not self._filters.has_masked(found.shard, id, self._hidden)
 
     def _unfiltered_prefixes(self) -> list[bytes]:
         has_parent = self._request.HasField("parent_wf_run_id")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from functools import lru_cache
 
@@ -99,6 +99,17 @@ class VariableFilters:
             if value is None or not _is_equal(value, match.value):
                 return False
         return True
+
+    def has_masked(self, shard: int, wf_run_id: WfRunId, names: Collection[str]) -> bool:
+        """Returns whether one of these variables is masked in the run, or in the ancestor that it inherits from."""
+        return any(self._is_masked(shard, wf_run_id, name) for name in names)
+
+    def _is_masked(self, shard: int, wf_run_id: WfRunId, name: str) -> bool:
+        record = self._index.run_record(shard, wf_run_id)
+        if record is not None and self._keys.is_masked_in(record, ENTRYPOINT_THREAD, name):
+            return True
+        is_inherited = name in self._inherited and wf_run_id.HasField("parent_wf_run_id")
+        return is_inherited and self._is_masked(shard, wf_run_id.parent_wf_run_id, name)
 
     def _inherited_value(self, shard: int, wf_run_id: WfRunId, name: str) -> VariableValue | None:
         """Returns the value in the nearest ancestor that has the variable."""

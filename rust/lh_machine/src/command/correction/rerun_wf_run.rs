@@ -11,6 +11,7 @@ use crate::{
     key,
     limits::run_start,
     pb,
+    read::public_wf_run,
     run::{
         NodeRunRef, Run, StoreState, VariableRef, advance, edge,
         history::{
@@ -81,7 +82,7 @@ impl CommandBehavior for internal::RerunWfRun {
         }
         run_start::schedule(&mut run, None, &mut context);
         let run = advance::advance(run, &mut context);
-        let reply = Reply::WfRun(Box::new(run.wf_run.clone()));
+        let reply = Reply::WfRun(Box::new(public_wf_run(&run, context.machine_version)));
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
         Ok(reply)

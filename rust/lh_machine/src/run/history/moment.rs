@@ -224,9 +224,9 @@ impl<'a> Builder<'a> {
             None => "it was deleted",
             Some(child) if !is_terminal(child.status()) => "it has not ended",
             Some(_) if self.run.history.changes.iter().any(is_later_write) => "a child has changed variables since",
-            Some(ChildRun { status, output, failure, .. }) => {
-                let (status, output, failure) = (*status, output.clone(), failure.clone());
-                let result = Some(ChildRun { status, output, failure, ..Default::default() });
+            Some(&ChildRun { status, ref output, ref failure, has_masked_output, .. }) => {
+                let (output, failure) = (output.clone(), failure.clone());
+                let result = Some(ChildRun { status, output, failure, has_masked_output, ..Default::default() });
                 return Ok(EndedChild { id: Some(id.clone()), result });
             }
         };
@@ -450,7 +450,7 @@ impl<'a> Builder<'a> {
             }
         };
         let outputs = referenced.iter().filter_map(|name| Some((name.clone(), output(name)?))).collect();
-        Some(ThreadState { number, outputs, ..Default::default() })
+        Some(ThreadState { number, outputs, masked_outputs: state.masked_outputs.clone(), ..Default::default() })
     }
 
     /// Returns the ExternalEvents that had arrived. Those that a later step has claimed are free again.

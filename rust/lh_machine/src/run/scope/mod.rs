@@ -1,4 +1,7 @@
-//! Resolves the variables, node outputs and StructDefs that an assignment can refer to.
+//! Resolves the variables, node outputs and StructDefs that an assignment can refer to, and records whether they are
+//! masked.
+
+pub mod masking;
 
 use std::{cell::Cell, collections::BTreeMap};
 
@@ -6,7 +9,7 @@ use super::{Run, VariableRef, related_runs::RelatedRuns};
 use crate::{
     MachineVersion, pb,
     state::{Context, Definitions},
-    value::{Scope, StructDefs, VarSubError},
+    value::{Scope, StructDefs, VarSubError, mask},
 };
 
 /// The scope of one ThreadRun. `written` has the results of earlier mutations of the same edge (01/MUT-1).
@@ -20,9 +23,34 @@ pub struct RunScope<'a> {
     /// The ancestors.
     pub related_runs: &'a RelatedRuns,
     /// Values that were written but not stored yet.
-    pub written: Option<&'a BTreeMap<VariableLocation, pb::VariableValue>>,
+    written: Option<&'a BTreeMap<VariableLocation, ComputedValue>>,
     /// Machine version of the batch.
     pub machine_version: MachineVersion,
+    masked_read: Cell<MaskedRead>,
+}
+
+/// The masked data that an evaluation has read, in ascending order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum MaskedRead {
+    Nothing,
+    /// A struct with masked fields, as a whole.
+    Fields,
+    Value,
+}
+
+/// A value, and whether it was computed from a masked one.
+#[derive(Clone, Debug)]
+pub struct ComputedValue {
+    /// The real value.
+    pub value: pb::VariableValue,
+    /// Whether clients must not see it.
+    pub is_masked: bool,
+}
+
+impl From<pb::VariableValue> for ComputedValue {
+    fn from(value: pb::VariableValue) -> Self {
+        Self { value, is_masked: false }
+    }
 }
 
 /// Location of a variable: the run, as 0 for this one or n for the n-th ancestor; the thread; the name.
@@ -43,7 +71,13 @@ impl<'a> RunScope<'a> {
             related_runs: &context.related_runs,
             written: None,
             machine_version: context.machine_version,
+            masked_read: Cell::new(MaskedRead::Nothing),
         }
+    }
+
+    /// Returns the scope with the results of earlier mutations of an edge.
+    pub fn with_written(self, written: &'a BTreeMap<VariableLocation, ComputedValue>) -> Self {
+        Self { written: Some(written), ..self }
     }
 
     /// Finds the variable with this name: in the thread itself, then in its ancestors, then, if it is inherited, in
@@ -73,12 +107,23 @@ impl<'a> RunScope<'a> {
         None
     }
 
-    /// Returns whether clients do not see the value of this variable.
-    fn is_masked(&self, name: &str) -> bool {
-        self.owner(name).is_some_and(|(depth, thread, name)| {
-            let variables = self.run_above(depth).map(|run| &run.variables);
-            variables.and_then(|all| all.get(&VariableRef::new(thread, name))).is_some_and(|variable| variable.masked)
-        })
+    /// Evaluates a value, and finds out whether it is computed from a masked one (01/MSK-4).
+    ///
+    /// # Errors
+    /// That of `evaluate`, without the masked values that it quotes.
+    pub fn track(
+        &self,
+        evaluate: impl FnOnce() -> Result<pb::VariableValue, VarSubError>,
+    ) -> Result<ComputedValue, VarSubError> {
+        self.masked_read.set(MaskedRead::Nothing);
+        let value = evaluate().map_err(|error| self.mask_error(error))?;
+        let is_masked = match self.masked_read.get() {
+            MaskedRead::Nothing => false,
+            // The fields lose their masks when a struct becomes JSON.
+            MaskedRead::Fields => !mask::has_masked_fields(&value),
+            MaskedRead::Value => true,
+        };
+        Ok(ComputedValue { value, is_masked })
     }
 
     /// Returns the ancestor `depth` levels above this run.
@@ -91,47 +136,6 @@ impl<'a> RunScope<'a> {
     }
 }
 
-/// A scope that records whether a masked variable was read, so that the result can be masked, too.
-pub struct MaskTrackingScope<'a> {
-    scope: &'a RunScope<'a>,
-    has_read_masked: Cell<bool>,
-}
-
-impl<'a> MaskTrackingScope<'a> {
-    /// Creates the scope for one assignment.
-    pub fn new(scope: &'a RunScope<'a>) -> Self {
-        Self { scope, has_read_masked: Cell::new(false) }
-    }
-
-    /// Returns whether the assignment has read a masked variable.
-    pub fn has_read_masked(&self) -> bool {
-        self.has_read_masked.get()
-    }
-}
-
-impl StructDefs for MaskTrackingScope<'_> {
-    fn struct_def(&self, id: &pb::StructDefId) -> Option<&pb::StructDef> {
-        self.scope.struct_def(id)
-    }
-}
-
-impl Scope for MaskTrackingScope<'_> {
-    fn variable(&self, name: &str) -> Result<&pb::VariableValue, VarSubError> {
-        if self.scope.is_masked(name) {
-            self.has_read_masked.set(true);
-        }
-        self.scope.variable(name)
-    }
-
-    fn node_output(&self, node_name: &str) -> Result<&pb::VariableValue, VarSubError> {
-        self.scope.node_output(node_name)
-    }
-
-    fn machine_version(&self) -> MachineVersion {
-        self.scope.machine_version()
-    }
-}
-
 impl StructDefs for RunScope<'_> {
     fn struct_def(&self, id: &pb::StructDefId) -> Option<&pb::StructDef> {
         self.definitions.struct_def(&self.run.tenant, &id.name, id.version)
@@ -141,27 +145,45 @@ impl StructDefs for RunScope<'_> {
 impl Scope for RunScope<'_> {
     fn variable(&self, name: &str) -> Result<&pb::VariableValue, VarSubError> {
         let owner = self.owner(name).ok_or_else(|| VarSubError::new(format!("Variable {name} is not in scope.")))?;
-        if let Some(value) = self.written.and_then(|written| written.get(&owner)) {
-            return Ok(value);
-        }
+        let written = self.written.and_then(|written| written.get(&owner));
         let (depth, thread, name) = owner;
-        let run = self.run_above(depth).unwrap_or(self.run);
-        Ok(run
-            .variables
-            .get(&VariableRef::new(thread, name))
-            .and_then(|variable| variable.value.as_ref())
-            .unwrap_or(&NULL))
+        let stored = self.run_above(depth).unwrap_or(self.run).variables.get(&VariableRef::new(thread, name));
+        if stored.is_some_and(|stored| stored.masked) || written.is_some_and(|written| written.is_masked) {
+            self.masked_read.set(MaskedRead::Value);
+        }
+        Ok(written.map(|written| &written.value).or_else(|| stored?.value.as_ref()).unwrap_or(&NULL))
     }
 
     fn node_output(&self, node_name: &str) -> Result<&pb::VariableValue, VarSubError> {
-        self.run
-            .threads
-            .get(&self.thread)
+        let thread = self.run.threads.get(&self.thread);
+        if thread.is_some_and(|thread| thread.masked_outputs.iter().any(|name| name == node_name)) {
+            self.on_masked_read();
+        }
+        thread
             .and_then(|thread| thread.outputs.get(node_name))
             .ok_or_else(|| VarSubError::new(format!("Specified node {node_name} has no output.")))
     }
 
     fn machine_version(&self) -> MachineVersion {
         self.machine_version
+    }
+
+    fn on_masked_read(&self) {
+        if self.machine_version.masks_all_by_source() {
+            self.masked_read.set(MaskedRead::Value);
+        }
+    }
+
+    fn on_read(&self, value: &pb::VariableValue) {
+        if mask::has_masked_fields(value) && self.machine_version.masks_all_by_source() {
+            self.masked_read.set(self.masked_read.get().max(MaskedRead::Fields));
+        }
+    }
+
+    fn mask_error(&self, error: VarSubError) -> VarSubError {
+        if self.masked_read.get() == MaskedRead::Nothing || !self.machine_version.masks_all_by_source() {
+            return error;
+        }
+        VarSubError::new(mask::mask_operands(&error.message))
     }
 }

@@ -1,0 +1,79 @@
+//! Marks the variables and node outputs of a run that have got a masked value (01/MSK-4).
+//!
+//! A mark stays for the rest of the run, because earlier values remain readable in its history.
+
+use crate::{
+    internal::NodeRecord,
+    pb::{self, node_run::NodeType, task_attempt, variable_value::Value},
+    run::{NodeRunRef, Run, VariableRef, history},
+    state::{Context, Definitions},
+    value::mask::Secrets,
+};
+
+/// Masks variables of a thread that has just been started or queued.
+pub fn mask_inputs(run: &mut Run, thread: i32, names: &[String], context: &Context<'_>) {
+    for name in names.iter().filter(|_| context.machine_version.masks_all_by_source()) {
+        if let Some(queued) = run.queued_threads.get_mut(&thread) {
+            if queued.inputs.contains_key(name) && !queued.masked.contains(name) {
+                queued.masked.push(name.clone());
+            }
+        } else if let Some(variable) = run.variables.get_mut(&VariableRef::new(thread, name)) {
+            variable.masked = true;
+        }
+    }
+}
+
+/// Marks the output that a thread has stored under this name, if the NodeRun that has produced it has a masked one.
+pub fn mask_output(run: &mut Run, node_ref: NodeRunRef, node_name: &str, definitions: &Definitions) {
+    if run.nodes.get(&node_ref).is_some_and(|record| has_masked_output(run, record, definitions))
+        && let Some(state) = run.threads.get_mut(&node_ref.thread)
+        && !state.masked_outputs.iter().any(|name| name == node_name)
+    {
+        state.masked_outputs.push(node_name.to_owned());
+    }
+}
+
+/// Returns whether the output of a finished NodeRun is masked: a task's result, an event or the result of a child run.
+pub fn has_masked_output(run: &Run, record: &NodeRecord, definitions: &Definitions) -> bool {
+    match record.node_run.as_ref().and_then(|node_run| node_run.node_type.as_ref()) {
+        Some(NodeType::Task(_)) => {
+            record.task_run.as_ref().and_then(|task_run| task_run.attempts.last()).is_some_and(|it| it.masked_value)
+        }
+        Some(NodeType::ExternalEvent(waiting)) => {
+            is_masked_event(definitions, &run.tenant, waiting.external_event_def_id.as_ref())
+        }
+        Some(NodeType::WaitForChildWf(waiting)) => {
+            let child = waiting.child_wf_run_id.as_ref().and_then(|id| history::child_result(run, id));
+            child.is_some_and(|child| child.has_masked_output)
+        }
+        _ => false,
+    }
+}
+
+/// Returns whether an ExternalEventDef declares its content as masked.
+pub fn is_masked_event(definitions: &Definitions, tenant: &str, id: Option<&pb::ExternalEventDefId>) -> bool {
+    let definition = id.and_then(|id| definitions.external_event_def(tenant, &id.name));
+    let declared = definition.as_ref().and_then(|it| it.type_information.as_ref()?.return_type.as_ref());
+    declared.is_some_and(|declared| declared.masked)
+}
+
+/// Masks the masked inputs of a task where its worker quotes them in the error or the log of an attempt (01/MSK-5).
+pub fn mask_report(inputs: &[pb::VarNameAndVal], attempt: &mut pb::TaskAttempt) {
+    let message = match &mut attempt.result {
+        Some(task_attempt::Result::Error(error)) => Some(&mut error.message),
+        Some(task_attempt::Result::Exception(exception)) => Some(&mut exception.message),
+        _ => None,
+    };
+    let log = match attempt.log_output.as_mut().and_then(|log| log.value.as_mut()) {
+        Some(Value::Str(text)) if !text.is_empty() => Some(text),
+        _ => None,
+    };
+    if message.is_none() && log.is_none() {
+        return;
+    }
+    let mut secrets = Secrets::default();
+    for input in inputs {
+        input.value.iter().for_each(|value| secrets.add(value, input.masked));
+    }
+    message.into_iter().chain(log).for_each(|text| secrets.mask_in(text));
+}
