@@ -4,10 +4,6 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
-from dataclasses import dataclass, field
-
-from google.protobuf.struct_pb2 import Struct
-from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.admin.admin_pb2 import (
     EraseWfRunsRequest,
@@ -15,17 +11,18 @@ from littlehorse.admin.admin_pb2 import (
     FindWfRunsByValueRequest,
     FindWfRunsByValueResponse,
     ListBackupsRequest,
-    ListBackupsResponse,
     ListWebhooksRequest,
     ListWebhooksResponse,
+    ValueMention,
 )
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.listing import all_pages
-from littlehorse.cli.display.output import CommandResult, FieldList, Table
+from littlehorse.cli.display.erasure import PersonalData, erasure_result
+from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.durations import second_text
 from littlehorse.cli.lookup import find
 from littlehorse.model import (
-    CorrelatedEvent,
     CorrelatedEventId,
     DeleteCorrelatedEventRequest,
     DeleteScheduledWfRunRequest,
@@ -33,11 +30,8 @@ from littlehorse.model import (
     ExternalEventList,
     LHStatus,
     ListExternalEventsRequest,
-    ListNodeRunsRequest,
     ListUserTaskRunRequest,
     ListWorkflowEventsRequest,
-    NodeRunList,
-    ScheduledWfRunId,
     SearchWfSpecRequest,
     UserTaskRunList,
     WfRun,
@@ -46,63 +40,60 @@ from littlehorse.model import (
     WfSpecIdList,
     WorkflowEventList,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.run_ids import run_id_of, run_name
 
-# Runs that one call erases.
-RUNS_AT_ONCE = 200
-
-
-@dataclass(slots=True)
-class PersonalData:
-    """Everything that was found about a person."""
-
-    runs: list[WfRunId] = field(default_factory=list)
-    rows: list[list[str]] = field(default_factory=list)
-    events: dict[str, CorrelatedEventId] = field(default_factory=dict)
-    schedules: list[ScheduledWfRunId] = field(default_factory=list)
-
-    def add_event(self, id: CorrelatedEventId) -> None:
-        """Adds a CorrelatedEvent, once."""
-        self.events[f"{id.external_event_def_id.name}/{id.key}"] = id
+# Runs that one call erases. Each call reads the whole change feed.
+RUNS_AT_ONCE = 5_000
+CALL_SECONDS = 600.0
+# Searches, each of which finds what has started during the previous one.
+ROUNDS_MAX = 10
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh erase`."""
     parser.description = (
-        "Delete every WfRun in which a variable has a value, in all workflows of the tenant, whatever its status: with "
-        "its child runs, events, user tasks and changes, and with the schedules that would start more of them. The "
-        "readers of the change feed get a notice. This cannot be undone: try it with --dry-run first."
+        "Delete every WfRun in which a variable has or had a value, in all workflows of the tenant, whatever its "
+        "status: with its child runs, events, user tasks and changes, and with the schedules that would start more of "
+        "them. An input or field of that name counts too, unless the run has another value under the name. Other "
+        "objects that contain the value are listed. The readers of the change feed get a notice. This cannot be "
+        "undone: try it with --dry-run first."
     )
     parser.add_argument(
         "--where",
         type=_condition,
         required=True,
         metavar="VARIABLE=VALUE",
-        help="e.g. customer=4711; customer.id=4711 looks into a JSON object or Struct",
+        help="e.g. customer=4711; customer.id=4711 looks into a JSON object, Struct or Map",
     )
+    parser.add_argument("--mentions", action="store_true", help="also delete everything else that contains the value")
+    parser.add_argument("--run", action="append", default=[], metavar="ID", help="also delete this run; repeatable")
     parser.add_argument("--dry-run", action="store_true", help="list what would be deleted, and delete nothing")
 
 
 def erase(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls FindWfRunsByValue and EraseWfRuns until no run is left."""
+    """Calls FindWfRunsByValue and EraseWfRuns until nothing is left."""
     variable, value = arguments.where
+    chosen = map(run_id_of, arguments.run)
+    request = FindWfRunsByValueRequest(variable=variable, value=value, with_mentions=arguments.mentions, wf_runs=chosen)
     found = PersonalData()
-    for event in _correlated_by(connection, variable, value):
-        found.add_event(event)
-    changes = 0
-    # Runs that start meanwhile are found in the next round.
-    while runs := _find(connection, arguments, found):
-        for id in runs:
-            _describe(connection, id, found)
-        if arguments.dry_run:
+    for number in range(ROUNDS_MAX):
+        left = _find(connection, request)
+        if number == 0:
+            left.correlated_events.extend(_correlated_by(connection, variable, value))
+            if unknown := set(arguments.run) - set(map(run_name, left.wf_runs)):
+                raise CliError(f"There is no WfRun {', '.join(sorted(unknown))}. Nothing was deleted.")
+        _describe(connection, left, found)
+        if arguments.dry_run or not (left.wf_runs or left.schedules or left.correlated_events or left.records):
             break
-        for start in range(0, len(runs), RUNS_AT_ONCE):
-            request = EraseWfRunsRequest(wf_runs=runs[start : start + RUNS_AT_ONCE])
-            reply: EraseWfRunsResponse = connection.call_admin("EraseWfRuns", request)
-            changes += reply.changes
-    for event in [] if arguments.dry_run else found.events.values():
-        connection.call("DeleteCorrelatedEvent", DeleteCorrelatedEventRequest(id=event))
-    return _result(connection, arguments, found, changes)
+        found.changes += _delete(connection, request, left)
+    else:
+        raise CliError(
+            f"Deleted {len(found.runs)} WfRuns, but data with this value is still there after {ROUNDS_MAX} searches. "
+            "Stop what creates it, or finish the upgrade of the cluster, and repeat the command."
+        )
+    webhooks: ListWebhooksResponse = connection.call_admin("ListWebhooks", ListWebhooksRequest())
+    backups = connection.call_admin("ListBackups", ListBackupsRequest())
+    return erasure_result(found, value, backups, [it.name for it in webhooks.webhooks], is_dry_run=arguments.dry_run)
 
 
 def _condition(text: str) -> tuple[str, str]:
@@ -112,19 +103,36 @@ def _condition(text: str) -> tuple[str, str]:
     return variable, value
 
 
-def _find(connection: Connection, arguments: argparse.Namespace, found: PersonalData) -> list[WfRunId]:
-    """Returns the runs with the value. Deletes the schedules first, so that they start no more runs."""
-    variable, value = arguments.where
-    request, runs = FindWfRunsByValueRequest(variable=variable, value=value), list[WfRunId]()
+def _find(connection: Connection, first: FindWfRunsByValueRequest) -> FindWfRunsByValueResponse:
+    """Returns all pages of the search as one."""
+    request, found = FindWfRunsByValueRequest(), FindWfRunsByValueResponse()
+    request.CopyFrom(first)
     while True:
-        page: FindWfRunsByValueResponse = connection.call_admin("FindWfRunsByValue", request)
-        found.schedules += page.schedules
-        for schedule in [] if arguments.dry_run else page.schedules:
-            connection.call("DeleteScheduledWfRun", DeleteScheduledWfRunRequest(id=schedule))
-        runs += page.wf_runs
+        page: FindWfRunsByValueResponse = connection.call_admin("FindWfRunsByValue", request, CALL_SECONDS)
+        found.MergeFrom(page)
         if not page.bookmark:
-            return runs
+            return found
         request.bookmark = page.bookmark
+
+
+def _delete(connection: Connection, search: FindWfRunsByValueRequest, found: FindWfRunsByValueResponse) -> int:
+    """Deletes the schedules first, so that they start no more runs. Returns the number of removed changes."""
+    for schedule in found.schedules:
+        connection.call("DeleteScheduledWfRun", DeleteScheduledWfRunRequest(id=schedule))
+    events = list({_event_name(id): id for id in found.correlated_events}.values())
+    for event in events:
+        if find(connection, "GetCorrelatedEvent", event) is not None:
+            connection.call("DeleteCorrelatedEvent", DeleteCorrelatedEventRequest(id=event))
+    runs = list({run_name(id): id for id in found.wf_runs}.values())
+    changes = 0
+    for start in range(0, max(len(runs), len(events), 1), RUNS_AT_ONCE):
+        part = slice(start, start + RUNS_AT_ONCE)
+        request = EraseWfRunsRequest(
+            wf_runs=runs[part], correlated_events=events[part], variable=search.variable, value=search.value
+        )
+        reply: EraseWfRunsResponse = connection.call_admin("EraseWfRuns", request, CALL_SECONDS)
+        changes += reply.changes
+    return changes
 
 
 def _correlated_by(connection: Connection, variable: str, value: str) -> Iterator[CorrelatedEventId]:
@@ -141,80 +149,43 @@ def _correlated_by(connection: Connection, variable: str, value: str) -> Iterato
             yield event_id
 
 
-def _describe(connection: Connection, id: WfRunId, found: PersonalData) -> None:
-    """Adds a run with the number of its events and user tasks, and the CorrelatedEvents that it has received."""
-    run: WfRun | None = find(connection, "GetWfRun", id)
-    if run is None:  # its retention has ended meanwhile
-        return
-    found.runs.append(id)
+def _describe(connection: Connection, left: FindWfRunsByValueResponse, found: PersonalData) -> None:
+    """Adds the objects of a search to the report. Its mentions replace the earlier ones."""
+    for id in left.wf_runs:
+        if run_name(id) not in found.runs:
+            found.runs[run_name(id)] = _cells(connection, id)
+    found.events.update(map(_event_name, left.correlated_events))
+    found.schedules.update(id.id for id in left.schedules)
+    found.records.update(left.records)
+    deleted = {"wf-run": found.runs, "correlated-event": found.events, "schedule": found.schedules}
+    found.mentions.clear()
+    for mention in left.mentions:
+        kind, name = _object_of(mention)
+        if name not in deleted[kind]:
+            found.mentions.setdefault((kind, name), mention.place)
+
+
+def _cells(connection: Connection, id: WfRunId) -> list[str]:
+    """Returns workflow, status and start of a run, and the numbers of its events and user tasks."""
     received = all_pages(connection, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=id), ExternalEventList())
+    run: WfRun | None = find(connection, "GetWfRun", id)
+    if run is None:
+        return ["", "only events" if received.results else "only changes", "", str(len(received.results)), "0"]
     thrown = all_pages(connection, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=id), WorkflowEventList())
     user_tasks = all_pages(connection, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=id), UserTaskRunList())
     events = len(received.results) + len(thrown.results)
     status, start = LHStatus.Name(run.status), second_text(run.start_time)
-    found.rows.append([run_name(id), run.wf_spec_id.name, status, start, str(events), str(len(user_tasks.results))])
-    nodes = all_pages(connection, "ListNodeRuns", ListNodeRunsRequest(wf_run_id=id), NodeRunList())
-    for wait in (node.external_event for node in nodes.results if node.external_event.HasField("correlation_key")):
-        event_id = CorrelatedEventId(key=wait.correlation_key, external_event_def_id=wait.external_event_def_id)
-        event: CorrelatedEvent | None = find(connection, "GetCorrelatedEvent", event_id)
-        if event is not None and any(it.wf_run_id == id for it in event.external_events):
-            found.add_event(event_id)
+    return [run.wf_spec_id.name, status, start, str(events), str(len(user_tasks.results))]
 
 
-def _result(connection: Connection, arguments: argparse.Namespace, found: PersonalData, changes: int) -> CommandResult:
-    message = Struct()
-    backups: ListBackupsResponse = connection.call_admin("ListBackups", ListBackupsRequest())
-    webhooks: ListWebhooksResponse = connection.call_admin("ListWebhooks", ListWebhooksRequest())
-    schedules = [id.id for id in found.schedules]
-    hooks = [webhook.name for webhook in webhooks.webhooks]
-    message.update(
-        {
-            "wf_runs": [run_name(id) for id in found.runs],
-            "correlated_events": sorted(found.events),
-            "schedules": schedules,
-            "changes": changes,
-            "backups": [backup.directory for backup in backups.backups],
-            "webhooks": hooks,
-            "erased": not arguments.dry_run,
-        }
-    )
-    tables: list[Table | FieldList] = [
-        Table(["WF RUN", "WF SPEC", "STATUS", "STARTED", "EVENTS", "USER TASKS"], found.rows)
-    ]
-    others = [("Correlated events", ", ".join(sorted(found.events))), ("Schedules", ", ".join(schedules))]
-    if facts := [(name, text) for name, text in others if text]:
-        tables.append(FieldList(facts))
-    tables += [
-        FieldList(
-            [("Backup", it.directory), ("Created", _time(it.created_ms)), ("Kept until", _time(it.kept_until_ms))]
-        )
-        for it in backups.backups
-    ]
-    return CommandResult(message, tables, _note(arguments.dry_run, found, changes, bool(backups.backups), hooks))
+def _object_of(mention: ValueMention) -> tuple[str, str]:
+    """Returns the kind and the id of the object, as `lh get` names them."""
+    if mention.HasField("wf_run"):
+        return "wf-run", run_name(mention.wf_run)
+    if mention.HasField("schedule"):
+        return "schedule", mention.schedule.id
+    return "correlated-event", _event_name(mention.correlated_event)
 
 
-def _note(is_dry_run: bool, found: PersonalData, changes: int, has_backups: bool, webhooks: list[str]) -> str:
-    """Says what was deleted, and where copies may remain."""
-    amount = f"{len(found.runs)} WfRun{'' if len(found.runs) == 1 else 's'}"
-    if is_dry_run:
-        lines = [f"Nothing was deleted. Without --dry-run, the command deletes {amount} and all their data."]
-    else:
-        lines = [f"Deleted {amount} with all their data, and {changes} changes in the change feed."]
-    if has_backups:
-        lines.append(
-            "These backups still contain what the server stored when they were made, until you delete them. Backups "
-            "that were moved or made by another server are not listed."
-        )
-    if webhooks:
-        verb = "would get" if is_dry_run else "get"
-        lines.append(f"The webhooks {', '.join(webhooks)} {verb} the ids of the runs, to delete their copies.")
-    return "\n".join(lines)
-
-
-def _time(time_ms: int) -> str:
-    """Formats a time in ms since the epoch; 0 = unknown."""
-    if not time_ms:
-        return "unknown"
-    moment = Timestamp()
-    moment.FromMilliseconds(time_ms)
-    return second_text(moment)
+def _event_name(id: CorrelatedEventId) -> str:
+    return f"{id.external_event_def_id.name}/{id.key}"

@@ -45,7 +45,6 @@ from littlehorse.server.rpc.definitions import (
     workflow_event_def,
 )
 from littlehorse.server.rpc.runs import (
-    erasure,
     node_run,
     scheduled_wf_run,
     search_event,
@@ -55,6 +54,8 @@ from littlehorse.server.rpc.runs import (
     search_wf_run,
     wf_run,
 )
+from littlehorse.server.rpc.runs.erasure import deletion as erasure_deletion
+from littlehorse.server.rpc.runs.erasure import search as erasure_search
 from littlehorse.server.services import Call, Services
 
 
@@ -149,8 +150,8 @@ ADMIN_TABLE = {
     "DeleteSavedView": RpcEntry(admin.DeleteSavedViewRequest, saved_view.delete),
     "DeleteWebhook": RpcEntry(admin.DeleteWebhookRequest, changes.delete_webhook),
     "DrainServer": RpcEntry(admin.DrainServerRequest, cluster.drain_server),
-    "EraseWfRuns": RpcEntry(admin.EraseWfRunsRequest, erasure.erase, is_strict=True),
-    "FindWfRunsByValue": RpcEntry(admin.FindWfRunsByValueRequest, erasure.find, is_strict=True),
+    "EraseWfRuns": RpcEntry(admin.EraseWfRunsRequest, erasure_deletion.erase, is_strict=True),
+    "FindWfRunsByValue": RpcEntry(admin.FindWfRunsByValueRequest, erasure_search.find, is_strict=True),
     "GetArchive": RpcEntry(admin.GetArchiveRequest, backup.get_archive),
     "GetLimit": RpcEntry(admin.GetLimitRequest, limit.get),
     "GetRepair": RpcEntry(admin.GetRepairRequest, repair.get),

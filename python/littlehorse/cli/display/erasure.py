@@ -1,0 +1,111 @@
+"""Reports what `lh erase` has deleted, what it has seen and left, and where copies may remain."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from google.protobuf.struct_pb2 import Struct
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from littlehorse.admin.admin_pb2 import ListBackupsResponse
+from littlehorse.cli.display.output import CommandResult, FieldList, Table
+from littlehorse.cli.input.durations import second_text
+
+# Rows of the table of mentions. A short value can be in most runs.
+MENTIONS_SHOWN = 50
+
+
+@dataclass(slots=True)
+class PersonalData:
+    """Everything that was found about a person."""
+
+    runs: dict[str, list[str]] = field(default_factory=dict)
+    """The other cells of each run's row, by its id."""
+    events: set[str] = field(default_factory=set)
+    schedules: set[str] = field(default_factory=set)
+    records: set[str] = field(default_factory=set)
+    changes: int = 0
+    mentions: dict[tuple[str, str], str] = field(default_factory=dict)
+    """Where the objects that are not deleted have the value, by their kind and id."""
+
+
+def erasure_result(
+    found: PersonalData, value: str, backups: ListBackupsResponse, webhooks: Sequence[str], *, is_dry_run: bool
+) -> CommandResult:
+    """Returns the report."""
+    mentions = [[kind, id, place] for (kind, id), place in found.mentions.items()]
+    message = Struct()
+    message.update(
+        {
+            "wf_runs": list(found.runs),
+            "correlated_events": sorted(found.events),
+            "schedules": sorted(found.schedules),
+            "records": sorted(found.records),
+            "mentions": [{"kind": kind, "id": id, "place": place} for kind, id, place in mentions],
+            "changes": found.changes,
+            "backups": [backup.directory for backup in backups.backups],
+            "webhooks": list(webhooks),
+            "erased": not is_dry_run,
+        }
+    )
+    rows = [[id, *cells] for id, cells in found.runs.items()]
+    tables: list[Table | FieldList] = [Table(["WF RUN", "WF SPEC", "STATUS", "STARTED", "EVENTS", "USER TASKS"], rows)]
+    others = [("Correlated events", found.events), ("Schedules", found.schedules), ("Other records", found.records)]
+    if facts := [(name, ", ".join(sorted(texts))) for name, texts in others if texts]:
+        tables.append(FieldList(facts))
+    if mentions:
+        tables.append(Table(["NOT DELETED", "ID", "HAS THE VALUE IN"], mentions[:MENTIONS_SHOWN]))
+    tables += [
+        FieldList(
+            [("Backup", it.directory), ("Created", _time(it.created_ms)), ("Kept until", _time(it.kept_until_ms))]
+        )
+        for it in backups.backups
+    ]
+    lines = [*_outcome(found, is_dry_run), *_copies(found, value, bool(backups.backups), webhooks, is_dry_run)]
+    return CommandResult(message, tables, "\n".join(lines))
+
+
+def _outcome(found: PersonalData, is_dry_run: bool) -> list[str]:
+    """Says what was deleted, and what was not."""
+    amount = f"{len(found.runs)} WfRun{'' if len(found.runs) == 1 else 's'}"
+    if is_dry_run:
+        lines = [f"Nothing was deleted. Without --dry-run, the command deletes {amount} and all their data."]
+    else:
+        lines = [f"Deleted {amount} with all their data, and {found.changes} changes in the change feed."]
+    if left := len(found.mentions):
+        shown = f" The first {MENTIONS_SHOWN} are shown; --output json has all." if left > MENTIONS_SHOWN else ""
+        lines.append(
+            f"{left} other {'object contains' if left == 1 else 'objects contain'} the value, but may be about another "
+            f"person.{shown} --run ID deletes such a run too, --mentions all of these objects."
+        )
+    return lines
+
+
+def _copies(found: PersonalData, value: str, has_backups: bool, webhooks: Sequence[str], is_dry_run: bool) -> list[str]:
+    """Says where copies may remain."""
+    lines = []
+    if has_backups:
+        lines.append(
+            "These backups still contain what the server stored when they were made, until you delete them. Backups "
+            "that were moved or made by another server are not listed."
+        )
+    if webhooks:
+        verb = "would get" if is_dry_run else "get"
+        lines.append(f"The webhooks {', '.join(webhooks)} {verb} the ids of the runs, to delete their copies.")
+    if any(value in id for id in found.runs):
+        lines.append("The ids of runs contain the value. Ids stay in the notices of the change feed and in repairs.")
+    lines.append(
+        "Not searched: backups and archives, definitions, the server's log and audit log (ids, but no values), and "
+        "what workers, webhooks and notifications have already received."
+    )
+    return lines
+
+
+def _time(time_ms: int) -> str:
+    """Formats a time in ms since the epoch; 0 = unknown."""
+    if not time_ms:
+        return "unknown"
+    moment = Timestamp()
+    moment.FromMilliseconds(time_ms)
+    return second_text(moment)

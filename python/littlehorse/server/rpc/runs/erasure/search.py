@@ -1,0 +1,214 @@
+"""Implements FindWfRunsByValue: reads every record of the tenant, then its change feed (07/T-11).
+
+Only runs whose bytes contain the value are parsed, one record at a time.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Iterator
+from itertools import count, groupby, takewhile
+
+from google.protobuf.message import Message
+
+from littlehorse.admin.admin_pb2 import FindWfRunsByValueRequest, FindWfRunsByValueResponse
+from littlehorse.model import (
+    Checkpoint,
+    CorrelatedEventId,
+    OutputTopicRecord,
+    ScheduledWfRunId,
+    WfRunId,
+    WorkflowEvent,
+)
+from littlehorse.run_ids import run_name
+from littlehorse.server.errors import invalid
+from littlehorse.server.internal.record_pb2 import Changes, NodeRecord, RunRecord
+from littlehorse.server.rpc.runs.erasure import server_records
+from littlehorse.server.rpc.runs.erasure.feed_records import feed_records, runs_in
+from littlehorse.server.rpc.runs.erasure.matching import Evidence, Subject
+from littlehorse.server.search.run_index import RunIndex, open_index, whole_record
+from littlehorse.server.search.store_views import SEARCH_SECONDS
+from littlehorse.server.services import Call, Services
+from littlehorse.server.slots.tree_lookup import count_shards_with_runs
+from littlehorse.shard.scan import View
+
+# A page of the search ends after this time or this number of objects, at the end of a tree of runs.
+PAGE_SECONDS = 10.0
+PAGE_RUNS = 500
+# First character of a bookmark in the change feed.
+_FEED = "f"
+_MESSAGES: dict[str, type[Message]] = {
+    kind.DESCRIPTOR.full_name: kind for kind in (RunRecord, NodeRecord, WorkflowEvent, Checkpoint)
+}
+
+
+def find(services: Services, call: Call, request: FindWfRunsByValueRequest) -> FindWfRunsByValueResponse:
+    """Returns a page of the objects that are about the person, with all runs below them, and those that mention the
+    value. An object can be in several pages."""
+    page = _Page(services, call.tenant, request)
+    if not request.bookmark:
+        page.response.records.extend(server_records.describe(services, call.tenant, page.subject))
+    shard, position = _parse_bookmark(request.bookmark.removeprefix(_FEED))
+    if not request.bookmark.startswith(_FEED):
+        for number in _shards(services, shard):
+            if (end := page.add_trees(number, position if number == shard else b"")) is not None:
+                page.response.bookmark = f"{number}.{end.hex()}"
+                return page.response
+        shard, position = 0, b""
+    for number in _shards(services, shard):
+        if (next_change := page.add_changes(number, int.from_bytes(position) if number == shard else 0)) is not None:
+            page.response.bookmark = f"{_FEED}{number}.{next_change.to_bytes(8).hex()}"
+            break
+    return page.response
+
+
+def _shards(services: Services, first: int) -> Iterator[int]:
+    """Yields the run shards. A shard may be added meanwhile, and get runs before their present shard is read."""
+    return takewhile(lambda number: number < count_shards_with_runs(services), count(first))
+
+
+def _parse_bookmark(text: str) -> tuple[int, bytes]:
+    shard, _, position = text.partition(".")
+    try:
+        return int(shard or "0"), bytes.fromhex(position)
+    except ValueError as error:
+        raise invalid("bookmark must be that of the previous response.") from error
+
+
+class _Page:
+    """One response while it is being filled."""
+
+    def __init__(self, services: Services, tenant: str, request: FindWfRunsByValueRequest) -> None:
+        self.subject = Subject(request.variable, request.value)
+        self.response = FindWfRunsByValueResponse()
+        self._services = services
+        self._tenant = tenant
+        self._with_mentions = request.with_mentions
+        self._chosen = {run_name(id) for id in request.wf_runs}
+        self._until = time.monotonic() + PAGE_SECONDS
+        # Kind and serialized id of the objects in the response, and whether each is a match.
+        self._reported: set[tuple[str, bytes, bool]] = set()
+
+    @property
+    def _is_full(self) -> bool:
+        return time.monotonic() > self._until or len(self._reported) >= PAGE_RUNS
+
+    def add_trees(self, shard: int, start: bytes) -> bytes | None:
+        """Examines the trees of a shard from a key on. Returns the key of the next tree if the page is full."""
+        keys = self._services.keys
+        prefix = keys.trees_prefix(self._tenant)
+        self._services.engine.flush(shard)
+        # The runs of the present tree that are erased.
+        root, erased = None, set[tuple[str, ...]]()
+        with self._services.stores[shard].view(time.monotonic() + SEARCH_SECONDS) as view:
+            # Ids are text without the byte 0xFF.
+            records = view.scan(start or prefix, prefix + b"\xff")
+            for path, of_run in groupby(records, key=lambda record: tuple(keys.run_path_of(record[0]))):
+                if path[0] != root:
+                    if root is not None and self._is_full:
+                        return next(of_run)[0]
+                    root, erased = path[0], set()
+                is_chosen = "_".join(path) in self._chosen or any(path[:end] in erased for end in range(1, len(path)))
+                is_examined = is_chosen or any(self.subject.may_be_in(key + value) for key, value in of_run)
+                if is_examined and self._add_run(view, path, is_chosen=is_chosen):
+                    erased.add(path)
+        return None
+
+    def _add_run(self, view: View, path: tuple[str, ...], *, is_chosen: bool) -> bool:
+        """Examines the records of a run, a schedule or a correlation key. Returns whether it is erased."""
+        id, evidence = _id_of(path), Evidence(self.subject)
+        owner: tuple[str, Message] | None = None
+        received: list[CorrelatedEventId] = []
+        for message in self._messages(view, id):
+            evidence.add(message)
+            if isinstance(message, RunRecord):
+                owner = _object_in(message, id)
+                received += _received_events(message.nodes)
+            elif isinstance(message, NodeRecord):
+                received += _received_events([message])
+        if owner is None:
+            return is_chosen
+        is_erased = self._report(*owner, evidence.place, is_match=is_chosen or evidence.is_match)
+        for event in received if is_erased else []:
+            self._report("correlated_event", event, "", is_match=True)
+        return is_erased
+
+    def _messages(self, view: View, id: WfRunId) -> Iterator[Message]:
+        keys = self._services.keys
+        prefix = keys.run_key(self._tenant, id.SerializeToString())[:-1]
+        # The records of a run have keys that differ in their kind, which is less than any character of an id.
+        for key, record in view.scan(prefix, prefix + b" "):
+            found = keys.message_in(key, whole_record(keys, view, key, record))
+            if found is not None:
+                yield _MESSAGES[found[0]].FromString(found[1])
+
+    def add_changes(self, shard: int, start: int) -> int | None:
+        """Examines the change feed of a shard from a number on. Returns the next number if the page is full.
+
+        The feed keeps the changes of runs that have been deleted.
+        """
+        with (
+            open_index(self._services, self._tenant) as index,
+            self._services.stores[shard].view(time.monotonic() + SEARCH_SECONDS) as view,
+        ):
+            exists: dict[str, bool] = {}
+            for number, record in feed_records(self._services, view, self._tenant, start):
+                if number > start and self._is_full:
+                    return number
+                for change in Changes.FromString(record).changes if self.subject.may_be_in(record) else []:
+                    self._add_change(index, change.execution, exists)
+        return None
+
+    def _add_change(self, index: RunIndex, change: OutputTopicRecord, exists: dict[str, bool]) -> None:
+        evidence = Evidence(self.subject)
+        evidence.add(change)
+        if not evidence.place:
+            return
+        place = f"the change feed, {evidence.place}"
+        if change.HasField("correlated_event"):
+            self._report("correlated_event", change.correlated_event.id, place, is_match=evidence.is_match)
+            return
+        [id] = runs_in(change)
+        name = run_name(id)
+        if name not in exists:
+            exists[name] = index.find_run_record(id) is not None
+        # The records of a run say more than one change does, and its id may have been used again.
+        self._report("wf_run", id, place, is_match=name in self._chosen or (evidence.is_match and not exists[name]))
+
+    def _report(self, kind: str, id: Message, place: str, *, is_match: bool) -> bool:
+        """Adds an object to the response, unless it lacks the value. Returns whether it is erased."""
+        is_erased = is_match or (self._with_mentions and bool(place))
+        key = (kind, id.SerializeToString(), is_erased)
+        if (is_erased or place) and key not in self._reported:
+            self._reported.add(key)
+            if is_erased:
+                getattr(self.response, f"{kind}s").append(id)
+            else:
+                getattr(self.response.mentions.add(place=place), kind).CopyFrom(id)
+        return is_erased
+
+
+def _id_of(path: Iterable[str]) -> WfRunId:
+    root, *below = path
+    id = WfRunId(id=root)
+    for part in below:
+        id = WfRunId(id=part, parent_wf_run_id=id)
+    return id
+
+
+def _object_in(record: RunRecord, id: WfRunId) -> tuple[str, Message] | None:
+    """Returns the kind and the id of the object of a record, as in a ValueMention.
+
+    None if the record only refers to runs: those that wait for a key, or the children of a deleted one.
+    """
+    if record.HasField("schedule"):
+        return "schedule", ScheduledWfRunId(id=record.schedule.command.request.id)
+    if record.HasField("correlation"):
+        return ("correlated_event", record.correlation.event.id) if record.correlation.HasField("event") else None
+    return ("wf_run", id) if record.spec_uid or record.external_events else None
+
+
+def _received_events(nodes: Iterable[NodeRecord]) -> Iterator[CorrelatedEventId]:
+    for wait in (node.node_run.external_event for node in nodes):
+        if wait.HasField("correlation_key") and wait.HasField("external_event_id"):
+            yield CorrelatedEventId(key=wait.correlation_key, external_event_def_id=wait.external_event_def_id)
