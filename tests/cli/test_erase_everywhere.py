@@ -104,7 +104,7 @@ def in_variables(client: Client, call: Call) -> list[WfRunId]:
 
 
 def in_tasks(client: Client, call: Call) -> list[WfRunId]:
-    """Puts the marker in inputs, results, checkpoints, and failures."""
+    """Puts the marker in inputs, results, checkpoints, failures and the keys of limits."""
 
     async def look_up() -> dict[str, Any]:
         return {"email": ANN}
@@ -117,7 +117,8 @@ def in_tasks(client: Client, call: Call) -> list[WfRunId]:
         thread.execute(mailing, thread.declare_str("to"))
 
     looking, mailing = client.work("look-up", look_up), client.work("mail", mail)
-    by_hand = client.register("by-hand", look_up)
+    by_hand = client.register("by-hand", mail)
+    call("PutLimit", admin.Limit(name="polite", task=mailing, by="email", starts=5, period_ms=86_400_000))
     failed = client.run(client.deploy("mails", mails), ERROR, to=ANN)
     [cause] = eventually(lambda: call("CountWfRuns", admin.CountWfRunsRequest(by_cause=True)).failures, "it is counted")
     with receiver() as (url, _):
@@ -128,10 +129,20 @@ def in_tasks(client: Client, call: Call) -> list[WfRunId]:
     call("AcknowledgeCause", admin.AcknowledgeCauseRequest(**fields))
     repair = call("CreateRepair", admin.CreateRepairRequest(runs=[failed.id.id]))
     eventually(lambda: call("GetRepair", admin.GetRepairRequest(id=repair.id)).results, "the rescued run fails again")
-    saving = client.start(client.deploy("saves", lambda thread: thread.execute(by_hand) and None))
+    call("PutLimit", admin.Limit(name="single", task=by_hand, by="email", running=1))
+    saving = client.start(client.deploy("saves", lambda thread: thread.execute(by_hand, "") and None))
     value = to_variable_value({"email": ANN})
     client.stub.PutCheckpoint(model.PutCheckpointRequest(task_run_id=client.take(by_hand).task_run_id, value=value))
-    return [failed.id, saving.id, client.run(client.deploy("result", lambda t: t.execute(looking) and None)).id]
+    holding = client.deploy("holds", lambda thread: thread.execute(by_hand, thread.declare_str("to")) and None)
+    # One has the permit of the key, and one waits for it.
+    limited = [client.start(holding, to=ANN).id for _ in range(2)]
+    client.take(by_hand)
+    return [
+        failed.id,
+        saving.id,
+        *limited,
+        client.run(client.deploy("result", lambda t: t.execute(looking) and None)).id,
+    ]
 
 
 def in_events_and_forms(client: Client) -> list[WfRunId]:
@@ -217,7 +228,7 @@ def test_nothing_is_left(audited: ServerProcess, erase: Erase, tmp_path: Path) -
         call = caller_on(channel)
         assert rpcs_with(ANN, readable_data(call, NOT_STARTED)) >= {
             *("ListVariables", "GetWfRunHistory", "GetWfRunMoment", "ListTaskRuns", "GetCheckpoint", "ListNodeRuns"),
-            *("ListExternalEvents", "GetCorrelatedEvent", "ListUserTaskRuns", "ListSchedules"),
+            *("ListExternalEvents", "GetCorrelatedEvent", "ListUserTaskRuns", "ListSchedules", "ListLimitUse"),
             *("CountWfRuns", "ListRepairs", "ListSavedViews", "ReadChanges"),
         }
         listed = erase("--dry-run")
