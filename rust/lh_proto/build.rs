@@ -23,6 +23,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.btree_map(["."]).boxed(".lhinternal.NodeRecord.user_task_run");
     // So are these, and there may be very many tasks.
     config.boxed(".lhinternal.TaskState.limits").boxed(".lhinternal.QueueEntry.order");
+    config.boxed(".lhinternal.TaskState.corrected");
     config.boxed(".lhinternal.ThreadState.limits").boxed(".lhinternal.RunHistory.start");
     config.compile_fds(descriptors).map_err(io::Error::other)?;
     Ok(())

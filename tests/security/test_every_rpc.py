@@ -43,7 +43,7 @@ ADMIN_RPCS: dict[str, tuple[str, str] | None] = {
 WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("FollowWfRun", "GetPermitWait", "GetWfRunHistory", "GetWfRunMoment"), ("ACL_WORKFLOW", "READ")),
     "ListLimitUse": ("ACL_TASK", "READ"),
-    **dict.fromkeys(("RerunWfRun", "SetVariable"), ("ACL_WORKFLOW", "RUN")),
+    **dict.fromkeys(("CancelWfRun", "RerunWfRun", "SetVariable"), ("ACL_WORKFLOW", "RUN")),
     **dict.fromkeys(("ReportProgress", "WatchTaskAttempt"), ("ACL_TASK", "RUN")),
 }
 GLOBAL_RESOURCES = ("ACL_PRINCIPAL", "ACL_TENANT", "ACL_QUOTA")

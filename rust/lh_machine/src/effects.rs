@@ -22,6 +22,8 @@ pub struct Effects {
     pub(crate) pending_messages: Vec<PendingMessage>,
     /// 5. WorkflowEvents, for the calls that wait for them.
     pub thrown_events: Vec<ThrownEvent>,
+    /// Keys of runs with a running attempt that is no longer needed, for the workers that watch them.
+    pub stopped_runs: Vec<Vec<u8>>,
     /// Not executed: WfSpecs, by tenant and name, of which a run was stopped because it looped (03/E-307).
     pub looping_specs: Vec<(String, String)>,
     /// Schedules that could not start a run, for the server's log.

@@ -1,7 +1,9 @@
 //! Determines which records must be in memory before a command is applied.
 
 use crate::{
-    Command, State, command, key, pb,
+    Command, State, command,
+    internal::ChildRun,
+    key, pb,
     run::{NodeRunRef, Run, TaskRunRef},
 };
 
@@ -34,6 +36,46 @@ pub(crate) fn ancestor_records(tenant: &str, id: Option<&pb::WfRunId>) -> Vec<Ve
         at = id.parent_wf_run_id.as_deref();
     }
     keys
+}
+
+/// Returns the keys of a run, of its ancestors, and of its descendants as far as the runs in memory name them.
+pub(crate) fn family_records(state: &State, tenant: &str, id: Option<&pb::WfRunId>) -> Vec<Vec<u8>> {
+    let mut keys = ancestor_records(tenant, id);
+    keys.extend(id.into_iter().flat_map(|id| descendants(state, tenant, id)).map(|id| key::run(tenant, &id)));
+    keys
+}
+
+/// Returns the ids below a run, parents before their children. Some may be those of deleted runs.
+pub(crate) fn descendants(state: &State, tenant: &str, id: &pb::WfRunId) -> Vec<pb::WfRunId> {
+    let mut found = Vec::new();
+    let mut parents = vec![(id.clone(), children(state, tenant, id))];
+    while let Some((parent, children)) = parents.pop() {
+        for child in children {
+            let id = pb::WfRunId { id: child.id.clone(), parent_wf_run_id: Some(Box::new(parent.clone())) };
+            let below: Vec<&ChildRun> = match state.run(&key::run(tenant, &id)) {
+                Some(run) => run.children.values().collect(),
+                None => child.children.iter().collect(),
+            };
+            if !below.is_empty() {
+                parents.push((id.clone(), below));
+            }
+            found.push(id);
+        }
+    }
+    found
+}
+
+/// Returns the children of a run. Those of a deleted one count as well: an earlier command of the batch may start a run
+/// with its id, which adopts them (03/E-485).
+fn children<'a>(state: &'a State, tenant: &str, id: &pb::WfRunId) -> Vec<&'a ChildRun> {
+    let run_key = key::run(tenant, id);
+    match id.parent_wf_run_id.as_deref().filter(|_| !state.has_run(&run_key)) {
+        Some(parent) => {
+            let deleted = children(state, tenant, parent).into_iter().find(|child| child.id == id.id);
+            deleted.into_iter().flat_map(|child| &child.children).collect()
+        }
+        None => state.children(&run_key).into_iter().flat_map(|children| children.values()).collect(),
+    }
 }
 
 /// Returns the key of a NodeRun's own record; `None` while the NodeRun is in the record of its run.

@@ -238,6 +238,29 @@ impl MachineVersion {
         self.0 >= 8
     }
 
+    /// Returns whether the attempts of a thread that was stopped or has lost a race are withdrawn. Before version 9, they
+    /// were handed out, retries included (04/TW-15a).
+    pub fn withdraws_attempts(self) -> bool {
+        self.0 >= 9
+    }
+
+    /// Returns whether runs can be cancelled. Before version 9, the command for it was rejected (03/E-710).
+    pub fn cancels_runs(self) -> bool {
+        self.0 >= 9
+    }
+
+    /// Returns whether a replaced run ends like a cancelled one. Before version 9, its tasks and child runs continued
+    /// (04/L-7).
+    pub fn cancels_replaced_runs(self) -> bool {
+        self.0 >= 9 && !mutants::is_on(Mutant::ReplacedRunContinues)
+    }
+
+    /// Returns whether attempts that have not begun get the corrected value of a variable. Before version 9, a TaskRun
+    /// kept its first inputs (03/E-752).
+    pub fn corrects_inputs(self) -> bool {
+        self.0 >= 9 && !mutants::is_on(Mutant::StaleInputAfterCorrection)
+    }
+
     /// Returns whether runs record earlier values of their variables, and clients can correct a variable. Before version 8,
     /// the command for it was rejected as unknown (03/E-750).
     pub fn keeps_history(self) -> bool {

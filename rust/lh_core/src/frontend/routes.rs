@@ -29,6 +29,7 @@ pub enum HotRpc {
     AssignUserTaskRun,
     AwaitWorkflowEvent,
     CancelUserTaskRun,
+    CancelWfRun,
     CompleteUserTaskRun,
     CountTaskRun,
     DeleteCorrelatedEvent,
@@ -288,9 +289,10 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 48] = [
+pub const ADMIN_ROUTES: [Route; 49] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
+    row("CancelWfRun", ADMIN_WRITE, Hot(CancelWfRun), grant(AclWorkflow, Run)),
     row("ChangeRepair", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("ClusterStatus", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CopyForMember", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -451,6 +453,7 @@ mod tests {
         }
         let of_tenants = [
             "AcknowledgeCause",
+            "CancelWfRun",
             "ChangeRepair",
             "CreateRepair",
             "DeleteLimit",

@@ -213,6 +213,8 @@ impl Leader {
                 changed_runs.extend(changed_by(&core.parts.state, command, watched));
             }
             let Some(effects) = core.apply(&stamp, command) else { return };
+            changed_runs
+                .extend(effects.stopped_runs.iter().map(|key| RunChange { run_key: key.clone(), is_stop: true }));
             effects.refused_starts.iter().for_each(log_refused_start);
             if !effects.looping_specs.is_empty() {
                 let now_ns = core.parts.clock.monotonic_ns();

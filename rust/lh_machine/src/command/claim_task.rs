@@ -9,7 +9,7 @@ use crate::{
     limits::{self, Requester},
     mutants::{self, Mutant},
     pb::{self, TaskStatus},
-    run::{self, NodeRunRef, Run, TaskRunRef, deadline as run_deadline},
+    run::{self, NodeRunRef, Run, TaskRunRef, control::withdrawal, deadline as run_deadline, inherited_variables},
     state::metric_windows::record,
 };
 
@@ -48,7 +48,9 @@ impl CommandBehavior for internal::ClaimTask {
         if state.has_tree(&run_key)
             && let Some(mut run) = state.take_run(&run_key)
         {
-            if may_start(state, stamp, &mut run, &self.task_def_name, (sequence, &entry), effects) {
+            if !withdraw_if_stopped(state, stamp, &mut run, &entry, effects)
+                && may_start(state, stamp, &mut run, &self.task_def_name, (sequence, &entry), effects)
+            {
                 claimed = claim(&mut run, &entry, sequence, stamp.now_ms, self);
             }
             if claimed.is_some() {
@@ -82,6 +84,25 @@ fn task_run_ref(entry: &internal::QueueEntry) -> TaskRunRef {
 
 fn requester<'a>(entry: &internal::QueueEntry, task_def: &'a str) -> Requester<'a> {
     Requester::Attempt { at: task_run_ref(entry), task_def }
+}
+
+/// Withdraws an attempt that a stop before machine version 9 has left in the queue. Returns whether it did. A message
+/// lets the thread finish halting, because a claim does not have the ancestors of the run in memory.
+fn withdraw_if_stopped(
+    state: &mut State,
+    stamp: &Stamp,
+    run: &mut Run,
+    entry: &internal::QueueEntry,
+    effects: &mut Effects,
+) -> bool {
+    let at = task_run_ref(entry);
+    if entry.is_void || !withdrawal::is_withheld(run, at, MachineVersion::from_stamp(stamp)) {
+        return false;
+    }
+    let mut context = state.context(stamp, effects);
+    withdrawal::enforce(run, at, &mut context);
+    inherited_variables::send_recheck(&run.tenant, run.id(), &mut context);
+    true
 }
 
 /// Returns whether the attempt has all permits that it needs. A limit may be newer than the queue entry: then the attempt

@@ -71,6 +71,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::RegisterTaskWorker(command) => command,
         Kind::StopWfRun(command) => command,
         Kind::ResumeWfRun(command) => command,
+        Kind::CancelWfRun(command) => command,
         Kind::RescueThreadRun(command) => command,
         Kind::DeleteWfRun(command) => command,
         Kind::PutExternalEvent(command) => command,

@@ -5,10 +5,10 @@ use super::{correlated_event, run_wf, scheduled_wf_run};
 use crate::{
     Effects, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
-    internal::{self, PermitDecision, receive_message::Message},
+    internal::{self, PermitDecision, permit_decision, receive_message::Message},
     key,
     limits::{Requester, attempt, delayed_rescue, permit_pools, run_start},
-    missing_records::ancestor_records,
+    missing_records::{ancestor_records, family_records},
     mutants::{self, Mutant},
     outbox, pb,
     run::{Run, advance, edge, events},
@@ -63,8 +63,11 @@ impl CommandBehavior for internal::ReceiveMessage {
     }
 
     fn records(&self, state: &State, tenant: &str, claims_before: usize) -> Vec<Vec<u8>> {
+        let is_replaced =
+            matches!(&self.message, Some(Message::PermitDecision(it)) if it.kind() == permit_decision::Kind::Replaced);
         match target(self) {
             Some(MessageTarget::Correlation(id)) => vec![correlated_event::record_key(tenant, id)],
+            Some(MessageTarget::Run(id)) if is_replaced => family_records(state, tenant, Some(id)),
             Some(MessageTarget::Run(id)) => ancestor_records(tenant, Some(id)),
             Some(MessageTarget::Start(run_wf)) => run_wf.records(state, tenant, claims_before),
             Some(MessageTarget::Schedule(id)) => vec![scheduled_wf_run::record_key(tenant, id)],

@@ -28,7 +28,7 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
     /// Checks the request in the order of 03/E-730, then changes a copy of the run, so that a
     /// failed rescue has no effect (03/E-733).
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let mut run = stop_wf_run::take(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
+        let mut run = stop_wf_run::take_to_continue(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
         let mut context = state.context_with_ancestors(tenant, &run.id(), stamp, effects);
         let (thread_run_number, skip_current_node) = (self.thread_run_number, self.skip_current_node);
         let rescued = RescuedThread { thread_run_number, skip_current_node, ..Default::default() };

@@ -22,7 +22,7 @@ impl CommandBehavior for pb::ResumeWfRunRequest {
 
     /// Removes the thread's `manual_halt` and advances the run. Has no effect if there is none.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let mut run = stop_wf_run::take(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
+        let mut run = stop_wf_run::take_to_continue(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
         let mut context = state.context_with_ancestors(tenant, &run.id(), stamp, effects);
         release(&mut run, self.thread_run_number);
         let run = advance::advance(run, &mut context);

@@ -14,7 +14,7 @@ use crate::{
     pb,
     read::{public_wf_run, response_size::fit},
     request_size,
-    run::{Run, early_events, events, related_runs, start},
+    run::{Run, control::cancellation, early_events, events, related_runs, start},
     spec::CompiledWfSpec,
 };
 use std::sync::Arc;
@@ -192,6 +192,7 @@ fn check_parent(
     let run = state.run(&key::run(tenant, parent_id)).ok_or_else(|| {
         Rejection::new(RejectionCode::FailedPrecondition, format!("Parent WfRun {id_text} does not exist."))
     })?;
+    cancellation::require_not_cancelled(run)?;
     let name = run.wf_run.wf_spec_id.as_ref().map(|id| id.name.as_str()).unwrap_or_default();
     if name == parent.wf_spec_name {
         return Ok(());

@@ -6,7 +6,7 @@ use crate::{
     key,
     missing_records::ancestor_records,
     pb::{self, thread_halt_reason::Reason},
-    run::{Run, advance, halt},
+    run::{Run, advance, control::cancellation, halt},
 };
 
 impl CommandBehavior for pb::StopWfRunRequest {
@@ -28,6 +28,21 @@ impl CommandBehavior for pb::StopWfRunRequest {
         state.put_back(run, related_runs);
         Ok(Reply::Done)
     }
+}
+
+/// Takes the run of a request that lets one of its threads continue.
+///
+/// # Errors
+/// Those of [`take`]; `FAILED_PRECONDITION` if the run was cancelled or replaced.
+pub(super) fn take_to_continue(
+    state: &mut State,
+    tenant: &str,
+    id: Option<&pb::WfRunId>,
+    thread: i32,
+) -> Result<Box<Run>, Rejection> {
+    let run = id.and_then(|id| state.run(&key::run(tenant, id))).filter(|run| !run.is_being_deleted());
+    run.map_or(Ok(()), cancellation::require_not_cancelled)?;
+    take(state, tenant, id, thread)
 }
 
 /// Takes the run of a request about one of its threads.

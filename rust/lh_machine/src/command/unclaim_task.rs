@@ -5,10 +5,14 @@ use crate::{
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal, key,
     limits::{Requester, permits},
-    missing_records::run_record,
+    missing_records::ancestor_records,
     node::task,
     pb::TaskStatus,
-    run::{self, Run, TaskRunRef, task_run_ref},
+    run::{
+        self, Run, TaskRunRef, advance,
+        control::{corrected_inputs, withdrawal},
+        task_run_ref,
+    },
     state::Context,
 };
 
@@ -18,18 +22,18 @@ impl CommandBehavior for internal::UnclaimTask {
     }
 
     fn records(&self, _state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
-        run_record(tenant, self.task_run_id.as_ref()).into_iter().collect()
+        ancestor_records(tenant, self.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref()))
     }
 
-    /// Returns the attempt to the front of its queue, with the same number. An attempt that has
-    /// progressed since does not change.
+    /// Returns the attempt to the front of its queue, with the same number, or withdraws it if its thread was stopped
+    /// meanwhile. An attempt that has progressed since does not change.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let Some(task_run_id) = &self.task_run_id else { return Ok(Reply::Done) };
         let Some(wf_run_id) = &task_run_id.wf_run_id else { return Ok(Reply::Done) };
         let Some(at) = TaskRunRef::parse(&task_run_id.task_guid) else { return Ok(Reply::Done) };
         let Some(mut run) = state.take_run(&key::run(tenant, wf_run_id)) else { return Ok(Reply::Done) };
-        let mut context = state.context(stamp, effects);
-        let mut is_undone = false;
+        let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
+        let (mut is_undone, mut is_corrected) = (false, false);
         if let Some((task_run, task_state)) = run.task_mut(at)
             && task_run.attempts.len() as i64 - 1 == i64::from(self.attempt_number)
             && let Some(attempt) = task_run.attempts.last_mut()
@@ -40,6 +44,7 @@ impl CommandBehavior for internal::UnclaimTask {
             attempt.task_worker_id.clear();
             attempt.task_worker_version = None;
             task_run.set_status(TaskStatus::TaskScheduled);
+            is_corrected = task_state.corrected.is_some();
             let name = task_run.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
             let requester = Requester::Attempt { at, task_def: &name };
             if task_state.limits.is_none() || permits::on_unclaimed(&mut run, requester, &mut context) {
@@ -50,8 +55,14 @@ impl CommandBehavior for internal::UnclaimTask {
         if is_undone {
             task_run_ref::clear_deadlines(&mut run, at);
             run::deadline::update_timer(&mut run, &mut context);
+            if is_corrected || withdrawal::is_withheld(&run, at, context.machine_version) {
+                corrected_inputs::update_scheduled(&mut run, at, &mut context);
+                withdrawal::enforce(&mut run, at, &mut context);
+                run = advance::advance(run, &mut context);
+            }
         }
-        state.put_run(run);
+        let related_runs = context.related_runs;
+        state.put_back(run, related_runs);
         Ok(Reply::Done)
     }
 }

@@ -15,13 +15,14 @@ use crate::{
     },
     key,
     pb::{Failure, LhStatus, ThreadRun},
-    run::{Run, advance, deadline, failure, halt},
+    run::{
+        Run, advance,
+        control::cancellation::{self, REPLACED},
+        deadline, failure, halt,
+    },
     spec::CompiledWfSpec,
     state::Context,
 };
-
-/// Name of the failure of a run that a newer one has replaced. It is no error type, so that the run cannot be rescued.
-const REPLACED: &str = "replaced";
 
 /// Name of the failure of a child run that was refused.
 const REFUSED: &str = "refused";
@@ -258,6 +259,10 @@ fn take_holder(state: &mut State, tenant: &str, holder: &PermitHolder) -> Option
 
 fn end(state: &mut State, stamp: &Stamp, mut run: Box<Run>, failure: Failure, effects: &mut Effects) {
     let (tenant, id) = (run.tenant.clone(), run.id());
+    if failure.failure_name == REPLACED && MachineVersion::from_stamp(stamp).cancels_replaced_runs() {
+        state.return_run(run);
+        return cancellation::cancel_tree(state, stamp, (&tenant, &id), failure, effects);
+    }
     let mut context = state.context_with_ancestors(&tenant, &id, stamp, effects);
     if let Some(node_ref) = run.current_node_ref(MAIN_THREAD) {
         failure::record(&mut run, node_ref, failure.clone(), &context);

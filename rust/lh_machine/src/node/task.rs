@@ -8,7 +8,13 @@ use crate::{
     mutants::{self, Mutant},
     pb,
     pb::{TaskStatus, node_run::NodeType, task_attempt, task_node::TaskToExecute, task_run_source::TaskRunSource},
-    run::{self, NodeRunRef, Run, TaskRunRef, failure, metric_events, scope::RunScope, size_limit, timestamp},
+    run::{
+        self, NodeRunRef, Run, TaskRunRef,
+        control::{corrected_inputs, withdrawal},
+        failure, metric_events,
+        scope::RunScope,
+        size_limit, timestamp,
+    },
     state::Context,
     value::{self, VarSubError, mask, truncate::truncate_middle},
 };
@@ -71,7 +77,7 @@ pub(super) fn new_task_run(
     Ok((task_run, internal::TaskState { return_type: task_def.return_type.clone(), ..Default::default() }))
 }
 
-pub(super) fn task_def(
+pub(crate) fn task_def(
     run: &Run,
     node_ref: NodeRunRef,
     node: &pb::TaskNode,
@@ -101,7 +107,7 @@ pub(super) fn task_def(
     }
 }
 
-fn inputs(
+pub(crate) fn inputs(
     run: &Run,
     node_ref: NodeRunRef,
     node: &pb::TaskNode,
@@ -129,16 +135,23 @@ fn inputs(
     Ok(inputs)
 }
 
-/// Appends a SCHEDULED attempt, or changes a PENDING one to that, and appends it to its task queue (04/TW-20).
+/// Appends a SCHEDULED attempt, or changes a PENDING one to that, and appends it to its task queue (04/TW-20). In a
+/// stopped thread, the attempt is PENDING instead (04/TW-15a).
 pub fn schedule_attempt(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
+    let Some((task_run, state)) = run.task_mut(at) else { return };
+    let is_corrected = state.corrected.is_some();
+    if task_run.status() != TaskStatus::TaskPending {
+        push_pending_attempt(task_run);
+    }
+    if withdrawal::is_withheld(run, at, context.machine_version) {
+        return;
+    }
+    if is_corrected && corrected_inputs::apply(run, at, context).is_err() {
+        return fail_for_inputs(run, at, context);
+    }
     let tenant = run.tenant.clone();
     let id = run.id();
     let Some((task_run, state)) = run.task_mut(at) else { return };
-    if task_run.attempts.last().is_none_or(|attempt| attempt.status() != TaskStatus::TaskPending) {
-        // `push` alone would allocate capacity for four, but most tasks have one attempt.
-        task_run.attempts.reserve_exact(1);
-        task_run.attempts.push(pb::TaskAttempt::default());
-    }
     if let Some(attempt) = task_run.attempts.last_mut() {
         attempt.set_status(TaskStatus::TaskScheduled);
         attempt.schedule_time = Some(timestamp(context.now_ms));
@@ -152,6 +165,20 @@ pub fn schedule_attempt(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>
     state.limits = None;
     let entry = queue_entry(id, at, &task_run.attempts, state);
     state.queue_sequence = context.queues.push(&tenant, &name, entry, context.writes);
+}
+
+/// Ends a TaskRun whose corrected inputs cannot be evaluated. The error has no details, which could quote a masked value.
+fn fail_for_inputs(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
+    let Some((task_run, _)) = run.task_mut(at) else { return };
+    task_run.set_status(TaskStatus::TaskInputVarSubError);
+    if let Some(attempt) = task_run.attempts.last_mut() {
+        let message = "They cannot be evaluated with the corrected value of a variable.".to_owned();
+        let error = pb::LhTaskError { r#type: pb::LhErrorType::VarSubError as i32, message };
+        attempt.set_status(TaskStatus::TaskInputVarSubError);
+        attempt.end_time = Some(timestamp(context.now_ms));
+        attempt.result = Some(task_attempt::Result::Error(error));
+    }
+    metric_events::record_ended(run, at, true, context);
 }
 
 /// Returns the name of the TaskDef of a TaskRun.
@@ -209,9 +236,8 @@ fn retry(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) -> bool {
         returned = task_run.attempts.iter().filter(|attempt| is_returned(attempt)).count();
         if returned <= RETURNED_ATTEMPTS_MAX && task_run.attempts.last().is_some_and(is_returned) {
             task_run.total_attempts = task_run.total_attempts.saturating_add(1);
-            if at.reminder.is_none() && is_in_stopped_thread(run, at) {
-                push_pending_attempt(run, at);
-            } else {
+            push_pending_attempt(task_run);
+            if at.reminder.is_some() || !is_in_stopped_thread(run, at) {
                 schedule_attempt(run, at, context);
             }
             return true;
@@ -226,16 +252,24 @@ fn retry(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) -> bool {
         schedule_attempt(run, at, context);
         return true;
     };
-    push_pending_attempt(run, at);
+    push_pending_attempt(task_run);
     let due_ms = context.now_ms.saturating_add(backoff_ms(&policy, ended - returned.min(RETURNED_ATTEMPTS_MAX)));
-    let kind = deadline::Kind::TaskRetry(deadline::TaskRetry { attempt_number: ended as i32, reminder: at.reminder });
-    run::deadline::add(run, at.node_run, due_ms, kind);
+    add_retry_deadline(run, at, due_ms);
+    withdrawal::enforce(run, at, context);
     true
 }
 
+/// Has the last attempt, which is PENDING, scheduled at this time.
+pub fn add_retry_deadline(run: &mut Run, at: TaskRunRef, due_ms: i64) {
+    let attempt_number = run.task(at).map_or(0, |task_run| task_run.attempts.len() as i32 - 1);
+    let kind = deadline::Kind::TaskRetry(deadline::TaskRetry { attempt_number, reminder: at.reminder });
+    run::deadline::add(run, at.node_run, due_ms, kind);
+}
+
 /// Appends an attempt that is scheduled later.
-fn push_pending_attempt(run: &mut Run, at: TaskRunRef) {
-    let Some((task_run, _)) = run.task_mut(at) else { return };
+fn push_pending_attempt(task_run: &mut pb::TaskRun) {
+    // `push` alone would allocate capacity for four, but most tasks have one attempt.
+    task_run.attempts.reserve_exact(1);
     let mut pending = pb::TaskAttempt::default();
     pending.set_status(TaskStatus::TaskPending);
     task_run.attempts.push(pending);

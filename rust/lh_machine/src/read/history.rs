@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     State, admin,
-    internal::{RunHistory, VariableChange},
+    internal::{CorrectedTask, RunHistory, VariableChange},
     key, pb,
     run::{encoding::record, timestamp},
     value::mask,
@@ -67,6 +67,8 @@ fn public_history<'a>(
             value: shown(&change.value),
             time: Some(timestamp(change.time_ms)),
             principal: change.principal.clone(),
+            tasks: change.tasks.iter().cloned().map(public_task).collect(),
+            unlisted_tasks: change.unlisted_tasks,
         }
     });
     let origin = history.origin.as_ref().map(|origin| admin::RerunOrigin {
@@ -76,4 +78,9 @@ fn public_history<'a>(
         node_name: origin.node_name.clone(),
     });
     admin::WfRunHistory { corrections: corrections.collect(), origin, reruns: history.reruns.clone() }
+}
+
+fn public_task(task: CorrectedTask) -> admin::CorrectedTask {
+    let CorrectedTask { task_run_id, task_def_name, first_attempt_number, was_running } = task;
+    admin::CorrectedTask { task_run_id, task_def_name, first_attempt_number, was_running }
 }

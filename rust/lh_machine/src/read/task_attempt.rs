@@ -9,7 +9,7 @@ use crate::{
     internal::{self, deadline::Kind},
     node::task,
     pb::TaskStatus,
-    run::{TaskRunRef, halt::is_stopped},
+    run::{TaskRunRef, control::withdrawal::stopped_thread},
 };
 
 /// Returns an [`internal::TaskAttemptState`]. Errors: `NOT_FOUND` if there is no such attempt, also after its run was
@@ -36,14 +36,15 @@ pub(super) fn task_attempt(
                 && matches!(&deadline.kind, Some(Kind::TaskTimeout(timeout)) if timeout.reminder == at.reminder)
         };
         let due_ms = view.deadlines.iter().filter(is_timeout).map(|deadline| deadline.due_ms).max();
-        // A reminder continues while its thread is halted (06/U-66). Before version 7, a returned task failed.
-        let is_returnable = at.reminder.is_none()
-            && MachineVersion::from_number(state.applied().machine_version).reschedules_returned_tasks();
-        let thread = view.thread(at.node_run.thread).filter(|_| is_returnable);
+        // Before version 7, a returned task failed. Before version 9, a returned reminder was queued at once.
+        let version = MachineVersion::from_number(state.applied().machine_version);
+        let is_returnable =
+            version.withdraws_attempts() || at.reminder.is_none() && version.reschedules_returned_tasks();
+        let is_stopped = || stopped_thread(at.node_run.thread, &|number| view.thread(number)).is_some();
         let attempt_state = internal::TaskAttemptState {
             task_def_name: task_run.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default(),
             is_running: attempt.status() == TaskStatus::TaskRunning,
-            is_stopped: thread.is_some_and(|thread| is_stopped(thread, &|number| view.thread(number))),
+            is_stopped: view.is_cancelled || is_returnable && is_stopped(),
             remaining_ms: due_ms.map_or(0, |due_ms| due_ms.saturating_sub(now_ms)),
             is_masked: task::is_masked(task_state) || task_run.input_variables.iter().any(|input| input.masked),
         };

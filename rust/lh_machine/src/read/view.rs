@@ -27,6 +27,7 @@ pub(super) struct ReadView<'a> {
     pub(super) limits: Option<&'a internal::RunLimits>,
     /// Numbers of the ThreadRuns whose output is masked, ascending.
     masked_outputs: Vec<i32>,
+    pub(super) is_cancelled: bool,
     /// ThreadRuns by number, created at the first use: nodes can wait for thousands.
     threads: OnceCell<BTreeMap<i32, &'a pb::ThreadRun>>,
 }
@@ -42,6 +43,7 @@ impl<'a> ReadView<'a> {
         let (deadlines, threads) = (record.deadlines.as_slice(), OnceCell::new());
         let limits = record.threads.iter().find_map(|thread| thread.limits.as_deref());
         let masked_outputs = masked_outputs(record.threads.iter());
+        let is_cancelled = record.history.as_ref().is_some_and(|history| history.is_cancelled);
         Some(ReadView {
             state,
             wf_run,
@@ -53,6 +55,7 @@ impl<'a> ReadView<'a> {
             deadlines,
             limits,
             masked_outputs,
+            is_cancelled,
             threads,
         })
     }
@@ -146,6 +149,7 @@ pub(super) fn with_any_run<T>(
             deadlines,
             limits,
             masked_outputs: masked_outputs(run.threads.values()),
+            is_cancelled: run.is_cancelled(),
             threads,
         });
     }

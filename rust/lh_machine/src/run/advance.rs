@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{
-    NodeRunRef, Run, correlation, failure, finish, halt, handler, history, inherited_variables, interrupt,
-    loop_guard::LoopGuard, metric_events, migration, related_runs, thread_limit, timestamp,
+    NodeRunRef, Run, TaskRunRef, control::withdrawal, correlation, failure, finish, halt, handler, history,
+    inherited_variables, interrupt, loop_guard::LoopGuard, metric_events, migration, related_runs, thread_limit,
+    timestamp,
 };
 use crate::{
     limits::run_start,
@@ -56,6 +57,7 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     }
     thread_limit::archive_expired(run, context.now_ms);
     node::user_task::cancel_orphaned(run, context);
+    withdrawal::update_reminders(run, context);
     halt::update_status(run);
     metric_events::record_status(run, context);
     migration::finish_migration(run);
@@ -72,6 +74,10 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
 /// handlers whose thread is halted, then executes one step of each active ThreadRun, in creation order, including those
 /// created in this pass.
 fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
+    if run.is_cancelled() {
+        halt::finish_halting_all(run);
+        return false;
+    }
     if run_start::is_waiting(run) {
         // The caller of this command has seen the run.
         run_start::admit(run);
@@ -81,7 +87,8 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
         return history::rerun_start::start(run, context);
     }
     thread_limit::archive_if_crowded(run);
-    let mut changed = thread_limit::start_queued(run, context);
+    let mut changed = withdrawal::halt_below_failed_threads(run, context.machine_version);
+    changed |= thread_limit::start_queued(run, context);
     changed |= interrupt::start_pending(run, context);
     changed |= handler::start_pending(run, context);
     run.cursor = 0;
@@ -99,7 +106,10 @@ fn step(run: &mut Run, thread_index: usize, context: &mut Context<'_>) -> bool {
     let node_ref = NodeRunRef::current(thread);
     match thread.status() {
         pb::LhStatus::Running => {}
-        pb::LhStatus::Halting => return halt::finish_halting(run, node_ref.thread),
+        pb::LhStatus::Halting => {
+            withdrawal::enforce(run, TaskRunRef::node(node_ref), context);
+            return halt::finish_halting(run, node_ref.thread);
+        }
         pb::LhStatus::Halted => return halt::release(run, node_ref.thread, context),
         _ => return false,
     }

@@ -50,7 +50,7 @@ pub fn unregister_all(run: &mut Run, context: &mut Context<'_>) {
 /// arrived is not among them, even if its thread is halted.
 fn waiting(run: &Run, machine_version: MachineVersion) -> Registrations {
     let threads = run.wf_run.thread_runs.iter().filter(|thread| match thread.status() {
-        LhStatus::Running | LhStatus::Halting => true,
+        LhStatus::Running | LhStatus::Halting => !run.is_cancelled(),
         // In a finished run, no halted thread resumes.
         LhStatus::Halted => !run.is_terminal() && !halt::stays_halted(run, thread),
         _ => false,

@@ -1,6 +1,6 @@
 //! Halts a thread and its subtree, and resumes them once every halt reason is resolved (03/E-601..608).
 
-use super::{NodeRunRef, Run, TaskRunRef, failure, is_terminal, task_run_ref};
+use super::{NodeRunRef, Run, TaskRunRef, control::withdrawal, failure, is_terminal, task_run_ref};
 use crate::{
     limits::run_start,
     node::task,
@@ -84,8 +84,7 @@ pub fn finish_halting_all(run: &mut Run) {
     }
 }
 
-/// Returns whether the TaskRun of a node is open, and not suspended. Only this delays halting: all attempts
-/// run to their end (03/E-401, E-604).
+/// Returns whether the TaskRun of a node is open, and not withdrawn. Only this delays halting (03/E-401, E-604).
 fn is_executing(run: &Run, node_ref: NodeRunRef) -> bool {
     let task_run = run.nodes.get(&node_ref).and_then(|record| record.task_run.as_ref());
     task_run.is_some_and(|task_run| task_run_ref::is_open(task_run.status()))
@@ -142,9 +141,7 @@ fn resume(run: &mut Run, number: i32, context: &mut Context<'_>) {
             return;
         }
     }
-    if task::is_suspended(run, TaskRunRef::node(node_ref)) {
-        task::schedule_attempt(run, TaskRunRef::node(node_ref), context);
-    }
+    withdrawal::reinstate(run, TaskRunRef::node(node_ref), context);
     if let Some(thread) = run.thread_mut(number) {
         thread.set_status(LhStatus::Running);
     }

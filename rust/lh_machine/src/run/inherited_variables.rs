@@ -48,12 +48,15 @@ pub fn notify_children(run: &Run, context: &mut Context<'_>) {
     }
     for child in run.children.values().filter(|child| child.awaits_inherited_variable) {
         let id = pb::WfRunId { id: child.id.clone(), parent_wf_run_id: Some(Box::new(run.id())) };
-        if context.related_runs.recheck(key::run(&run.tenant, &id)) {
-            continue;
+        if !context.related_runs.recheck(key::run(&run.tenant, &id)) {
+            send_recheck(&run.tenant, id, context);
         }
-        let root = key::root_id(&id);
-        let target_shard = context.slots.route(&run.tenant, root);
-        let message = Message::VariableWritten(internal::VariableWritten { wf_run_id: Some(id) });
-        context.effects.pending_messages.push(PendingMessage { target_shard, tenant: run.tenant.to_string(), message });
     }
+}
+
+/// Has a run advanced by a later command.
+pub fn send_recheck(tenant: &str, id: pb::WfRunId, context: &mut Context<'_>) {
+    let target_shard = context.slots.route(tenant, key::root_id(&id));
+    let message = Message::VariableWritten(internal::VariableWritten { wf_run_id: Some(id) });
+    context.effects.pending_messages.push(PendingMessage { target_shard, tenant: tenant.to_owned(), message });
 }

@@ -11,7 +11,7 @@ use crate::{
 /// Interrupts every live thread whose ThreadSpec declares the event. The event counts as claimed
 /// if there was one (03/E-610, E-611).
 pub fn trigger(run: &mut Run, event: &pb::ExternalEvent) {
-    let Some(id) = &event.id else { return };
+    let Some(id) = event.id.as_ref().filter(|_| !run.is_cancelled()) else { return };
     let (definition, _) = events::names(id);
     let mut found = Vec::new();
     for thread in &run.wf_run.thread_runs {

@@ -2,6 +2,7 @@
 
 pub mod advance;
 pub mod clock_set_back;
+pub mod control;
 pub mod correlation;
 pub mod deadline;
 pub(crate) mod early_events;

@@ -201,7 +201,7 @@ impl TaskQueues {
         Some((entry, is_encoded))
     }
 
-    /// Marks the entry of a deleted run as void. The entry remains until a claim reaches it, because a batch that is
+    /// Marks the entry of a deleted run or a withdrawn attempt as void. The entry remains until a claim reaches it, because a batch that is
     /// being committed may depend on its position.
     pub fn invalidate(&mut self, tenant: &str, task_def: &str, sequence: u64, writes: &mut Writes) {
         let queue = self.by_tenant.get_mut(tenant).and_then(|queues| queues.get_mut(task_def));

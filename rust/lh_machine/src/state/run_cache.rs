@@ -325,6 +325,12 @@ impl State {
         children.map(|children| related_runs::early_event_keys(key, children)).unwrap_or_default()
     }
 
+    /// Returns the children in the record with this key, which may be that of a deleted run, if it is in memory.
+    pub(crate) fn children(&self, key: &[u8]) -> Option<&Children> {
+        let of_run = self.run_or_early_events(key).map(|run| &run.children);
+        of_run.or_else(|| self.run_cache.deleted_runs.get(key).map(|(_, left)| left))
+    }
+
     /// Puts back a changed run, or adds a new one.
     pub(crate) fn put_run(&mut self, run: impl Into<Box<Run>>) {
         let mut run = run.into();

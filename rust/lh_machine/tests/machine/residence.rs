@@ -194,7 +194,7 @@ impl CommandGenerator {
             _ => root,
         });
         let thread_run_number = numbers.below(4) as i32;
-        match numbers.below(7) {
+        match numbers.below(8) {
             0 | 1 => Kind::StopWfRun(pb::StopWfRunRequest { wf_run_id: id, thread_run_number }),
             2 | 3 => Kind::ResumeWfRun(pb::ResumeWfRunRequest { wf_run_id: id, thread_run_number }),
             4 | 5 => Kind::RescueThreadRun(pb::RescueThreadRunRequest {
@@ -202,6 +202,7 @@ impl CommandGenerator {
                 thread_run_number,
                 skip_current_node: numbers.below(2) == 0,
             }),
+            6 => Kind::CancelWfRun(internal::CancelWfRun { wf_run_id: id, ..Default::default() }),
             _ => Kind::DeleteWfRun(pb::DeleteWfRunRequest { id }),
         }
     }
@@ -280,6 +281,9 @@ const STEPS: u64 = 400;
 /// The last machine version that writes complete records only.
 const BEFORE_SHORT_RECORDS: u32 = 5;
 
+/// The last machine version that executes these commands with the same effects as that one.
+const BEFORE_WITHDRAWALS: u32 = 8;
+
 /// Returns whether the store has a record that older servers cannot read.
 fn has_short(replica: &Replica) -> bool {
     replica.store.values().any(|value| value.first() == Some(&key::FORMAT_SHORT))
@@ -296,8 +300,11 @@ fn run_seed(seed: u64) -> u64 {
     let mut generator = CommandGenerator::default();
     let mut kinds = definitions(&mut generator);
     kinds.reverse();
-    let mut now_ms = 1_000;
+    let (mut now_ms, current) = (1_000, caching.machine_version);
     for step in 0..STEPS {
+        for replica in [&mut caching, &mut evicting, &mut restarting, &mut packing] {
+            replica.machine_version = if step < STEPS / 2 { BEFORE_WITHDRAWALS } else { current };
+        }
         now_ms += numbers.below(60) as i64;
         let kind = kinds.pop().unwrap_or_else(|| generator.next(&mut numbers, now_ms));
         let command = Command { tenant: TENANT.to_owned(), kind: Some(kind) };

@@ -36,10 +36,11 @@ pub const NODE_RUN: Edges = &[
     ("EXCEPTION", &[]),
 ];
 
-/// TaskRuns. They have the status of their last attempt, and a claim whose task could not be sent is undone.
+/// TaskRuns. They have the status of their last attempt. A claim whose task could not be sent is undone, and a stop
+/// withdraws an attempt.
 pub const TASK_RUN: Edges = &[
     ("TASK_PENDING", &["TASK_SCHEDULED"]),
-    ("TASK_SCHEDULED", &["TASK_RUNNING"]),
+    ("TASK_SCHEDULED", &["TASK_RUNNING", "TASK_PENDING"]),
     (
         "TASK_RUNNING",
         &[

@@ -1,7 +1,7 @@
 //! Checks that everything finishes once the faults have stopped: no timer, queue entry or report is lost (I8, I10).
 
 use super::{HistoryIndex, Violation};
-use crate::history::{is_final, is_final_attempt};
+use crate::history::{TaskView, is_final, is_final_attempt};
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
     if index.finished_ms.is_none() {
@@ -15,9 +15,15 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
             let text = format!("WfRun {run} stays {} at {open:?} with {task:?}, {halted:?}", view.status);
             violations.push(Violation { rule: "I10", text });
         }
-        // The tasks of halted threads and the reminders of user tasks run to their end, too.
-        let is_open = |status: &str| !is_final_attempt(status);
-        let open = view.tasks.iter().find(|task| task.attempts.iter().any(|attempt| is_open(&attempt.status)));
+        // The tasks of halted threads and the reminders of user tasks run to their end, too, unless they were withdrawn.
+        // A thread whose retry is lost would stay HALTING.
+        let is_withdrawn = |task: &TaskView| {
+            let node = view.nodes.iter().find(|node| node.task.as_ref() == Some(&task.task));
+            let mut halted = view.threads.iter().filter(|thread| thread.status == "HALTED");
+            task.status == "TASK_PENDING" && halted.any(|thread| node.is_none_or(|node| node.thread == thread.number))
+        };
+        let is_open = |task: &TaskView| task.attempts.iter().any(|attempt| !is_final_attempt(&attempt.status));
+        let open = view.tasks.iter().find(|task| is_open(task) && !is_withdrawn(task));
         if let Some(task) = open.filter(|_| is_final(&view.status)) {
             let text = format!("WfRun {run} is {} with an open task {task:?}", view.status);
             violations.push(Violation { rule: "I8", text });

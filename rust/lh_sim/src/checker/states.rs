@@ -6,7 +6,7 @@ use super::{
     HistoryIndex, Violation,
     edges::{Edges, NODE_RUN, TASK_RUN, THREAD_RUN, WF_RUN, is_status, may_follow},
 };
-use crate::history::{AttemptView, NodeView, RunView, TaskView, is_final, is_final_attempt};
+use crate::history::{NodeView, RunView, TaskView, is_final, is_final_attempt};
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
     for (run, before, observation, view) in index.consecutive_views() {
@@ -126,24 +126,11 @@ fn threads(run: &str, before: &RunView, now: &RunView, is_rescued: bool, violati
 fn compare_attempts(old: &TaskView, new: &TaskView, violations: &mut Vec<Violation>) {
     for (number, before) in old.attempts.iter().enumerate() {
         let now = new.attempts.get(number);
-        let is_allowed =
-            now.is_some_and(
-                |now| {
-                    if is_final_attempt(&before.status) { now == before } else { rank(before) <= rank(now) }
-                },
-            );
+        // An open attempt may go back: a claim can be undone, and a stop withdraws it.
+        let is_allowed = now.is_some_and(|now| !is_final_attempt(&before.status) || now == before);
         if !is_allowed {
             report(violations, format!("attempt {number} of {} was {before:?} and is {now:?}", old.task));
         }
-    }
-}
-
-/// Returns the order of an attempt's status. SCHEDULED and RUNNING have the same rank because a claim may be undone.
-fn rank(attempt: &AttemptView) -> u8 {
-    match attempt.status.as_str() {
-        "TASK_PENDING" => 0,
-        "TASK_SCHEDULED" | "TASK_RUNNING" => 1,
-        _ => 2,
     }
 }
 

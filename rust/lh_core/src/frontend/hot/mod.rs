@@ -73,6 +73,7 @@ pub async fn handle(
         HotRpc::FollowWfRun => Box::pin(run_watches::follow_wf_run(frontend, caller, request)).await,
         HotRpc::GetWfRunHistory => Box::pin(correction::get_wf_run_history(frontend, caller, request)).await,
         HotRpc::GetWfRunMoment => Box::pin(correction::moment::handle(frontend, caller, request)).await,
+        HotRpc::CancelWfRun => Box::pin(correction::cancel_wf_run(frontend, caller, request)).await,
         HotRpc::RerunWfRun => Box::pin(correction::rerun_wf_run(frontend, caller, request)).await,
         HotRpc::SetVariable => Box::pin(correction::set_variable(frontend, caller, request)).await,
         HotRpc::GetPermitWait => Box::pin(limit_use::get_permit_wait(frontend, caller, request)).await,

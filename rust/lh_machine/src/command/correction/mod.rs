@@ -1,4 +1,5 @@
 //! Commands with which clients correct runs.
 
+mod cancel_wf_run;
 pub mod rerun_wf_run;
 pub mod set_variable;

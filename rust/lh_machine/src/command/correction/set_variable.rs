@@ -5,9 +5,14 @@ use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command, stop_wf_run},
     internal, key, limits,
-    missing_records::ancestor_records,
+    missing_records::family_records,
     pb::{self, LhStatus},
-    run::{Run, VariableRef, advance, edge, history::VariableWriter},
+    run::{
+        Run, VariableRef, advance,
+        control::{cancellation, corrected_inputs},
+        edge,
+        history::VariableWriter,
+    },
     state::DefinitionsOf,
     value,
 };
@@ -19,11 +24,12 @@ impl CommandBehavior for internal::SetVariable {
             .advancing(self.wf_run_id.as_ref())
     }
 
-    fn records(&self, _state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
-        ancestor_records(tenant, self.wf_run_id.as_ref())
+    fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
+        family_records(state, tenant, self.wf_run_id.as_ref())
     }
 
-    /// Writes the value and advances the run: a node may wait for a condition on the variable.
+    /// Writes the value and advances the run: a node may wait for a condition on the variable. Then the tasks that read
+    /// it get the new value.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         if !MachineVersion::from_stamp(stamp).keeps_history() {
             return Err(empty_command());
@@ -34,7 +40,8 @@ impl CommandBehavior for internal::SetVariable {
         let definitions = state.definitions.of(tenant);
         let value = state.run(&run_key).filter(is_there).map(|run| check(run, self, &definitions)).transpose()?;
         let mut run = stop_wf_run::take(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
-        let mut context = state.context_with_ancestors(tenant, &run.id(), stamp, effects);
+        let id = run.id();
+        let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
         let variable = (0, self.thread_run_number, self.name.clone());
         let writer = VariableWriter::Client(self.principal.clone());
         edge::write(&mut run, writer, variable, value.unwrap_or_default(), &mut context);
@@ -42,6 +49,9 @@ impl CommandBehavior for internal::SetVariable {
         let run = advance::advance(run, &mut context);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
+        if MachineVersion::from_stamp(stamp).corrects_inputs() {
+            corrected_inputs::correct_tree(state, stamp, (tenant, &id), (self.thread_run_number, &self.name), effects);
+        }
         Ok(Reply::Done)
     }
 }
@@ -52,6 +62,7 @@ fn check(
     request: &internal::SetVariable,
     definitions: &DefinitionsOf<'_>,
 ) -> Result<pb::VariableValue, Rejection> {
+    cancellation::require_not_cancelled(run)?;
     let status = run.wf_run.status();
     if matches!(status, LhStatus::Completed | LhStatus::Exception) {
         let text = format!(

@@ -189,7 +189,9 @@ pub fn cancel_orphaned(run: &mut Run, context: &Context<'_>) {
     };
     let is_orphaned = |thread: &&pb::ThreadRun| {
         user_task(run, NodeRunRef::current(thread)).is_some_and(is_open)
-            && (is_terminal(thread.status()) || thread.status() == LhStatus::Halted && is_halted_for_good(thread))
+            && (run.is_cancelled()
+                || is_terminal(thread.status())
+                || thread.status() == LhStatus::Halted && is_halted_for_good(thread))
     };
     let orphaned: Vec<NodeRunRef> =
         run.wf_run.thread_runs.iter().filter(is_orphaned).map(NodeRunRef::current).collect();

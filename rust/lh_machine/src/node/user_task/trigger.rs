@@ -106,7 +106,7 @@ pub fn run_action(
         Some(Action::Task(reminder)) => {
             let is_running = run.node_run(node_ref).is_some_and(|node_run| node_run.status() == LhStatus::Running);
             if let Some(node) = reminder.task.as_ref().filter(|_| is_running) {
-                start_reminder(run, node_ref, node, context);
+                start_reminder(run, node_ref, (trigger.action, node), context);
             }
         }
         Some(Action::Reassign(reassign)) if same_epoch && task.status() == UserTaskRunStatus::Assigned => {
@@ -141,7 +141,12 @@ fn reassign_to(run: &mut Run, node_ref: NodeRunRef, reassign: &UtaReassign, due_
 }
 
 /// Queues a reminder task. An invalid input or a missing TaskDef is ignored (06/U-65, U-67, 04/TW-14).
-fn start_reminder(run: &mut Run, node_ref: NodeRunRef, node: &pb::TaskNode, context: &mut Context<'_>) {
+fn start_reminder(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    (action, node): (i32, &pb::TaskNode),
+    context: &mut Context<'_>,
+) {
     let Some(task) = user_task(run, node_ref) else { return };
     let event_number = task.events.len() as i32;
     let source = TaskRunSource::UserTaskTrigger(pb::UserTaskTriggerReference {
@@ -158,7 +163,13 @@ fn start_reminder(run: &mut Run, node_ref: NodeRunRef, node: &pb::TaskNode, cont
         log(task, context.now_ms, Event::TaskExecuted(executed));
     }
     if let Some(record) = run.nodes.get_mut(&node_ref) {
-        record.reminders.push(Reminder { event_number, task_run: Some(task_run), task_state: Some(task_state) });
+        let action = context.machine_version.corrects_inputs().then_some(action);
+        record.reminders.push(Reminder {
+            event_number,
+            task_run: Some(task_run),
+            task_state: Some(task_state),
+            action,
+        });
     }
     task::schedule_attempt(run, at, context);
 }

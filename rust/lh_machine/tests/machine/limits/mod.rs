@@ -7,6 +7,7 @@ mod refusals;
 mod rescues;
 mod runs;
 mod shards;
+mod stops;
 
 use lh_machine::{
     admin::Limit,

@@ -248,10 +248,9 @@ fn compare_tasks(old: &pb::TaskRun, new: &pb::TaskRun, allowed: AllowedChanges) 
         let is_allowed = before == after
             || match before {
                 TaskPending => after == TaskScheduled,
-                TaskScheduled => after == TaskRunning,
-                TaskRunning => {
-                    !matches!(after, TaskPending | TaskScheduled) || after == TaskScheduled && allowed.unclaim
-                }
+                // A stop withdraws an attempt (04/TW-15a).
+                TaskScheduled => matches!(after, TaskRunning | TaskPending),
+                TaskRunning => !matches!(after, TaskPending | TaskScheduled) || allowed.unclaim,
                 _ => false,
             };
         assert!(is_allowed, "04/TW-3: an attempt went from {before:?} to {after:?}");

@@ -17,7 +17,13 @@ pub fn corrections(world: &World, id: &str) -> String {
     let line = |it: &admin::VariableCorrection| {
         let (before, after) = (value(it.before.as_ref()), value(it.value.as_ref()));
         let at = ms(it.time.as_ref());
-        format!("{at} {} thread={} {}: {before} -> {after}\n", it.principal, it.thread_run_number, it.name)
+        let tasks: String = it.tasks.iter().map(task).collect();
+        format!("{at} {} thread={} {}: {before} -> {after}\n{tasks}", it.principal, it.thread_run_number, it.name)
     };
     history.corrections.iter().map(line).collect()
+}
+
+fn task(task: &admin::CorrectedTask) -> String {
+    let running = if task.was_running { ", a worker has the one before" } else { "" };
+    format!("  {} from attempt {}{running}\n", task.task_def_name, task.first_attempt_number)
 }

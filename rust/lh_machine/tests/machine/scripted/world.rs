@@ -6,6 +6,7 @@
 //! `type=ERROR` `log=VALUE`, `message=TEXT` (of an exception) and `checkpoints=NUMBER` at the end, `timer ID DUE`,
 //! `timers ID DUE` (also fires all resulting timers that are due; `missed` at the end: no server ran at that time),
 //! `post ID DEF GUID [VALUE] [thread=N] [position=N]`, `stop ID THREAD`, `resume ID THREAD`, `rescue ID THREAD [skip]`,
+//! `cancel_run ID [REASON]`,
 //! `set ID THREAD VARIABLE VALUE`, `corrections ID` (the history of the run), `delete ID`; `flush` (shows the writes to the store), `restart` (a new machine on the same store), `show ID` (the
 //! run in full), `events ID` (all events of the id), `await ID [DEF]... [ignore=DEF/NUMBER]...` (the event that a
 //! caller gets at once), `threads ID` (active and queued ones), `inactive ID THREAD`. `count DEF` (waiting tasks),
@@ -163,6 +164,11 @@ impl World {
                 wf_run_id: Some(wf_run_id(words[1])),
                 thread_run_number: words[2].parse().unwrap(),
                 skip_current_node: words.get(3) == Some(&"skip"),
+            }),
+            "cancel_run" => Kind::CancelWfRun(internal::CancelWfRun {
+                wf_run_id: Some(wf_run_id(words[1])),
+                reason: long_text(&words[2..].join(" ")),
+                principal: "ann".to_owned(),
             }),
             "set" => Kind::SetVariable(internal::SetVariable {
                 wf_run_id: Some(wf_run_id(words[1])),

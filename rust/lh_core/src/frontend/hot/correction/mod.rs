@@ -1,13 +1,13 @@
-//! Handles `SetVariable`, `RerunWfRun` and `GetWfRunHistory` of `proto/admin/admin.proto`, with which clients correct
-//! runs. `moment.rs` shows a run as it was.
+//! Handles `SetVariable`, `CancelWfRun`, `RerunWfRun` and `GetWfRunHistory` of `proto/admin/admin.proto`, with which
+//! clients correct runs. `moment.rs` shows a run as it was.
 
 pub mod moment;
 
 use bytes::Bytes;
 use lh_machine::{
     Read, Reply,
-    admin::{RerunWfRunRequest, SetVariableRequest},
-    internal::{RerunWfRun, SetVariable, command},
+    admin::{CancelWfRunRequest, RerunWfRunRequest, SetVariableRequest},
+    internal::{CancelWfRun, RerunWfRun, SetVariable, command},
     pb,
 };
 use tonic::Status;
@@ -36,6 +36,19 @@ pub async fn set_variable(frontend: &Frontend, caller: &Caller, request: Bytes) 
         Reply::Done => {
             Ok(EncodedFrames::from_serialized(&frontend.read(&shard, caller, Read::Variable(variable)).await?))
         }
+        _ => Err(status::unexpected_reply()),
+    }
+}
+
+/// Handles `CancelWfRun`; returns the WfRun. Errors: those of 03/E-710.
+pub async fn cancel_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    let CancelWfRunRequest { wf_run_id, reason } = decode("CancelWfRun", request)?;
+    let root = placement::root_id(required_wf_run_id(wf_run_id.as_ref(), "wf_run_id")?);
+    let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
+    let principal = caller.identity.as_deref().unwrap_or_default().to_owned();
+    let command = CancelWfRun { wf_run_id, reason, principal };
+    match frontend.propose(&shard, caller, command::Kind::CancelWfRun(command)).await? {
+        Reply::WfRun(wf_run) => Ok(EncodedFrames::encode(wf_run.as_ref())),
         _ => Err(status::unexpected_reply()),
     }
 }

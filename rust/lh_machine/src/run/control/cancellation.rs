@@ -1,0 +1,114 @@
+//! Ends a run for good, with all runs below it: a client has cancelled it, or a limit has replaced it (03/E-710..713).
+
+use super::{open_tasks, withdrawal};
+use crate::{
+    Effects, Rejection, RejectionCode, Stamp, State,
+    internal::deadline::Kind,
+    key,
+    missing_records::descendants,
+    mutants::{self, Mutant},
+    pb::{self, LhStatus},
+    run::{Run, advance, failure, halt, is_terminal},
+    state::Context,
+};
+
+/// Name of the failure of a cancelled run. It is no error type, so the run is EXCEPTION.
+pub const CANCELLED: &str = "cancelled";
+
+/// Name of the failure of a run that a newer one has replaced.
+pub const REPLACED: &str = "replaced";
+
+/// Start of the message of a cancelled run. By it, clients tell a cancellation from a workflow's own exception with the
+/// same name.
+pub const MESSAGE_START: &str = "The WfRun was cancelled";
+
+impl Run {
+    /// Returns whether the run was cancelled or replaced, so that nothing in it begins any more.
+    pub fn is_cancelled(&self) -> bool {
+        self.history.is_cancelled
+    }
+}
+
+/// Rejects a command that would let a cancelled run continue.
+///
+/// # Errors
+/// `FAILED_PRECONDITION` if the run was cancelled or replaced.
+pub fn require_not_cancelled(run: &Run) -> Result<(), Rejection> {
+    if !run.is_cancelled() {
+        return Ok(());
+    }
+    let how = if failure_name(run) == REPLACED { REPLACED } else { CANCELLED };
+    let text = format!("WfRun {} was {how}, which is final. A rerun starts a new one.", key::path(&run.id()).join("_"));
+    Err(Rejection::new(RejectionCode::FailedPrecondition, text))
+}
+
+/// Returns the name of the failure that has ended the run; empty if there is none.
+pub fn failure_name(run: &Run) -> &str {
+    run.threads.get(&0).and_then(|thread| thread.failure.as_ref()).map_or("", |failure| &failure.failure_name)
+}
+
+/// Returns whether the run has ended so that no rescue can continue it.
+pub fn has_ended_for_good(run: &Run) -> bool {
+    matches!(run.wf_run.status(), LhStatus::Completed | LhStatus::Exception)
+}
+
+/// Ends a run with this failure, and cancels the runs below it. All of them must be in memory, with the ancestors.
+///
+/// Parents end before their children, so that none of them starts a handler for the end of a child.
+pub(crate) fn cancel_tree(
+    state: &mut State,
+    stamp: &Stamp,
+    (tenant, id): (&str, &pb::WfRunId),
+    failure: pb::Failure,
+    effects: &mut Effects,
+) {
+    let below = if mutants::is_on(Mutant::ChildOutlivesCancel) { Vec::new() } else { descendants(state, tenant, id) };
+    let message = format!("{MESSAGE_START}, because WfRun {} was {}.", key::path(id).join("_"), failure.failure_name);
+    let below = below.into_iter().map(|id| (id, failure::technical(CANCELLED, message.clone())));
+    for (id, failure) in std::iter::once((id.clone(), failure)).chain(below) {
+        let run_key = key::run(tenant, &id);
+        let is_affected = state.run(&run_key).is_some_and(can_continue);
+        let Some(mut run) = is_affected.then(|| state.take_run(&run_key)).flatten() else { continue };
+        let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
+        cancel(&mut run, failure, &mut context);
+        let run = advance::advance(run, &mut context);
+        let related_runs = context.related_runs;
+        state.put_back(run, related_runs);
+    }
+}
+
+/// Returns whether anything in the run could still begin. Tasks and handlers may outlive the end of their run (03/E-223,
+/// E-452).
+fn can_continue(run: &Run) -> bool {
+    let has_work = || run.wf_run.thread_runs.iter().any(|it| !is_terminal(it.status())) || !open_tasks(run).is_empty();
+    !run.is_cancelled() && !run.is_being_deleted() && (!has_ended_for_good(run) || has_work())
+}
+
+/// Ends thread 0 without a handler, unless the run has ended for good, and halts all other threads.
+fn cancel(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
+    run.history.is_cancelled = true;
+    if !has_ended_for_good(run) {
+        // The failure of a run in ERROR is replaced, and its retention period begins again.
+        run.deadlines.retain(|deadline| !matches!(deadline.kind, Some(Kind::Retention(_))));
+        if let Some(thread) = run.thread_mut(0) {
+            thread.set_status(LhStatus::Running);
+            thread.halt_reasons.clear();
+        }
+        if let Some(node_ref) = run.current_node_ref(0) {
+            failure::record(run, node_ref, failure.clone(), context);
+        }
+        failure::fail_thread(run, 0, failure, context);
+    }
+    let others = run.wf_run.thread_runs.iter().filter(|thread| thread.status() == LhStatus::Running);
+    for number in others.map(|thread| thread.number).collect::<Vec<_>>() {
+        halt::halt(run, number, halt::parent_halted(0));
+    }
+    run.wf_run.pending_failures.clear();
+    run.wf_run.pending_interrupts.clear();
+    run.deadlines.retain(|deadline| {
+        !matches!(deadline.kind, Some(Kind::Sleep(_) | Kind::EventTimeout(_) | Kind::UserTaskTrigger(_)))
+    });
+    for at in open_tasks(run) {
+        withdrawal::enforce(run, at, context);
+    }
+}
