@@ -1,17 +1,72 @@
-"""Runs code of the user's program, and reports its exceptions in one sentence with file and line."""
+"""Imports and runs code of the user's program, and reports its exceptions in one sentence with file and line."""
 
 from __future__ import annotations
 
+import importlib
+import importlib.util
+import sys
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from types import ModuleType
 
 import grpc
 
 from littlehorse.cli.errors import CliError
 
 _PACKAGE = Path(__file__).resolve().parents[1]
+
+
+def import_source(location: str) -> ModuleType:
+    """Imports a Python file or module. Raises CliError."""
+    path = Path(location)
+    is_file = path.suffix == ".py"
+    if is_file and not path.is_file():
+        raise CliError(f"There is no file {location}.")
+    with with_user_location(location, location if is_file else None):
+        try:
+            return _import_file(path) if is_file else _import_module(location)
+        except ImportError as error:
+            raise CliError(f"{location} cannot be imported: {error}.") from error
+
+
+def _import_module(name: str) -> ModuleType:
+    sys.path.insert(0, str(Path.cwd()))
+    return importlib.import_module(name)
+
+
+def _import_file(path: Path) -> ModuleType:
+    """Imports a file under its name in its package, if it has one, and else like a script.
+
+    Either way, it can import the modules next to it and those in the working directory.
+    """
+    file = path.resolve()
+    root, name = _place_in_package(file)
+    sys.path.insert(0, str(root))
+    sys.path += [str(file.parent), str(Path.cwd())]
+    if root != file.parent:
+        return importlib.import_module(name)
+    spec = importlib.util.spec_from_file_location(path.stem, path)
+    if spec is None or spec.loader is None:
+        raise CliError(f"{path} cannot be imported.")
+    module = importlib.util.module_from_spec(spec)
+    sys.modules[path.stem] = module
+    spec.loader.exec_module(module)
+    return module
+
+
+def _place_in_package(file: Path) -> tuple[Path, str]:
+    """Returns the folder from which a file is imported, and the name of its module."""
+    root, parts = file.parent, [] if file.stem == "__init__" else [file.stem]
+    while (root / "__init__.py").is_file() and root.name.isidentifier():
+        root, parts = root.parent, [root.name, *parts]
+    if root == file.parent or "." in file.stem:
+        return file.parent, file.stem
+    loaded = sys.modules.get(parts[0])
+    if loaded is not None and str(root / parts[0]) not in getattr(loaded, "__path__", ()):
+        return file.parent, file.stem  # a library has the name of the package
+    return root, ".".join(parts)
 
 
 @contextmanager

@@ -7,13 +7,9 @@ The TaskDef `charge-card` that a workflow uses is registered from the function `
 from __future__ import annotations
 
 import argparse
-import importlib
-import importlib.util
 import inspect
 import logging
-import sys
 from collections.abc import Callable
-from pathlib import Path
 from types import ModuleType
 from typing import Any
 
@@ -22,7 +18,7 @@ from littlehorse.cli.commands.run import required_inputs
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import find
-from littlehorse.cli.user_code import with_user_location
+from littlehorse.cli.user_code import import_source, with_user_location
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, TaskDefId, WfSpec, WfSpecIdList
 
 # Usual names of a function that creates a workflow.
@@ -99,35 +95,6 @@ def workflows_in(module: ModuleType, source: str) -> list[Any]:
         return found
     functions = [function for name in WORKFLOW_FUNCTIONS if callable(function := getattr(module, name, None))]
     return [_as_workflow(function, source, module) for function in functions]
-
-
-def import_source(location: str) -> ModuleType:
-    """Imports a Python file or module. Raises CliError."""
-    path = Path(location)
-    is_file = path.suffix == ".py"
-    if is_file and not path.is_file():
-        raise CliError(f"There is no file {location}.")
-    with with_user_location(location, location if is_file else None):
-        try:
-            return _import_file(path) if is_file else _import_module(location)
-        except ImportError as error:
-            raise CliError(f"{location} cannot be imported: {error}.") from error
-
-
-def _import_module(name: str) -> ModuleType:
-    sys.path.insert(0, str(Path.cwd()))
-    return importlib.import_module(name)
-
-
-def _import_file(path: Path) -> ModuleType:
-    sys.path.insert(0, str(path.resolve().parent))
-    spec = importlib.util.spec_from_file_location(path.stem, path)
-    if spec is None or spec.loader is None:
-        raise CliError(f"{path} cannot be imported.")
-    module = importlib.util.module_from_spec(spec)
-    sys.modules[path.stem] = module
-    spec.loader.exec_module(module)
-    return module
 
 
 def _as_workflow(value: Any, source: str, module: ModuleType) -> Any:

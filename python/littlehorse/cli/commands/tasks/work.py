@@ -6,30 +6,41 @@ import argparse
 import asyncio
 import logging
 import signal
+import sys
+import threading
 from collections.abc import Callable
+from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.deploy import (
     compile_workflow,
-    import_source,
     static_task_defs,
     task_function,
     workflows_in,
 )
+from littlehorse.cli.commands.tasks.reload import Reloader
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.terminal import one_line
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.user_code import with_user_location
+from littlehorse.cli.user_code import import_source, with_user_location
+
+if TYPE_CHECKING:
+    from littlehorse.worker import Workers
 
 Functions = dict[str, Callable[..., Any]]
+
+_LOG_FORMAT = "%(asctime)s %(levelname)s %(message)s"
+# A program that starts `lh` may forward the Ctrl-C that the terminal has sent to both. That is no second signal.
+_SAME_SIGNAL_SECONDS = 1
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh work`."""
     parser.description = (
         "Run workers for the functions in TASKS of a Python file or module, or for those that its workflows use. "
-        "Ctrl-C or SIGTERM ends them after their present tasks."
+        "Ctrl-C or SIGTERM ends them after their present tasks, and a second signal at once."
     )
     parser.add_argument("source", metavar="FILE.py|MODULE", help="a file or module with the functions of tasks")
     parser.add_argument("--only", action="append", default=[], metavar="TASKDEF", help="only this task; repeatable")
@@ -48,45 +59,138 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="SECONDS",
         help="time for running tasks to finish at the end; others are returned to the server (default: 7)",
     )
+    parser.add_argument(
+        "--in-processes",
+        action="append",
+        default=[],
+        metavar="TASKDEF",
+        help="run this function in separate processes, because it computes for long; repeatable",
+    )
+    parser.add_argument("--reload", action="store_true", help="restart when a Python file changes; for development")
 
 
 def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Runs the workers until a signal ends them."""
+    reloader = Reloader(arguments.source) if arguments.reload else None
+    try:
+        workers, names = _load_workers(connection, arguments)
+        greeting = f"Working on {names} for the server at {connection.settings.address}. Ctrl-C ends it."
+        must_restart = asyncio.run(_work(workers, greeting, reloader))
+    except CliError as error:
+        if reloader is None or not _exists(arguments.source):
+            raise
+        print(f"lh: {one_line(str(error))}\nWaiting for a change. Ctrl-C ends it.", file=sys.stderr, flush=True)
+        reloader.add_files_of(error)
+        must_restart = reloader.wait_for_change(threading.Event()) is not None
+    if reloader is not None and must_restart:
+        reloader.restart()
+    return CommandResult({}, [], "The workers have ended.")
+
+
+def _exists(source: str) -> bool:
+    """Returns False for the name of a missing file, which is a mistake in the command line rather than in the code."""
+    return not source.endswith(".py") or Path(source).is_file()
+
+
+def _load_workers(connection: Connection, arguments: argparse.Namespace) -> tuple[Workers, str]:
+    """Imports the user's code; returns its workers and their names. Raises CliError."""
     from littlehorse.cli.access.command_config import CommandConfig
     from littlehorse.worker import Workers
 
+    _reset_logging()
     module = import_source(arguments.source)
     functions = _functions(module, arguments.source)
     if unknown := sorted(set(arguments.only) - functions.keys()):
         raise CliError(f"{arguments.source} has no task {', '.join(unknown)}; it has {', '.join(sorted(functions))}.")
     chosen = {name: function for name, function in functions.items() if not arguments.only or name in arguments.only}
+    names = ", ".join(sorted(chosen))
     limits: dict[str, int] = {}
     for name, limit in sorted(arguments.concurrency):  # a limit for all comes first
         if name and name not in chosen:
-            raise CliError(f"--concurrency names {name}, but this command works on {', '.join(sorted(chosen))}.")
+            raise CliError(f"--concurrency names {name}, but this command works on {names}.")
         limits |= {name: limit} if name else dict.fromkeys(chosen, limit)
-    # People want to see what their workers do, unlike the warnings of other commands.
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s", force=True)
+    if unknown := sorted(set(arguments.in_processes) - chosen.keys()):
+        raise CliError(f"--in-processes names {', '.join(unknown)}, but this command works on {names}.")
     with with_user_location(arguments.source, module.__file__):
-        workers = Workers(chosen, CommandConfig(connection.settings), drain_seconds=arguments.drain, concurrency=limits)
-    asyncio.run(_work(workers, ", ".join(sorted(chosen)), connection.settings.address))
-    return CommandResult({}, [], "The workers have ended.")
+        workers = Workers(
+            chosen,
+            CommandConfig(connection.settings),
+            in_processes=arguments.in_processes,
+            drain_seconds=arguments.drain,
+            concurrency=limits,
+            hooks=getattr(module, "TASK_HOOKS", ()),
+        )
+    _complete_logging()
+    return workers, names
 
 
-async def _work(workers: Any, names: str, address: str) -> None:
-    """Runs the workers. Raises the error of a worker that can never work."""
-    loop, ended = asyncio.get_running_loop(), asyncio.Event()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, ended.set)
+def _reset_logging() -> None:
+    """Removes the configuration of `lh`, which would disable a `logging.basicConfig` in the user's code."""
+    logging.basicConfig(level=logging.WARNING, handlers=[], force=True)
+
+
+def _complete_logging() -> None:
+    """Keeps the handlers and levels that the user's code has set, and shows the log unless it has its own output."""
+    root = logging.getLogger()
+    if not root.handlers and root.level == logging.WARNING:
+        root.setLevel(logging.INFO)  # people want to see what their workers do
+    if all(isinstance(handler, logging.FileHandler | logging.NullHandler) for handler in root.handlers):
+        terminal = logging.StreamHandler()
+        terminal.setFormatter(logging.Formatter(_LOG_FORMAT))
+        root.addHandler(terminal)
+
+
+async def _work(workers: Workers, greeting: str, reloader: Reloader | None) -> bool:
+    """Runs the workers; returns whether a changed file has ended them. Raises the error of one that can never work."""
+    from littlehorse.exceptions import TaskSchemaMismatchException
+
+    is_signalled, has_ended = _handle_stop_signals(), threading.Event()
+    ends: list[asyncio.Task[object]] = [asyncio.create_task(is_signalled.wait())]
+    if reloader is not None:
+        ends.append(asyncio.create_task(_wait_for_change(reloader, has_ended)))
     async with workers:
-        waiting = asyncio.create_task(ended.wait())
         ready = asyncio.create_task(workers.ready())
-        await asyncio.wait([waiting, ready], return_when=asyncio.FIRST_COMPLETED)
-        if ready.done():
-            ready.result()
-            print(f"Working on {names} for the server at {address}. Ctrl-C ends it.", flush=True)
-        ready.cancel()
-        await waiting
+        try:
+            await asyncio.wait([ready, *ends], return_when=asyncio.FIRST_COMPLETED)
+            if ready.done():
+                ready.result()
+                print(greeting, flush=True)
+            done, _ = await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            done.pop().result()
+        except TaskSchemaMismatchException as error:
+            raise CliError(" ".join([f"{error}.", *getattr(error, "__notes__", ())])) from error
+        finally:
+            ready.cancel()
+            has_ended.set()
+    return not is_signalled.is_set()
+
+
+async def _wait_for_change(reloader: Reloader, has_ended: threading.Event) -> None:
+    """Returns when a file has changed, or `has_ended` is set."""
+    path = await asyncio.to_thread(reloader.wait_for_change, has_ended)
+    if path is not None:
+        print(f"{path} has changed. Restarting after the present tasks.", flush=True)
+
+
+def _handle_stop_signals() -> asyncio.Event:
+    """Returns an event that the first SIGTERM or SIGINT sets. A second signal ends the process."""
+    from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
+
+    loop, is_signalled = asyncio.get_running_loop(), asyncio.Event()
+
+    def on_signal() -> None:
+        is_signalled.set()
+        loop.call_later(_SAME_SIGNAL_SECONDS, restore_defaults)
+
+    def restore_defaults() -> None:
+        for number in STOP_SIGNALS:
+            loop.remove_signal_handler(number)
+            signal.signal(number, signal.SIG_DFL)  # a KeyboardInterrupt would still wait for the threads of tasks
+
+    for number in STOP_SIGNALS:
+        loop.add_signal_handler(number, on_signal)
+    isolate_forks(always=True)
+    return is_signalled
 
 
 def _functions(module: ModuleType, source: str) -> Functions:

@@ -1,0 +1,106 @@
+"""Restarts `lh work --reload` when the user's code changes.
+
+The process replaces itself, so it keeps its id and its terminal, and no supervisor has to forward signals.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import importlib.util
+import inspect
+import logging
+import os
+import site
+import sys
+import sysconfig
+import threading
+import time
+import traceback
+from pathlib import Path
+from typing import NoReturn
+
+import littlehorse
+
+POLL_SECONDS = 0.3
+"""Interval of the checks for changed files."""
+
+_FileState = tuple[int, int]
+"""Time of the last change in ns, which tools that copy or move files cannot preserve, and size."""
+
+
+class Reloader:
+    """Watches the Python files in the folders of the user's modules. Must be created before they are imported."""
+
+    def __init__(self, source: str) -> None:
+        self._started_ns = time.time_ns()
+        # The user's code may change both.
+        self._directory, self._environment = Path.cwd(), dict(os.environ)
+        installed = [*site.getsitepackages(), site.getusersitepackages(), sysconfig.get_path("stdlib")]
+        self._libraries = [Path(folder).resolve() for folder in (*installed, *littlehorse.__path__)]
+        self._known_modules: set[str] = set()
+        self._folders: dict[Path, dict[Path, _FileState] | None] = {}
+        self._changed: set[Path] = set()
+        self._add_file(source if source.endswith(".py") else source.replace(".", os.sep) + ".py")
+
+    def add_files_of(self, error: BaseException | None) -> None:
+        """Watches the files that an error has passed: a module whose import fails is not among the imported ones."""
+        while error is not None:
+            for frame in traceback.extract_tb(error.__traceback__):
+                self._add_file(frame.filename)
+            self._add_file(getattr(error, "filename" if isinstance(error, SyntaxError) else "path", None))
+            error = error.__cause__
+
+    def wait_for_change(self, ended: threading.Event) -> Path | None:
+        """Returns a file that was changed, added or removed; None as soon as `ended` is set."""
+        while not ended.wait(POLL_SECONDS):
+            if self._scan():
+                # Editors write a file in several steps, and tools write many files.
+                while not ended.wait(POLL_SECONDS) and self._scan():
+                    pass
+                return None if ended.is_set() else min(self._changed)
+        return None
+
+    def restart(self) -> NoReturn:
+        """Replaces this process by a new one with the same command line."""
+        self._scan()
+        for path in self._changed:  # Python takes compiled code for current if size and second of its source match
+            with contextlib.suppress(OSError):
+                os.unlink(importlib.util.cache_from_source(str(path)))
+        logging.shutdown()
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os.chdir(self._directory)
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], self._environment)
+
+    def _add_file(self, file: object) -> None:
+        if not isinstance(file, str) or not file.endswith(".py"):
+            return
+        folder = (self._directory / file).resolve().parent
+        if not any(folder.is_relative_to(library) for library in self._libraries):
+            self._folders.setdefault(folder, None)
+
+    def _scan(self) -> bool:
+        """Returns whether files have changed since the last scan, or in a new folder since the start."""
+        modules = sys.modules.copy()  # tasks may import more
+        for name in modules.keys() - self._known_modules:
+            self._add_file(inspect.getattr_static(modules[name], "__file__", None))  # `getattr` loads lazy modules
+        self._known_modules = set(modules)
+        changed: set[Path] = set()
+        for folder, before in self._folders.items():
+            now = self._folders[folder] = _file_states(folder)
+            if before is None:
+                changed |= {path for path, state in now.items() if self._started_ns <= state[0] <= time.time_ns()}
+            else:
+                changed |= {path for path, _ in now.items() ^ before.items()}
+        self._changed |= changed
+        return bool(changed)
+
+
+def _file_states(folder: Path) -> dict[Path, _FileState]:
+    """Returns the states of the Python files in a folder, without the hidden ones of editors."""
+    states = {}
+    for path in folder.glob("[!.]*.py"):
+        with contextlib.suppress(OSError):  # it has just been removed
+            status = path.stat()
+            states[path] = status.st_ctime_ns, status.st_size
+    return states
