@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel run test ready test-rust test-python test-wire verify fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants kill-walk kill-soak limit-soak cluster-soak cluster-flood growth-soak backups status clean
+.PHONY: help build release release-pgo wheel run test ready test-rust test-python test-wire verify fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -96,6 +96,9 @@ kill-soak: build $(STAMPS)/checker ## kill -9 under load many times, then check 
 
 limit-soak: build ## kill servers and workers, and count how many limited tasks run at a time (LIMIT_ARGS="--kills 100 --seed 1")
 	$(PY) -m tests.limits.soak $(LIMIT_ARGS)
+
+worker-soak: build ## signal, block and pause workers and their server, and look for attempts that overlap or end twice (WORKER_ARGS="--faults 200 --seed 1")
+	$(PY) -m tests.sdk.worker.soak $(WORKER_ARGS)
 
 cluster-soak: build $(STAMPS)/checker ## three servers that are killed, restarted and replaced under load (CLUSTER_ARGS="--kills 100 --seed 1")
 	$(PY) -m tests.cluster $(CLUSTER_ARGS)
