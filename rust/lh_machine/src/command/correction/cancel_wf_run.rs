@@ -43,7 +43,7 @@ impl CommandBehavior for internal::CancelWfRun {
             return Err(refused(format!("WfRun {id_text} cannot be cancelled: it has ended, and is {status}.")));
         }
         cancellation::cancel_tree(state, stamp, (tenant, id), failure::technical(CANCELLED, message(self)), effects);
-        let wf_run = state.run(&run_key).map(public_wf_run);
+        let wf_run = state.run(&run_key).map(|run| public_wf_run(run, MachineVersion::from_stamp(stamp)));
         Ok(Reply::WfRun(Box::new(wf_run.unwrap_or_default())))
     }
 }
