@@ -22,6 +22,7 @@ import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
+from littlehorse.logs import Log
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
     from littlehorse.admin.admin_pb2 import WatchTaskAttemptRequest, WatchTaskAttemptResponse
 
 Work = asyncio.Task[None]
+
+_log = Log("worker.connection", former="LHConnection")
 
 _WATCHES_PER_CHANNEL = 500
 """A server accepts a thousand calls on a connection. A call that waited for another would look like a lost server."""
@@ -67,6 +70,8 @@ class AttemptWatch:
         self._seen: set[Work] = set()
         self._watches: dict[Work, asyncio.Task[None]] = {}
         self._is_supported = True
+        # False while no call has ever reached a server, as behind a proxy for the contract alone; None at first.
+        self._is_reachable: bool | None = None
         self._timeouts: deque[float] = deque(maxlen=_TIMEOUTS_KEPT)
         self._shortest_timeout = math.inf
 
@@ -96,10 +101,16 @@ class AttemptWatch:
 
     async def confirm(self, attempt: RunningAttempt) -> None:
         """See `RunningAttempt.confirm`."""
-        while self._is_supported and attempt.cancellation is None:
-            await self._update(attempt, f"{self._channel} 0", wait_ms=0)
-            if not attempt.is_overdue():
-                break
+        try:
+            async with asyncio.timeout(None if self._is_reachable else settings.WATCH_RESPONSE_SECONDS):
+                while self._is_supported and self._is_reachable is not False and attempt.cancellation is None:
+                    await self._update(attempt, f"{self._channel} 0", wait_ms=0)
+                    if not attempt.is_overdue():
+                        break
+        except TimeoutError:
+            if self._is_reachable is None:
+                self._is_reachable = False
+                _log.about(attempt.task).warning("%s does not confirm attempts, so they begin without it", self._server)
         await asyncio.sleep(0)  # raises if the response has cancelled the current task
 
     def close(self) -> None:
@@ -158,9 +169,13 @@ class AttemptWatch:
                 if error.code() not in UNREACHABLE_CODES:
                     self._on_refusal(attempt, error.code())
                     return False
+            except Exception:  # the channels of a program's own configuration may raise anything; tasks must still run
+                _log.about(task).exception("its lease cannot be requested")
+                self._on_refusal(attempt, grpc.StatusCode.UNIMPLEMENTED)
+                return False
             await asyncio.sleep(delay)
             delay = min(delay * 2, settings.WATCH_RETRY_MAX_SECONDS)
-        remaining = response.remaining_ms / 1000
+        self._is_reachable, remaining = True, response.remaining_ms / 1000
         if response.state == WatchTaskAttemptResponse.STOPPED:
             attempt.cancel(Cancellation.STOPPED)
         if response.state == WatchTaskAttemptResponse.ENDED or remaining <= settings.LEASE_MARGIN_SECONDS:

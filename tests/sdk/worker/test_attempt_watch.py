@@ -190,6 +190,22 @@ def test_nothing_is_cancelled_without_information(bench: Bench, code: grpc.Statu
     asyncio.run(scenario())
 
 
+@pytest.mark.parametrize("answer", [failing(grpc.StatusCode.UNAVAILABLE), lambda: 1 / 0])
+def test_tasks_begin_if_leases_never_arrive(bench: Bench, answer: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    """04/TW-54b: a proxy, or the channel of a program's own configuration, may pass the contract alone."""
+    monkeypatch.setattr(littlehorse.worker, "WATCH_RESPONSE_SECONDS", 0.02)
+
+    async def scenario() -> None:
+        bench.answer = answer
+        for _ in range(2):
+            async with bench.attempt(poll_age=5, task_age=5) as running, asyncio.timeout(TIMEOUT_SECONDS):
+                await running.confirm()
+                running.begin()
+            monkeypatch.setattr(littlehorse.worker, "WATCH_RESPONSE_SECONDS", 2 * TIMEOUT_SECONDS)
+
+    asyncio.run(scenario())
+
+
 @pytest.mark.parametrize(
     ("poll_age", "task_age", "is_late"),
     [(0, 0, False), (600, 0.1, False), (0.1, 600, False), (5, 5, True), (5, -5, True)],

@@ -17,6 +17,7 @@ import signal
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures.process import BrokenProcessPool
 from typing import Any
@@ -107,8 +108,9 @@ class ProcessPool:
     """Up to one process per processor. They start on demand, and one that has ended is replaced."""
 
     def __init__(self) -> None:
-        self._free = threading.Semaphore(os.cpu_count() or 1)
         self._lock = threading.Lock()
+        self._free = os.cpu_count() or 1
+        self._waiting: deque[threading.Event] = deque()
         self._idle: list[_Process] = []
         self._busy: set[_Process] = set()
         # Linux kills a process of the pool when the thread that started it ends, so one lasting thread starts them all.
@@ -145,13 +147,26 @@ class ProcessPool:
         return result
 
     def _wait_for_turn(self, attempt: RunningAttempt) -> bool:
-        """Acquires the right to use a process. Returns whether all were busy."""
-        if self._free.acquire(blocking=False):
-            return False
-        while not self._free.acquire(timeout=_CHECK_SECONDS):
-            if attempt.must_stop():
-                raise AttemptCancelled
+        """Acquires the right to use a process, in the order of arrival. Returns whether all were busy."""
+        with self._lock:
+            if self._free:
+                self._free -= 1
+                return False
+            turn = threading.Event()
+            self._waiting.append(turn)
+        while not turn.wait(_CHECK_SECONDS):
+            with self._lock:
+                if not turn.is_set() and attempt.must_stop():
+                    self._waiting.remove(turn)
+                    raise AttemptCancelled
         return True
+
+    def _end_turn(self) -> None:
+        with self._lock:
+            if self._waiting:
+                self._waiting.popleft().set()
+            else:
+                self._free += 1
 
     @contextlib.contextmanager
     def _use_process(self, attempt: RunningAttempt) -> Iterator[_Process]:
@@ -169,7 +184,7 @@ class ProcessPool:
                 if not is_kept:
                     process.close()
         finally:
-            self._free.release()
+            self._end_turn()
 
     def _take(self, attempt: RunningAttempt) -> _Process:
         with self._lock:
