@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import shlex
 import socket
 import subprocess
@@ -144,3 +145,11 @@ def real_lh(address: str, lh: Callable[[str], Result], monkeypatch: pytest.Monke
     monkeypatch.setenv("LHC_API_PORT", port)
     monkeypatch.delenv("LHC_TENANT_ID", raising=False)
     return lh
+
+
+@pytest.fixture(autouse=True)
+def restored_log_level() -> Iterator[None]:
+    """`lh` configures the logging of its process, which would hide warnings from later tests."""
+    level = logging.getLogger().level
+    yield
+    logging.getLogger().setLevel(level)
