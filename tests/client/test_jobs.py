@@ -7,7 +7,7 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any
+from typing import Annotated, Any
 
 import pytest
 from pydantic import BaseModel
@@ -15,9 +15,9 @@ from pydantic import BaseModel
 from littlehorse.client import AsyncClient, Client, Conflict, Limit, Run, RunFailed
 from littlehorse.client.job_workflow import EXACT_BRANCHES_MAX
 from littlehorse.config import LHConfig
-from littlehorse.model import ListTaskRunsRequest, ScheduleWfRequest, SearchWfSpecRequest, VariableValue
+from littlehorse.model import ListTaskRunsRequest, ScheduleWfRequest, SearchWfSpecRequest, TaskDefId, VariableValue
 from littlehorse.testing import Server, async_until
-from littlehorse.worker import Workers, task_definition
+from littlehorse.worker import LHType, Workers, task_definition
 from littlehorse.workflow import Workflow
 from tests.client.loop import with_client
 from tests.sdk.random_types import is_same, sample
@@ -290,3 +290,39 @@ async def test_a_validation_error_names_its_fields(client: AsyncClient) -> None:
             text = await run.explain()
             assert all(part in text for part in ("table", "Field required", "rows", "valid integer")), text
             assert not any(part in text for part in ("\n", "https://")), text
+
+
+@with_client
+async def test_the_failure_of_a_task_group_names_its_members(client: AsyncClient) -> None:
+    """04/TW-57a: the group cancels the function, which is no cancellation of the attempt."""
+
+    async def pay() -> None:
+        raise ValueError("no card")
+
+    async def pay_all() -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(pay())
+
+    async with Workers({"pay-all": pay_all}):
+        with pytest.raises(RunFailed, match=r"ExceptionGroup: .* ValueError: no card"):
+            await (await client.run_task(pay_all)).result(timeout=30)
+
+
+@with_client
+async def test_masked_values_of_a_job_are_not_shown(client: AsyncClient) -> None:
+    """09/PY-61: neither the input, its default and the result, nor an error that would quote them."""
+
+    async def issue(
+        card: Annotated[Export, LHType("card", masked=True)],
+        pin: Annotated[str, LHType("pin", masked=True)] = "secret-1",
+    ) -> Annotated[str, LHType("code", masked=True)]:
+        return "secret-2"
+
+    async with Workers({"issue": issue}):
+        good = await client.run_task(issue, Export(table="secret-3", rows=1), retries=1)
+        bad = await client.run_task(issue, {"table": "a", "rows": "secret-4"})
+        assert (await good.result(timeout=30), await bad.wait(30)) == ("*****", "ERROR")
+        assert "The masked input card cannot be converted" in await bad.explain()
+        with LHConfig() as config:
+            definition = config.stub().GetTaskDef(TaskDefId(name="issue"))
+        assert "secret-" not in f"{await good.story()} {await bad.story()} {definition}"

@@ -82,9 +82,11 @@ async def _execute(
         return _failure(scheduled_task, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     except GeneratorExit:
         raise
-    except BaseException:  # all exceptions of the function fail the attempt, unless it was interrupted
+    except BaseException as error:  # all exceptions of the function fail the attempt, unless it was interrupted
         current = asyncio.current_task()
-        if attempt.is_interrupted or (current is not None and current.cancelling()):
+        # Before Python 3.13, a TaskGroup whose member fails leaves its task marked as cancelling.
+        is_cancelled = current is not None and current.cancelling() and not isinstance(error, BaseExceptionGroup)
+        if attempt.is_interrupted or is_cancelled:
             raise
         return _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR)
 
