@@ -7,9 +7,9 @@ import grpc
 import pytest
 
 from littlehorse import create_task_def, create_workflow_spec
-from littlehorse.client import AsyncClient, AsyncRun
+from littlehorse.client import AsyncClient, AsyncRun, Client, InvalidRequest
 from littlehorse.config import LHConfig
-from littlehorse.model import ListTaskRunsRequest, TaskDefId
+from littlehorse.model import DeleteTaskDefRequest, DeleteWfSpecRequest, ListTaskRunsRequest, TaskDefId, WfSpecId
 from littlehorse.testing import async_until
 from littlehorse.worker import LHType, Workers, task_definition
 from littlehorse.workflow import Workflow, WorkflowThread
@@ -119,3 +119,20 @@ def test_other_changes_are_refused() -> None:
         for function in (required, first, secret):
             with pytest.raises(grpc.RpcError, match="can only gain parameters at the end that have a default"):
                 create_task_def(function, "render", config)
+
+
+def test_jobs_of_a_deleted_task_def_keep_their_types() -> None:
+    """02/V-6: the error says how to use the name with other types."""
+
+    async def numbered(name: int) -> str:
+        raise NotImplementedError
+
+    with LHConfig() as config, Client() as client:
+        create_task_def(old, "render", config)
+        client.run_task("render", "a")
+        config.stub().DeleteTaskDef(DeleteTaskDefRequest(id=TaskDefId(name="render")))
+        create_task_def(numbered, "render", config)
+        with pytest.raises(InvalidRequest, match="lh delete wf-spec task-render VERSION"):
+            client.run_task("render", 1, retries=1)
+        config.stub().DeleteWfSpec(DeleteWfSpecRequest(id=WfSpecId(name="task-render")))
+        assert client.run_task("render", 1, retries=1).is_new

@@ -28,6 +28,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.story.run_data import Call
+from littlehorse.worker.task_registration import TaskDefDiffers
 from littlehorse.workflow.thread import WorkflowThread
 from littlehorse.workflow.variables import WfRunVariable
 from littlehorse.workflow.workflow import Workflow
@@ -143,6 +144,12 @@ def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobW
         try:
             candidates = [JobWorkflow(task_def, call("PutWfSpec", wanted))]
         except grpc.RpcError as error:
+            if "frozen Variable" in (error.details() or ""):  # 02/V-6
+                raise TaskDefDiffers(
+                    error,
+                    f"Earlier jobs of {task_def.id.name} had inputs of other types ({error.details()}). Give the task "
+                    f"a new name, or delete each version of their workflow: lh delete wf-spec {name} VERSION",
+                ) from error
             if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
                 raise
             # A caller that may only start runs needs a version that another one has registered, in any release.

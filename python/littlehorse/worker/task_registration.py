@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 class TaskDefDiffers(grpc.RpcError, grpc.Call):
-    """The server's ALREADY_EXISTS error, with details that describe the differences."""
+    """The server's refusal of a changed signature, with details that describe the differences."""
 
     def __init__(self, refusal: Any, explanation: str) -> None:
         super().__init__(explanation)
