@@ -183,8 +183,39 @@ def test_a_run_is_stopped_resumed_and_deleted(client: Client, real_lh: Lh) -> No
     assert stopped.endswith(f"\n\nIt had ended already. Next: lh describe wf-run {name}\n")
     assert done(real_lh(f"delete wf-run {name}")) == f"Deleted {name}\n"
     check_refused(real_lh(f"get wf-run {name}"), "NOT_FOUND")
-    for command in ("stop", "resume", "rescue"):
+    for command in ("stop", "resume", "cancel", "rescue"):
         check_refused(real_lh(f"{command} {name}"), "NOT_FOUND")
+
+
+def test_a_run_is_corrected_and_cancelled(client: Client, real_lh: Lh) -> None:
+    """03/E-710, E-752: each command says what has become of the task."""
+    task = client.register("weigh", weigh)
+    run = client.start(
+        client.deploy("weighs", lambda thread: thread.execute(task, thread.declare_str("item")) and None)
+    )
+    name = run.id.id
+    assert f"task {task} is withdrawn until the run is resumed" in done(real_lh(f"stop {name}"))
+    assert f"Attempt 0 of {task} gets the new item\nNext: lh resume" in done(real_lh(f"set variable {name} item tea"))
+    assert "TASK_PENDING  (withdrawn)" in done(real_lh(f"describe wf-run {name}"))
+    done(real_lh(f"resume {name}"))
+    assert client.take(task).variables[0].value.str == "tea"
+    late = f"Attempt 0 of {task} was already with a worker, and kept the old item"
+    assert late in done(real_lh(f"set variable {name} item rice"))
+    assert f": mistake; a worker still has {task}" in done(real_lh(f"cancel {name} --reason mistake"))
+    described = done(real_lh(f"describe wf-run {name}"))
+    assert "Reason   it was cancelled at " in described
+    assert late in described
+    check_refused(real_lh(f"rescue {name}"), "FAILED_PRECONDITION")
+
+
+def test_a_stop_says_that_child_runs_continue(client: Client, real_lh: Lh) -> None:
+    """03/E-483."""
+    child = client.deploy("sleeps", lambda thread: thread.sleep(100_000))
+    run = client.start(
+        client.deploy("parent", lambda thread: thread.wait_for_child_wf(thread.run_wf(child, {})) and None)
+    )
+    assert "Its child runs are not stopped" in done(real_lh(f"stop {run.id.id}"))
+    assert f"{run.id.id}_" in done(real_lh(f"search wf-run --parent {run.id.id}"))
 
 
 def test_a_stopped_run_halts_when_its_task_has_ended(client: Client, real_lh: Lh) -> None:

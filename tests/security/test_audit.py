@@ -13,7 +13,7 @@ import grpc
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.admin.admin_pb2 import EraseWfRunsRequest, SetVariableRequest
+from littlehorse.admin.admin_pb2 import CancelWfRunRequest, EraseWfRunsRequest, SetVariableRequest
 from littlehorse.model import (
     DeletePrincipalRequest,
     PollTaskRequest,
@@ -102,6 +102,14 @@ def test_corrections_are_logged(callers: Callers, file: Path) -> None:
     assert callers.code(ADMIN, "lhadmin.Admin/SetVariable", request=request) == "NOT_FOUND"
     line = wait_for_line(file, lambda line: line["rpc"] == "SetVariable", "the correction is reported")
     assert (line["principal"], line["request"]) == (ADMIN, {"wf_run_id": {"id": "order-1"}, "name": "card"})
+
+
+def test_cancellations_are_logged(callers: Callers, file: Path) -> None:
+    """03/E-710: with the run, but not with the reason, which may name a person."""
+    request = CancelWfRunRequest(wf_run_id=WfRunId(id="order-1"), reason="canary")
+    assert callers.code(ADMIN, "lhadmin.Admin/CancelWfRun", request=request) == "NOT_FOUND"
+    line = wait_for_line(file, lambda line: line["rpc"] == "CancelWfRun", "the cancellation is reported")
+    assert (line["principal"], line["request"]) == (ADMIN, {"wf_run_id": {"id": "order-1"}})
 
 
 def test_refused_calls_are_logged(callers: Callers, provider: Provider, file: Path) -> None:

@@ -50,6 +50,7 @@ COMMANDS = (
         "stop", "stop a WfRun, or one of its threads with the child threads", "control", "add_thread_arguments", "stop"
     ),
     Command("resume", "let a stopped WfRun continue", "control", "add_thread_arguments", "resume"),
+    Command("cancel", "end a WfRun for good, with its child runs", "control", "add_cancel_arguments", "cancel"),
     Command(
         "rescue",
         "run the failed node of a thread again, or continue after it",
@@ -60,7 +61,9 @@ COMMANDS = (
     Command("rerun", "run a WfRun again from one of its steps", "runs.correction", "add_rerun_arguments", "rerun"),
     Command("diff", "say what differs between two WfRuns, or two moments of an archive", "runs.diff", function="diff"),
     Command("set", "correct a variable of a WfRun", "runs.correction", "add_set_arguments"),
-    Command("repair", "rescue, resume, stop or delete many WfRuns: one first, then the others", "many_runs.repair"),
+    Command(
+        "repair", "rescue, resume, stop, cancel or delete many WfRuns: one first, then the others", "many_runs.repair"
+    ),
     Command(
         "migrate",
         "move running WfRuns to another version: one first, then the others",

@@ -57,7 +57,8 @@ class RunFailed(ClientError):
     """The run ended with a failure.
 
     `status` is ERROR for a technical failure, EXCEPTION for a business exception. `name` is what handlers match, e.g.
-    `out-of-stock` or `TASK_FAILURE`; `content` is the content of the exception.
+    `out-of-stock` or `TASK_FAILURE`; `content` is the content of the exception. A run that was cancelled or replaced
+    is EXCEPTION, with the name `cancelled` or `replaced`.
     """
 
     def __init__(self, message: str, status: str, name: str, content: Any) -> None:

@@ -67,6 +67,8 @@ def row_of(client: ServerClient, data: RunData) -> dict[str, Any]:
 
 def wait_reason_rows(story: Story) -> list[dict[str, Any]]:
     """Returns what a run waits for, or the failure that ended it."""
+    if story.cancellation is not None:
+        return [_wait_reason(wait) | {"kind": story.cancellation.name} for wait in wait_reasons(story)]
     if story.status in ("ERROR", "EXCEPTION"):
         failure = _failure(story)
         return [] if failure is None else [failure]

@@ -12,6 +12,7 @@ from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.admin.admin_pb2 import (
     AcknowledgeCauseRequest,
+    CancelWfRunRequest,
     ChangeRepairRequest,
     CreateRepairRequest,
     DeleteNotificationChannelRequest,
@@ -53,6 +54,7 @@ RPCS = (
 # The same for administrative RPCs, with their requests.
 ADMIN_RPCS = {
     "AcknowledgeCause": AcknowledgeCauseRequest,
+    "CancelWfRun": CancelWfRunRequest,
     "DeleteNotificationChannel": DeleteNotificationChannelRequest,
     "DeleteSavedView": DeleteSavedViewRequest,
     "PutNotificationChannel": PutNotificationChannelRequest,

@@ -16,6 +16,7 @@ from littlehorse.model import (
 from littlehorse.story.model import Failure, NamedValue, Step, Story, Thread, ThreadOrigin, UnclaimedEvent
 from littlehorse.story.run_data import RunData
 from littlehorse.story.step_details import StepDetails, optional, problem, turn_of
+from littlehorse.story.stops import cancellation_of
 
 # Kinds of nodes that do nothing themselves. A NOP node has no kind.
 _PASSING_KINDS = ("entrypoint", "exit", "nop")
@@ -48,6 +49,7 @@ def describe_run(data: RunData) -> Story:
             if not event.claimed
         ),
         turn=turn_of(data),
+        cancellation=cancellation_of(run),
     )
 
 
@@ -71,6 +73,7 @@ def _thread(
         output=optional(thread, "output"),
         steps=tuple(_step(node, details) for node in nodes),
         origin=origin,
+        is_stopped=details.stops.is_stopped(thread),
     )
 
 

@@ -28,7 +28,7 @@ def final_failure(story: Story) -> FinalFailure | None:
             break
         problem = step.failures[-1].problem if step.failures else step.error
         found = FinalFailure(thread, step, problem or thread.error)
-        thread = _failed_handler(story, thread, step)
+        thread = None if story.cancellation else _failed_handler(story, thread, step)
     return found
 
 

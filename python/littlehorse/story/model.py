@@ -78,7 +78,8 @@ class Turn:
 class Task:
     """A TaskRun with all its attempts.
 
-    `workers` is None unless the task waits in its queue, `turn` is None unless it waits for a limit.
+    `workers` is None unless the task waits in its queue, `turn` is None unless it waits for a limit. A withdrawn task
+    is TASK_PENDING, and no worker gets it unless its thread is resumed.
     """
 
     name: str
@@ -88,6 +89,7 @@ class Task:
     attempts: tuple[Attempt, ...]
     workers: tuple[Worker, ...] | None = None
     turn: Turn | None = None
+    is_withdrawn: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,7 +228,10 @@ class ThreadOrigin:
 
 @dataclass(frozen=True, slots=True)
 class Thread:
-    """A ThreadRun with its steps in order. `halted_by` describes why it is halted."""
+    """A ThreadRun with its steps in order. `halted_by` describes why it is halted.
+
+    `is_stopped` is True if a client has stopped it, or a thread above it.
+    """
 
     number: int
     name: str
@@ -240,6 +245,7 @@ class Thread:
     output: VariableValue | None
     steps: tuple[Step, ...]
     origin: ThreadOrigin | None
+    is_stopped: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,10 +259,22 @@ class UnclaimedEvent:
 
 
 @dataclass(frozen=True, slots=True)
+class Cancellation:
+    """How a run was ended from outside. `name` is "cancelled" or "replaced".
+
+    `details` continues a sentence that ends with the name, e.g. " by ann: ordered twice". It may be empty.
+    """
+
+    name: str
+    details: str
+
+
+@dataclass(frozen=True, slots=True)
 class Story:
     """A WfRun from its start until now. `threads` are ordered by number, so each follows its origin.
 
-    `turn` is None unless the run waits for a limit before it starts.
+    `turn` is None unless the run waits for a limit before it starts, `cancellation` unless it was cancelled or
+    replaced.
     """
 
     id: WfRunId
@@ -267,3 +285,4 @@ class Story:
     threads: tuple[Thread, ...]
     unclaimed_events: tuple[UnclaimedEvent, ...]
     turn: Turn | None = None
+    cancellation: Cancellation | None = None

@@ -51,7 +51,7 @@ def _root(story: Story, thread: Thread) -> tuple[Thread, Step] | None:
     step = next((step for step in reversed(thread.steps) if step.status in FAILED), None)
     if step is None:
         return None
-    if step.kind in _DERIVED_FAILURES:
+    if step.kind in _DERIVED_FAILURES and story.cancellation is None:
         for other in story.threads:
             if other.number > thread.number and other.status in FAILED and _parent(other) == thread.number:
                 return _root(story, other) or (thread, step)

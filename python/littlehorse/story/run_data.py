@@ -46,6 +46,7 @@ from littlehorse.model import (
     WorkflowEvent,
     WorkflowEventList,
 )
+from littlehorse.story.stops import cancellation_of
 
 # Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError.
 Call = Callable[[str, Any], Any]
@@ -102,6 +103,8 @@ def fetch_current_steps(call: Call, run: WfRun) -> RunData:
     threads = [thread for thread in run.thread_runs if thread.status in (RUNNING, HALTING, HALTED)]
     if run.status in (ERROR, EXCEPTION):
         threads = _failed_threads(run)
+    if cancellation_of(run) is not None:
+        threads = [thread for thread in run.thread_runs if thread.number == 0 or thread.status == HALTING]
     for thread in threads[:THREADS_MAX]:
         position = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=thread.current_node_position)
         node: NodeRun = call("GetNodeRun", position)

@@ -41,6 +41,7 @@ from littlehorse.story.model import (
     Worker,
 )
 from littlehorse.story.run_data import RunData
+from littlehorse.story.stops import Stops
 from littlehorse.story.tracebacks import own_part
 
 
@@ -73,8 +74,13 @@ class StepDetails:
     """Finds the data that belongs to a step."""
 
     def __init__(self, data: RunData) -> None:
+        self.stops = Stops(data.run)
         self._tasks = {
-            task.id.task_guid: replace(_task(task, data.workers), turn=turn_of(data, task.id.task_guid))
+            task.id.task_guid: replace(
+                _task(task, data.workers),
+                turn=turn_of(data, task.id.task_guid),
+                is_withdrawn=self.stops.is_withdrawn(task),
+            )
             for task in data.tasks
         }
         self._user_tasks = {task.id.user_task_guid: task for task in data.user_tasks}

@@ -27,7 +27,7 @@ from littlehorse.story.tracebacks import reason_of
 
 Kind = Literal[
     "no worker", "queue", "worker", "retry", "event", "person", "sleep", "run", "threads", "condition", "task to end",
-    "resume", "failure", "turn",
+    "resume", "failure", "turn", "withdrawn",
 ]  # fmt: skip
 _ACTIVE = ("STARTING", "RUNNING", "HALTING")
 
@@ -81,6 +81,12 @@ def _of_thread(thread: Thread) -> Iterator[WaitReason]:
             thread.number,
             *position_and_time,
         )
+    if step is not None and isinstance(step.detail, Task) and step.detail.is_withdrawn:
+        # The run does not wait for the task of a thread that has lost a race.
+        if thread.is_stopped:
+            words = f"task {step.detail.name} is withdrawn until the run is resumed"
+            yield WaitReason("withdrawn", step.detail.name, words, thread.number, step.position, step.arrived)
+        return
     if thread.status not in _ACTIVE or step is None or step.ended is not None:
         return
     if thread.status == "HALTING" and isinstance(step.detail, Task):
@@ -163,4 +169,13 @@ def _failures(story: Story) -> Iterator[WaitReason]:
     problem, step = failure.problem, failure.step
     text = "" if problem is None else reason_of(problem.message)
     words = f"it failed at {step.node}" + (f": {text}" if text else "")
+    if story.cancellation is not None:
+        words = f"it was {story.cancellation.name} at {step.node}{story.cancellation.details}{_remaining_work(story)}"
     yield WaitReason("failure", step.node, words, failure.thread.number, step.position, step.arrived)
+
+
+def _remaining_work(story: Story) -> str:
+    """Names the tasks of a cancelled run that workers still have, as the end of a sentence."""
+    current = (thread.steps[-1].detail for thread in story.threads if thread.steps)
+    names = {task.name for task in current if isinstance(task, Task) and task.status == "TASK_RUNNING"}
+    return f"; a worker still has {', '.join(sorted(names))}" if names else ""

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from littlehorse.dashboard.views import repairs
-from littlehorse.model import ERROR, WfRunId
+from littlehorse.model import ERROR, DeleteWfRunRequest, StopWfRunRequest, WfRunId
 from littlehorse.server.jobs.repairs import STATUS_BY_ACTION
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
@@ -130,3 +130,25 @@ def test_a_cut_value_is_marked(browser: Browser, shop: Client) -> None:
     run = shop.run(letters.workflow, prompt="x" * 100_000)
     values = {one["name"]: one["value"] for one in browser.view("moment", id=run.id.id, position="1")["variables"]}
     assert (values["prompt"]["isCut"], "isCut" in values["address"]) == (True, False)
+
+
+def test_a_run_is_cancelled(open_page: Callable[..., Any], shop: Client, browser: Browser) -> None:
+    """03/E-710: the page says that its task is withdrawn, then that it was cancelled. It is no failure."""
+
+    async def send(address: str) -> None:
+        """Has no worker."""
+
+    task = shop.register("send-parcel", send)
+    workflow = shop.deploy("parcel", lambda thread: thread.execute(task, "Main Street 1") and None)
+    run = shop.start(workflow)
+    shop.stub.StopWfRun(StopWfRunRequest(wf_run_id=run.id))
+    page = open_page(f"run?id={run.id.id}")
+    page.get_by_text("The task is withdrawn: no worker gets it unless its thread is resumed.").wait_for()
+    page.get_by_role("button", name="Cancel the run").click()
+    page.get_by_label("Reason").fill("ordered twice")
+    page.get_by_role("button", name="Cancel it for good").click()
+    page.get_by_role("heading", name=re.compile("^Cancelled at .*: ordered twice$")).wait_for()
+    assert page.get_by_role("button", name=re.compile("Resume|Try the step again|Cancel the run")).count() == 0
+    open_page(f"runs?workflow={workflow}").get_by_role("link", name="cancelled", exact=True).wait_for()
+    assert workflow not in {cause["workflow"] for cause in browser.view("now")["exceptions"]}
+    shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))

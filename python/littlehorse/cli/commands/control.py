@@ -1,9 +1,10 @@
-"""`lh stop`, `resume`, `rescue` and `delete`: control WfRuns, and delete WfRuns, schedules and definitions."""
+"""`lh stop`, `resume`, `cancel`, `rescue` and `delete`: control WfRuns, and delete runs, schedules and definitions."""
 
 from __future__ import annotations
 
 import argparse
 
+from littlehorse.admin.admin_pb2 import CancelWfRunRequest
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import definitions, limit, schedule
 from littlehorse.cli.display import show
@@ -22,6 +23,7 @@ from littlehorse.model import (
     RescueThreadRunRequest,
     ResumeWfRunRequest,
     ScheduledWfRunId,
+    SearchWfRunRequest,
     StopWfRunRequest,
     WfRun,
     WfRunIdList,
@@ -34,6 +36,12 @@ def add_thread_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments that identify a thread of a WfRun."""
     parser.add_argument("wf_run", metavar="WFRUN", help="id of the WfRun; for a child run PARENT_CHILD")
     parser.add_argument("--thread", type=whole_number, default=0, metavar="N", help="number of the thread (default: 0)")
+
+
+def add_cancel_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh cancel`."""
+    parser.add_argument("wf_run", metavar="WFRUN", help="id of the WfRun; for a child run PARENT_CHILD")
+    parser.add_argument("--reason", default="", metavar="TEXT", help="why; the history of the WfRun keeps it")
 
 
 def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
@@ -75,6 +83,9 @@ def stop(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     reason = current_reasons(connection, reply) if arguments.output != "json" else ""
     if _status(reply, arguments.thread) in (HALTED, HALTING):
         note = f"Next: lh resume {arguments.wf_run}{_thread_text(arguments)}"
+        children = SearchWfRunRequest(parent_wf_run_id=wf_run_id, limit=1)
+        if if_permitted(lambda: connection.call("SearchWfRun", children).results, otherwise=[]):
+            note = f"Its child runs are not stopped; `lh search wf-run --parent {arguments.wf_run}` lists them\n{note}"
     else:
         note = f"It had ended already. Next: lh describe wf-run {arguments.wf_run}"
     return CommandResult(reply, show.wf_run(reply, reason), note)
@@ -97,6 +108,16 @@ def resume(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         has_ended = _status(before, arguments.thread) in (COMPLETED, ERROR, EXCEPTION)
         note = f"{'It had ended already' if has_ended else 'Nobody had stopped it'}. {note}"
     return CommandResult(reply, show.wf_run(reply), note)
+
+
+def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls CancelWfRun, and says whether a worker still has a task of the run."""
+    request = CancelWfRunRequest(wf_run_id=parse_wf_run_id(arguments.wf_run), reason=arguments.reason)
+    reply: WfRun = connection.call_admin("CancelWfRun", request)
+    reason = (
+        "" if arguments.output == "json" else if_permitted(lambda: current_reasons(connection, reply), otherwise="")
+    )
+    return CommandResult(reply, show.wf_run(reply, reason), f"Next: lh describe wf-run {arguments.wf_run}")
 
 
 def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

@@ -52,7 +52,8 @@ def draw_step(step: Step, branch: Branch, clock: Clock) -> None:
 
 
 def _draw_task(_step: Step, task: Task, branch: Branch, clock: Clock) -> None:
-    below = branch.add(f"task {one_line(task.name)} {faint(one_line(task.guid))}  {status(task.status)}")
+    withdrawn = "  (withdrawn)" if task.is_withdrawn else ""
+    below = branch.add(f"task {one_line(task.name)} {faint(one_line(task.guid))}  {status(task.status)}{withdrawn}")
     for input in task.inputs:
         below.add(f"in {one_line(input.name)} = {short_value(input.value)}")
     for attempt in task.attempts:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar, cast, overload
 
-from littlehorse.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
+from littlehorse.admin.admin_pb2 import CancelWfRunRequest, RerunWfRunRequest, SetVariableRequest
 from littlehorse.client.connection import CALL_SECONDS, Connection
 from littlehorse.client.errors import Conflict, InvalidRequest, NotFound, TimedOut, Unreachable
 from littlehorse.client.events import Event, SentEvent
@@ -36,6 +36,7 @@ from littlehorse.model import (
     COMPLETED,
     ApplyWorkflowMigrationPlanRequest,
     AwaitWorkflowEventRequest,
+    DeleteWfRunRequest,
     ExternalEventDefId,
     ExternalEventId,
     GetLatestWfSpecRequest,
@@ -58,6 +59,7 @@ from littlehorse.model import (
 )
 from littlehorse.run_ids import run_name
 from littlehorse.story import Story, WaitReason, describe_run, fetch_current_steps, fetch_run_data, wait_reasons
+from littlehorse.story.corrections import latest_correction
 from littlehorse.story.declared_variables import declared_variables
 from littlehorse.story.find_step import find_step
 from littlehorse.story.rescue_target import rescue_target
@@ -292,15 +294,35 @@ class Run:
     def stop(self) -> None:
         """Stops the run until `resume`. Has no effect if the run has ended.
 
-        A running task is cancelled, and starts again when the run resumes. One that cannot be cancelled finishes first.
+        No task of the run begins meanwhile. A running task is cancelled, and starts again when the run resumes; one
+        that cannot be cancelled finishes first. Child runs continue.
         """
         request = StopWfRunRequest(wf_run_id=self.wf_run_id)
         self._connection.call(self._connection.rpcs.StopWfRun, request)
 
     def resume(self) -> None:
-        """Lets a stopped run continue. Has no effect if it was not stopped."""
+        """Lets a stopped run continue. Has no effect if it was not stopped; raises Conflict if it was cancelled."""
         request = ResumeWfRunRequest(wf_run_id=self.wf_run_id)
         self._connection.call(self._connection.rpcs.ResumeWfRun, request)
+
+    def cancel(self, reason: str = "") -> None:
+        """Ends the run for good, with its child runs, and keeps its history. Has no effect if it was cancelled before.
+
+        The run ends with the exception `cancelled`, which none of its handlers catches. A running task is cancelled as
+        by `stop`. Raises Conflict if the run has completed, or has ended with a business exception.
+
+        Args:
+            reason: Text for people, which `explain` and the history show; at most 1,000 bytes.
+        """
+        request = CancelWfRunRequest(wf_run_id=self.wf_run_id, reason=reason)
+        self._connection.fetch_with(lambda call: call("CancelWfRun", request))
+
+    def delete(self) -> None:
+        """Deletes the run with its history, whatever its status. Has no effect if it does not exist.
+
+        Its child runs remain and continue, unless `cancel` has ended them before.
+        """
+        self._connection.call(self._connection.rpcs.DeleteWfRun, DeleteWfRunRequest(id=self.wf_run_id))
 
     def rescue(self, *, skip: bool = False) -> None:
         """Executes the failed step of a run again, after its cause was fixed. All results so far are kept.
@@ -316,17 +338,22 @@ class Run:
         request = RescueThreadRunRequest(wf_run_id=wf_run_id, thread_run_number=thread, skip_current_node=skip)
         self._connection.call(self._connection.rpcs.RescueThreadRun, request)
 
-    def set_variable(self, name: str, value: Any) -> None:
+    def set_variable(self, name: str, value: Any) -> tuple[str, ...]:
         """Corrects a variable of a run that has failed, was stopped or is running.
 
-        Steps that begin later use the new value, and a condition that waits for it is checked again. A failed run
-        continues after `rescue`. The change appears in the history of the run, with the caller's name. Raises Conflict
-        if the run has ended otherwise, and InvalidRequest if there is no such variable or the value has another type.
+        Later steps and attempts that no worker has yet use the new value, and a condition that waits for it is checked
+        again. Returns the names of the tasks that workers already execute with the old value.
+
+        A failed run continues after `rescue`. The change appears in the history of the run, with the caller's name.
+        Raises Conflict if the run has ended otherwise, and InvalidRequest if there is no such variable or the value has
+        another type.
         """
         declared = self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
         typed = to_request_value(value, name, declared[name].type_def if name in declared else TypeDefinition())
         request = SetVariableRequest(wf_run_id=self.wf_run_id, name=name, value=typed)
         self._connection.fetch_with(lambda call: call("SetVariable", request))
+        correction = self._connection.fetch_with(partial(latest_correction, wf_run_id=self.wf_run_id, name=name))
+        return tuple(task.task_def_name for task in correction.tasks if task.was_running)
 
     def rerun(self, step: str, *, variables: Mapping[str, Any] | None = None) -> Run:
         """Starts a new run that begins with the history of this one up to a step, and returns it.

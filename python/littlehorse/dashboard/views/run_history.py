@@ -10,6 +10,7 @@ from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.model import NodeRunId, WfRunId
 from littlehorse.run_ids import run_name
+from littlehorse.story.corrections import describe_tasks
 from littlehorse.story.error_causes import node_title
 
 
@@ -26,6 +27,7 @@ def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
                 "value": to_json_value(it.value, LIST_TEXT_MAX),
                 "time": to_json_value(it.time),
                 "principal": it.principal,
+                "tasks": describe_tasks(it),
             }
             for it in history.corrections
         ],

@@ -24,6 +24,7 @@ from littlehorse.server.services import Services
 from littlehorse.shard.scan import FORMAT, Position, TimeRange, View
 from littlehorse.story import RunData, describe_run
 from littlehorse.story.root_failure import root_failure
+from littlehorse.story.stops import cancellation_of
 
 DAY_MS = 24 * 60 * 60 * 1000
 # How long a request examines failures, in seconds. The next requests continue.
@@ -211,6 +212,8 @@ def _failure(services: Services, wf_spec: str, record: bytes) -> Failure:
         (sys.intern(node.thread_spec_name), sys.intern(node.node_name), statuses[node.id.thread_run_number])
         for node in nodes
     )
+    if cancellation_of(run) is not None:
+        return Failure(hash(record), None, run_name(run.id), ended, "", positions)
     if failure is None:
         return Failure(hash(record), Cause(wf_spec, run.status, "", "", ""), run_name(run.id), ended, "", positions)
     cause = Cause(wf_spec, run.status, failure.title, failure.name, failure.cause)

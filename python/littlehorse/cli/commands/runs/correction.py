@@ -20,6 +20,7 @@ from littlehorse.model import (
     WfRun,
 )
 from littlehorse.run_ids import run_name
+from littlehorse.story.corrections import describe_tasks, latest_correction
 from littlehorse.story.declared_variables import declared_variables
 from littlehorse.story.find_step import find_step
 
@@ -77,7 +78,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
 
 
 def set_variable(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls SetVariable, and says how the run continues."""
+    """Calls SetVariable, and says which tasks get the value, and how the run continues."""
     wf_run: WfRun = connection.call("GetWfRun", parse_wf_run_id(arguments.wf_run))
     request = SetVariableRequest(wf_run_id=wf_run.id, thread_run_number=arguments.thread, name=arguments.name)
     request.value.CopyFrom(VariableValue() if arguments.null else _value(connection, wf_run, arguments))
@@ -87,7 +88,8 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
         note = f"Next: lh rescue {arguments.wf_run}"
     elif wf_run.status == HALTED:
         note = f"Next: lh resume {arguments.wf_run}"
-    return CommandResult(variable, show.variable(variable), note)
+    tasks = describe_tasks(latest_correction(connection.call, wf_run.id, arguments.name, arguments.thread))
+    return CommandResult(variable, show.variable(variable), "\n".join([*tasks, note]))
 
 
 def _value(connection: Connection, wf_run: WfRun, arguments: argparse.Namespace) -> VariableValue:

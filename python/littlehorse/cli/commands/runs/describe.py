@@ -24,6 +24,7 @@ from littlehorse.model import (
 )
 from littlehorse.run_ids import run_name
 from littlehorse.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
+from littlehorse.story.corrections import describe_tasks
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -64,6 +65,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     if history.HasField("origin"):
         origin = history.origin
         notes.insert(0, f"Run again from {origin.node_name} of {run_name(origin.wf_run_id)}, with its earlier steps")
+    notes += [sentence for correction in history.corrections for sentence in describe_tasks(correction)]
     notes += [f"Repeated as {run_name(id)}" for id in history.reruns]
     return CommandResult(_messages(data), [_head(story), *trees, *_corrections(history)], "\n".join(notes))
 

@@ -50,7 +50,7 @@ export function Correction({ run, thread, variables }: { run: Run; thread: numbe
   const act = () => submit("SetVariable", { wfRunId: runId(run.id), threadRunNumber: thread, name }, draft.texts);
   return (
     <div class="inline-form stacked">
-      <Fields fields={[fieldOf(chosen, variables, "Steps that begin from now on use it.")]} draft={draft} />
+      <Fields fields={[fieldOf(chosen, variables, "Later steps use it, and so do attempts that no worker has yet.")]} draft={draft} />
       <p class="actions"><Action isMain act={act} done={close}>Correct it</Action><button type="button" onClick={close}>Cancel</button></p>
     </div>
   );
@@ -84,9 +84,9 @@ export function Corrections({ run }: { run: Run }) {
   if (!run.corrections.length) return null;
   return (
     <ul class="waits">
-      {run.corrections.map(({ name, before, value, time, principal }) => (
+      {run.corrections.map(({ name, before, value, time, principal, tasks }) => (
         <li key={`${time} ${name}`}>
-          <span><bdi>{principal}</bdi> changed <bdi>{name}</bdi> from <bdi>{before.text || "nothing"}</bdi> to <bdi>{value.text || "nothing"}</bdi></span>
+          <span><bdi>{principal}</bdi> changed <bdi>{name}</bdi> from <bdi>{before.text || "nothing"}</bdi> to <bdi>{value.text || "nothing"}</bdi>{tasks.map((text) => <bdi key={text} class="soft">. {text}</bdi>)}</span>
           <Moment at={time} />
         </li>
       ))}

@@ -10,8 +10,18 @@ import { clock } from "./text";
 export function sentence(stands: WaitReason): string {
   if (stands.kind === "failure") return stands.text || stands.failure || "";
   if (stands.kind === "resume") return "stopped until it is resumed";
-  const words = stands.words.replace(/^it /, "");
+  const words = stands.words.replace(/^it (was )?/, "");
   return stands.moment === null ? words : `${words} ${clock(stands.moment)}`;
+}
+
+/** Returns whether a run with this reason was cancelled or replaced. */
+export function isCancelled(stands: WaitReason | null | undefined): boolean {
+  return stands?.kind === "cancelled" || stands?.kind === "replaced";
+}
+
+/** Returns the status that people see. To the server, a cancelled run has ended with an exception. */
+export function shownStatus(status: string, stands: WaitReason | null | undefined): string {
+  return stands && isCancelled(stands) ? stands.kind : status;
 }
 
 /** The selected rows, to which an action applies. */
@@ -42,7 +52,7 @@ export function RunRows({ rows, label, selection, columns = [] }: { rows: Row[];
               <RunName id={row.id} about={row.about} />
               {row.stands && <span class="reason narrow"><bdi class="short">{sentence(row.stands)}</bdi></span>}
             </td>
-            <td><a class="plain" href={to("runs", { status: row.status })}><Status of={row.status} /></a></td>
+            <td><a class="plain" href={to("runs", { status: row.status })}><Status of={shownStatus(row.status, row.stands)} /></a></td>
             <td class="reason">{row.stands && <Reason row={row} stands={row.stands} />}</td>
             <td><a class="plain" href={to("runs", { workflow: row.workflow })}><bdi>{row.workflow}</bdi></a></td>
             <td class="end"><Moment at={row.started} /></td>

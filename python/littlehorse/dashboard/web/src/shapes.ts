@@ -85,7 +85,7 @@ export interface Run {
   events: { name: string; guid: string; came: number; content: Value }[];
   children: { id: string; workflow: string; status: string }[];
   origin: { run: string; step: string } | null; reruns: string[];
-  corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string }[];
+  corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string; tasks: string[] }[];
   stepsLeftOut: number; threadsLeftOut: number;
 }
 
@@ -95,7 +95,7 @@ export interface Attempt {
 }
 /** The details of a step (see `littlehorse.story.model`). `is` is the type, which determines the other fields. */
 export interface Detail {
-  is: string; name?: string; status?: string; inputs?: Named[]; attempts?: Attempt[];
+  is: string; name?: string; status?: string; inputs?: Named[]; attempts?: Attempt[]; is_withdrawn?: boolean;
   workers?: { id: string; heard_of: number }[] | null;
   form?: string; guid?: string; owner?: { user: string; group: string }; notes?: string; results?: Named[];
   key?: string | null; came?: number | null; content?: Value | null; until?: number; id?: string | null;

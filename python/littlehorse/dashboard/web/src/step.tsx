@@ -26,6 +26,7 @@ export function StepPanel({ run, thread, position }: { run: string; thread: numb
         {kindWord(data.kind)}, <Moment at={data.arrived} />{data.ended !== null && <>, took {duration(data.ended - data.arrived)}</>}
         {latest?.worker && <span class="short worker" title={latest.worker}>on <bdi>{latest.worker}</bdi></span>}
       </p>
+      {detail?.is_withdrawn && <p>The task is withdrawn: no worker gets it{data.ended === null && " unless its thread is resumed"}.</p>}
       {latest?.problem && <ErrorText problem={latest.problem} />}
       {problems.map(({ problem, is_handled }) => (
         <div key={problem.message}>
@@ -35,7 +36,7 @@ export function StepPanel({ run, thread, position }: { run: string; thread: numb
       ))}
       {data.error && !latest?.problem && <ErrorText problem={data.error} />}
       {detail && <About detail={detail} latest={latest} />}
-      {attempts.length > 1 && <Attempts of={attempts} />}
+      {attempts.length > 1 && <Attempts of={attempts.map((one) => (one === latest && detail?.is_withdrawn ? { ...one, status: "withdrawn" } : one))} />}
     </>
   );
 }

@@ -26,6 +26,10 @@ const WORDS: Record<string, Words> = {
     act: "Stop", done: "stopped", trial: "The trial run is stopped. It can be resumed.",
     results: { good: ["stopped", "good"], same: ["still runs", "bad"], other: ["had ended", "wait"], refused: ["refused", "bad"] },
   },
+  cancel: {
+    act: "Cancel", done: "cancelled", trial: "The trial run is cancelled.",
+    results: { good: ["cancelled", "good"], same: ["not cancelled", "bad"], other: ["had ended", "wait"], refused: ["refused", "bad"] },
+  },
   delete: {
     act: "Delete", done: "deleted", trial: "The trial run is deleted.",
     results: { good: ["deleted", "good"], same: ["still there", "bad"], other: ["still there", "bad"], refused: ["refused", "bad"] },
@@ -46,10 +50,12 @@ const OTHER_WORDS: Words = {
 };
 // The choices for runs of a status, the default first.
 const CHOICES: Record<string, string[]> = {
-  ERROR: ["rescue", "skip", "rerun"], HALTED: ["resume", "rerun"], RUNNING: ["stop"], COMPLETED: ["rerun"], EXCEPTION: ["rerun"],
+  ERROR: ["rescue", "skip", "rerun", "cancel"], HALTED: ["resume", "rerun", "cancel"], RUNNING: ["stop", "cancel"], STARTING: ["cancel"],
+  COMPLETED: ["rerun"], EXCEPTION: ["rerun"],
 };
 const CHOICE_TITLES: Record<string, string> = {
   rescue: "try the failed step again", skip: "skip the failed step", resume: "resume them", rerun: "start new runs from a step",
+  stop: "stop them", cancel: "cancel them for good",
 };
 // Height of a result.
 const ROW = 40;
@@ -67,10 +73,11 @@ export function RepairPage({ fields }: { fields: URLSearchParams }) {
 
 // Actions on selected runs -> the statuses for which they are available.
 const FOR: Record<string, string[]> = {
-  rescue: ["ERROR"], resume: ["HALTED"], stop: ["RUNNING"], delete: ["COMPLETED", "HALTED", "ERROR", "EXCEPTION"],
+  rescue: ["ERROR"], resume: ["HALTED"], stop: ["RUNNING"], cancel: ["STARTING", "RUNNING", "HALTED", "ERROR"],
+  delete: ["COMPLETED", "HALTED", "ERROR", "EXCEPTION"],
 };
 // Actions that need a confirmation, because they are irreversible or affect other people.
-const ASKS: Record<string, string> = { stop: "Stop", delete: "Permanently delete" };
+const ASKS: Record<string, string> = { stop: "Stop", cancel: "Permanently cancel", delete: "Permanently delete" };
 
 /** Actions on the runs that are selected in a list. The server executes them one after the other. */
 export function SelectionActions({ rows, clear }: { rows: Row[]; clear: () => void }) {

@@ -8,7 +8,7 @@ import { useDraft } from "../drafts";
 import { Fields } from "../fields";
 import { Action, Ago, Blank, LongList, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
 import { Progress } from "../progress";
-import { sentence } from "../rows";
+import { isCancelled, sentence, shownStatus } from "../rows";
 import { apiAddress, runId, submit, useView, write } from "../server";
 import type { Run, WaitReason, Step, Thread, Value } from "../shapes";
 import { StepPanel } from "../step";
@@ -35,7 +35,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       <p class="path">
         {data.parent && <><a href={to("run", { id: data.parent })}><bdi>{data.parent}</bdi></a> started </>}
         <a href={to("workflow", { name: data.workflow.name, version: data.workflow.version })}><bdi>{data.workflow.name}</bdi></a>
-        {" "}<bdi class="id">{data.id}</bdi> <Status of={data.status} />
+        {" "}<bdi class="id">{data.id}</bdi> <Status of={shownStatus(data.status, first)} />
       </p>
       <h1>{headline(data, first)}</h1>
       <Trouble error={error} />
@@ -87,7 +87,7 @@ function headline(run: Run, stands: WaitReason | undefined): string {
   if (!stands) return run.status === "RUNNING" ? "Running" : statusWord(run.status);
   if (stands.kind === "failure") return `Failed at ${stands.subject}`;
   const text = sentence(stands);
-  const since = stands.moment === null ? `, since ${clock(stands.since)}` : "";
+  const since = stands.moment === null && !isCancelled(stands) ? `, since ${clock(stands.since)}` : "";
   // Names of tasks keep their letters.
   return (text.startsWith(stands.subject) ? text : text.charAt(0).toUpperCase() + text.slice(1)) + since;
 }
@@ -110,7 +110,7 @@ function choose(thread: number, position: number): void {
 
 function Actions({ run }: { run: Run }) {
   const wfRunId = runId(run.id);
-  const failed = run.threads.find(({ number, status }) => status === "ERROR" && number === (run.stands[0]?.thread ?? 0));
+  const failed = isCancelled(run.stands[0]) ? undefined : run.threads.find(({ number, status }) => status === "ERROR" && number === (run.stands[0]?.thread ?? 0));
   const awaited = run.stands.filter(({ kind }) => kind === "event");
   const rescue = (skipCurrentNode: boolean) => () =>
     write("RescueThreadRun", { wfRunId, threadRunNumber: failed!.number, skipCurrentNode });
@@ -127,6 +127,27 @@ function Actions({ run }: { run: Run }) {
       {run.ended !== null && <a class="button" href={to("compare", { one: run.id })}>Compare with the last good run</a>}
       {run.status === "HALTED" && <Action isMain act={() => write("ResumeWfRun", { wfRunId })}>Resume</Action>}
       {run.status === "RUNNING" && <Action act={() => write("StopWfRun", { wfRunId })} ask={`Stop ${run.id}? It can be resumed.`}>Stop</Action>}
+      {["STARTING", "RUNNING", "HALTED", "ERROR"].includes(run.status) && <CancelRun key={run.id} run={run} />}
+    </div>
+  );
+}
+
+/** Ends a run for good, after asking for a reason. */
+function CancelRun({ run }: { run: Run }) {
+  const draft = useDraft(`cancel ${run.id}`);
+  const [isOpen, open] = useState(false);
+  if (!isOpen) return <button type="button" onClick={() => open(true)}>Cancel the run</button>;
+  const help = "The run and its child runs end for good. Their history stays.";
+  const close = () => {
+    draft.discard();
+    open(false);
+  };
+  const cancel = () => write("CancelWfRun", { wfRunId: runId(run.id), reason: draft.texts.reason ?? "" });
+  return (
+    <div class="inline-form">
+      <Fields fields={[{ name: "reason", title: "Reason", help, type: "STR", isRequired: false }]} draft={draft} />
+      <Action isMain act={cancel} done={close}>Cancel it for good</Action>
+      <button type="button" onClick={close}>Keep it</button>
     </div>
   );
 }

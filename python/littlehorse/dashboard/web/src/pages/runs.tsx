@@ -15,7 +15,7 @@ const SPANS: [hours: string, text: string][] = [
   ["0.25", "in the last 15 minutes"], ["1", "in the last hour"], ["24", "in the last day"], ["168", "in the last week"], ["720", "in the last 30 days"],
 ];
 // Actions on all runs of a status.
-const ACTS: Record<string, string> = { ERROR: "Repair", HALTED: "Resume", RUNNING: "Stop", COMPLETED: "Repeat", EXCEPTION: "Repeat" };
+const ACTS: Record<string, string> = { ERROR: "Repair", HALTED: "Resume", RUNNING: "Stop", STARTING: "Cancel", COMPLETED: "Repeat", EXCEPTION: "Repeat" };
 // Maximum number of automatic requests for further pages while no run has been found.
 const SEARCHES_MAX = 15;
 // Filters that are set by a click on a value or a cause, with their labels.
