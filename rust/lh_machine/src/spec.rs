@@ -143,13 +143,21 @@ fn compile_thread(spec: &pb::ThreadSpec) -> CompiledThreadSpec {
         if matches!(node.node, Some(pb::node::Node::Entrypoint(_))) {
             compiled.entrypoint.clone_from(name);
         }
-        collect_node_references(node, &mut compiled.referenced_outputs);
+        collect_edge_references(node, &mut compiled.referenced_outputs);
+        collect_input_references(node, &mut compiled.referenced_outputs);
     }
     compiled
 }
 
-fn collect_node_references(node: &pb::Node, found: &mut BTreeSet<String>) {
-    use pb::{node::Node, wait_for_condition_node::NodeCondition, wait_for_threads_node::ThreadsToWaitForOneOf};
+/// Returns whether an assignment refers to the output of a node.
+pub(crate) fn refers_to_outputs(assignment: &pb::VariableAssignment) -> bool {
+    let mut found = BTreeSet::new();
+    collect(assignment, &mut found);
+    !found.is_empty()
+}
+
+/// Adds the nodes whose outputs the edges of a node refer to.
+pub(crate) fn collect_edge_references(node: &pb::Node, found: &mut BTreeSet<String>) {
     for edge in &node.outgoing_edges {
         match &edge.edge_condition {
             Some(pb::edge::EdgeCondition::Condition(condition)) => collect(condition, found),
@@ -165,6 +173,11 @@ fn collect_node_references(node: &pb::Node, found: &mut BTreeSet<String>) {
             collect_path(mutation.lhs_lh_path.as_ref(), found);
         }
     }
+}
+
+/// Adds the nodes whose outputs a node itself refers to.
+pub(crate) fn collect_input_references(node: &pb::Node, found: &mut BTreeSet<String>) {
+    use pb::{node::Node, wait_for_condition_node::NodeCondition, wait_for_threads_node::ThreadsToWaitForOneOf};
     let assignments: Vec<&pb::VariableAssignment> = match &node.node {
         Some(Node::Task(task)) => {
             let dynamic = match &task.task_to_execute {

@@ -267,6 +267,12 @@ impl MachineVersion {
         self.0 >= 8
     }
 
+    /// Returns whether a migration preserves results, waits and the order of steps, or is refused. Before version 9,
+    /// results were found by node name, and waits began again (02/M-20, M-22 to M-25).
+    pub fn preserves_migrated_runs(self) -> bool {
+        self.0 >= 9
+    }
+
     /// Returns whether the store contains the machine version that it was written with, so that no older program opens
     /// it. Programs up to version 6 do not check it.
     pub fn is_stored(self) -> bool {

@@ -1,14 +1,16 @@
 //! Executes ApplyWorkflowMigrationPlan: starts the migration of a live run to another version of its WfSpec (02/M-16).
 
 use crate::{
-    Effects, Rejection, RejectionCode, Reply, Stamp, State,
+    Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     key,
+    limits::run_start,
     missing_records::ancestor_records,
-    pb::{self, variable_assignment::Source},
+    mutants::{self, Mutant},
+    pb::{self, LhStatus, variable_assignment::Source},
     read::public_wf_run,
     run::{
-        advance,
+        NodeRunRef, Run, advance, is_terminal,
         migration::{self, Migration},
     },
     spec::CompiledWfSpec,
@@ -28,7 +30,7 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
         let mut keys = ancestor_records(tenant, self.wf_run_id.as_ref());
         if let Some(run) = keys.first().and_then(|key| state.run(key)) {
             // Another version of the WfSpec may refer to the outputs of these NodeRuns.
-            let spilled = migration::output_candidates(run).filter(|node_ref| !run.nodes.contains_key(node_ref));
+            let spilled = migration::searched_node_runs(run).filter(|node_ref| !run.nodes.contains_key(node_ref));
             keys.extend(spilled.map(|node_ref| run.node_key(node_ref)));
         }
         keys
@@ -40,20 +42,60 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
         let id = self.wf_run_id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field wfRun_id."))?;
         let missing = || Rejection::not_found(format!("Couldn't find WfRun {}.", key::path(id).join("_")));
         let migration = check(state, tenant, id, self)?;
-        let mut run = state.take_run(&key::run(tenant, id)).ok_or_else(missing)?;
-        if migration.plan.old_wf_spec.as_ref() != Some(&migration.destination.id) {
-            run.migration.get_or_insert_default().migration = Some(migration);
+        let (run_key, version) = (key::run(tenant, id), MachineVersion::from_stamp(stamp));
+        if version.preserves_migrated_runs() {
+            let run = state.run(&run_key).ok_or_else(missing)?;
+            check_past(state, run, &migration, version)?;
+        }
+        let mut run = state.take_run(&run_key).ok_or_else(missing)?;
+        let is_left_behind = mutants::is_on(Mutant::WaitingRunLeftBehind) && run_start::is_waiting(&run);
+        if !is_left_behind && attach(&mut run, migration, state, version) {
             run.wf_run.workflow_migration_plan_id.clone_from(&self.id);
             run.wf_run.migration_variables.clone_from(&self.migration_vars_by_thread);
-            migration::store_outputs(&mut run, |key| state.spilled(key).cloned());
         }
         let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
+        if version.preserves_migrated_runs() && has_not_begun(&run) {
+            migration::migrate_at_current_node(&mut run, NodeRunRef::default(), &mut context);
+        }
         let run = advance::advance(run, &mut context);
         let reply = Reply::WfRun(Box::new(public_wf_run(&run, context.machine_version)));
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
         Ok(reply)
     }
+}
+
+/// Attaches a migration to a run, unless it leads to the version that it comes from. Returns whether it did.
+fn attach(run: &mut Run, migration: Migration, state: &State, version: MachineVersion) -> bool {
+    if migration.plan.old_wf_spec.as_ref() == Some(&migration.destination.id) {
+        return false;
+    }
+    run.migration.get_or_insert_default().migration = Some(migration);
+    migration::recall(run, version, &state.definitions, |key| state.spilled(key));
+    true
+}
+
+/// Returns whether a new run waits for a permit. It executes no step meanwhile, so the command itself migrates it.
+fn has_not_begun(run: &Run) -> bool {
+    run.thread(0).is_some_and(|thread| thread.status() == LhStatus::Starting && thread.current_node_position == 0)
+        && run.history.start.is_none()
+}
+
+/// Checks with a copy of the run that the migration preserves what has happened (02/M-23, M-24).
+fn check_past(state: &State, run: &Run, migration: &Migration, version: MachineVersion) -> Result<(), Rejection> {
+    let reason = if run.thread(0).is_some_and(|thread| is_terminal(thread.status())) {
+        Some("It has failed, and its rescue waits for a limit.".to_owned())
+    } else {
+        let mut copy = run.clone();
+        attach(&mut copy, migration.clone(), state, version);
+        migration::refusal(&copy)
+    };
+    let Some(reason) = reason else { return Ok(()) };
+    let (id, to) = (key::path(&run.id()).join("_"), &migration.destination.id);
+    Err(failed_precondition(format!(
+        "WfRun {id} cannot move to version {}.{}. {reason}",
+        to.major_version, to.revision
+    )))
 }
 
 fn failed_precondition(text: impl Into<String>) -> Rejection {

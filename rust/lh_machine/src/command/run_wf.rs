@@ -73,8 +73,9 @@ impl CommandBehavior for internal::RunWf {
         if let Some(auxiliary) = auxiliary {
             events::adopt_early_events(&mut run, *auxiliary);
         }
-        let thread_name = run.spec.wf_spec.entrypoint_thread_name.clone();
-        start::start_thread(&mut run, &thread_name, pb::ThreadType::Entrypoint, None, values, &mut context);
+        let spec = run.spec.clone();
+        let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
+        start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, values, &mut context);
         run_start::schedule(&mut run, Some(self), &mut context);
         let run = run_start::advance_unless_undecided(run, &mut context);
         let wf_run = Box::new(fit(public_wf_run(&run, context.machine_version)));

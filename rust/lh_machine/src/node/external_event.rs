@@ -10,7 +10,7 @@ use crate::{
     value::{self, VarSubError},
 };
 
-pub(super) fn arrive(
+pub(crate) fn arrive(
     run: &mut Run,
     node_ref: NodeRunRef,
     node: &pb::ExternalEventNode,

@@ -71,7 +71,8 @@ pub(super) fn arrive(
     if let Some(early_events) = context.take_auxiliary(&child.key) {
         events::adopt_early_events(&mut child, *early_events);
     }
-    start::start_thread(&mut child, &entrypoint, pb::ThreadType::Entrypoint, None, values, context);
+    let spec = child.spec.clone();
+    start::start_thread(&mut child, (&spec, &entrypoint), pb::ThreadType::Entrypoint, None, values, context);
     masking::mask_inputs(&mut child, 0, &inputs.masked, context);
     run_start::schedule(&mut child, None, context);
     context.related_runs.start(child);

@@ -29,9 +29,11 @@ pub(super) fn arrive(
     let (children, masked) =
         children(run, node_ref, node, context).map_err(|error| failure::value_failure("VAR_SUB_ERROR", error))?;
     let kind = pb::ThreadType::Child;
+    let spec = run.spec_for_children(node_ref.thread, context.machine_version);
     let mut numbers = Vec::with_capacity(children.len());
     for values in children {
-        let number = start::start_thread(run, &node.thread_spec_name, kind, Some(node_ref.thread), values, context);
+        let number =
+            start::start_thread(run, (&spec, &node.thread_spec_name), kind, Some(node_ref.thread), values, context);
         masking::mask_inputs(run, number, &masked, context);
         numbers.push(number);
     }
@@ -63,10 +65,11 @@ fn children(
         )));
     }
     let name = &node.thread_spec_name;
+    let spec = run.spec_for_children(node_ref.thread, context.machine_version);
     let start::ThreadInputs { values: inputs, mut masked } =
-        start::evaluate_inputs(run, node_ref.thread, (&run.spec, name), &node.variables, context)?;
+        start::evaluate_inputs(run, node_ref.thread, (&spec, name), &node.variables, context)?;
     masked.extend(list.is_masked.then(|| INPUT.to_owned()));
-    let takes_input = run.spec.thread(name).is_some_and(|thread| {
+    let takes_input = spec.thread(name).is_some_and(|thread| {
         thread.variable_defs.iter().filter_map(|it| it.var_def.as_ref()).any(|variable| variable.name == INPUT)
     });
     let definitions = context.definitions.of(&run.tenant);
@@ -75,8 +78,7 @@ fn children(
         if takes_input {
             inputs.insert(INPUT.to_owned(), element);
         }
-        start::initial_values(&run.spec, name, inputs, &definitions)
-            .map_err(|rejected| VarSubError::new(rejected.message))
+        start::initial_values(&spec, name, inputs, &definitions).map_err(|rejected| VarSubError::new(rejected.message))
     };
     Ok((elements.into_iter().map(of_element).collect::<Result<_, _>>()?, masked))
 }

@@ -16,13 +16,15 @@ pub(super) fn arrive(
     context: &mut Context<'_>,
 ) -> Result<(), pb::Failure> {
     let invalid = |error| failure::value_failure("VAR_SUB_ERROR", error);
-    let child = (&*run.spec, node.thread_spec_name.as_str());
+    let spec = run.spec_for_children(node_ref.thread, context.machine_version);
+    let child = (&*spec, node.thread_spec_name.as_str());
     let inputs = start::evaluate_inputs(run, node_ref.thread, child, &node.variables, context).map_err(invalid)?;
     let definitions = context.definitions.of(&run.tenant);
-    let values = start::initial_values(&run.spec, &node.thread_spec_name, inputs.values, &definitions)
+    let values = start::initial_values(&spec, &node.thread_spec_name, inputs.values, &definitions)
         .map_err(|rejected| invalid(VarSubError::new(rejected.message)))?;
     let kind = pb::ThreadType::Child;
-    let number = start::start_thread(run, &node.thread_spec_name, kind, Some(node_ref.thread), values, context);
+    let number =
+        start::start_thread(run, (&spec, &node.thread_spec_name), kind, Some(node_ref.thread), values, context);
     masking::mask_inputs(run, number, &inputs.masked, context);
     if let Some(NodeType::StartThread(started)) = run.node_run_mut(node_ref).and_then(|it| it.node_type.as_mut()) {
         started.child_thread_id = Some(number);

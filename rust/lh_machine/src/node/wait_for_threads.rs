@@ -226,7 +226,7 @@ fn refresh(
         (_, LhStatus::Completed) => entry.set_waiting_status(WaitingThreadStatus::ThreadCompletedOrFailureHandled),
         (_, LhStatus::Error | LhStatus::Exception) => {
             entry.set_waiting_status(WaitingThreadStatus::ThreadUnsuccessful);
-            start_handler(run, node, entry, context)?;
+            start_handler(run, waiting, node, entry, context)?;
         }
         // The thread has been rescued since it failed, so the node waits for it again.
         (_, _) => entry.set_waiting_status(WaitingThreadStatus::ThreadInProgress),
@@ -237,6 +237,7 @@ fn refresh(
 /// Starts a handler. Its parent is the failed thread, so that it can use that thread's variables (03/E-452).
 fn start_handler(
     run: &mut Run,
+    waiting: i32,
     node: &pb::WaitForThreadsNode,
     entry: &mut WaitForThread,
     context: &mut Context<'_>,
@@ -246,11 +247,12 @@ fn start_handler(
     let mut handlers = node.per_thread_failure_handlers.iter();
     let Some(found) = handlers.find(|handler| handler::catches(handler, &failure.failure_name)) else { return Ok(()) };
     let name = &found.handler_spec_name;
-    let mut values = handler::values_with_input(&run.spec, name, None);
+    let spec = run.spec_for_children(waiting, context.machine_version);
+    let mut values = handler::values_with_input(&spec, name, None);
     if let Some(input) = values.get_mut(INPUT)
         && let Some(content) = failure.content
     {
-        let declared = run.spec.declared(name, INPUT).cloned().unwrap_or_default();
+        let declared = spec.declared(name, INPUT).cloned().unwrap_or_default();
         let definitions = context.definitions.of(&run.tenant);
         *input = value::ingress::accept(&declared, content, &definitions).map_err(|error| {
             let message = format!("Failure handler of child thread {failed}: variable INPUT: {}", error.message);
@@ -258,7 +260,7 @@ fn start_handler(
         })?;
     }
     let kind = pb::ThreadType::FailureHandler;
-    let number = start::start_thread(run, name, kind, Some(failed), values, context);
+    let number = start::start_thread(run, (&spec, name), kind, Some(failed), values, context);
     entry.failure_handler_thread_run_id = Some(number);
     entry.set_waiting_status(WaitingThreadStatus::ThreadHandlingFailure);
     Ok(())

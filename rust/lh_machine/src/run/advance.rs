@@ -113,7 +113,7 @@ fn step(run: &mut Run, thread_index: usize, context: &mut Context<'_>) -> bool {
         pb::LhStatus::Halted => return halt::release(run, node_ref.thread, context),
         _ => return false,
     }
-    if migration::migrate_waiting_thread(run, node_ref, context) {
+    if migration::migrate_at_current_node(run, node_ref, context) {
         return true;
     }
     match node::progress(run, node_ref, context) {
@@ -149,10 +149,7 @@ pub fn activate(run: &mut Run, thread: i32, node_name: &str, context: &mut Conte
 pub fn enter(run: &mut Run, thread: i32, node_name: &str, context: &mut Context<'_>) -> Result<(), pb::Failure> {
     let id = run.id();
     let number = thread;
-    let replacement = migration::replacement_node(run, number, node_name);
-    if replacement.is_some() {
-        migration::migrate_thread(run, number, context);
-    }
+    let replacement = migration::migrate_before(run, number, node_name, context);
     run.thread_waits.remove(number);
     let Some(thread) = run.thread_mut(number) else { return Ok(()) };
     thread.current_node_position += 1;
@@ -173,6 +170,7 @@ pub fn enter(run: &mut Run, thread: i32, node_name: &str, context: &mut Context<
     let mut record = crate::internal::NodeRecord { node_run: Some(node_run), ..Default::default() };
     history::record_arrival(run, node_ref, &mut record, context);
     run.nodes.insert(node_ref, Box::new(record));
+    migration::record_visit(run, node_ref, context.machine_version);
     if replacement.is_some() {
         migration::set_variables(run, number, context)?;
     }

@@ -25,12 +25,12 @@ pub fn update_registrations(run: &mut Run, context: &mut Context<'_>) {
         return;
     }
     let known = std::mem::replace(&mut run.registrations, waiting);
-    for (node_ref, id) in known.iter().filter(|(node_ref, _)| !run.registrations.contains_key(node_ref)) {
+    for (node_ref, id) in known.iter().filter(|(node_ref, id)| run.registrations.get(node_ref) != Some(id)) {
         let message =
             internal::StopAwaitingCorrelation { id: Some(id.clone()), node_run_id: Some(run.node_run_id(*node_ref)) };
         send(run, id, Message::StopAwaitingCorrelation(message), context);
     }
-    for (node_ref, id) in run.registrations.iter().filter(|(node_ref, _)| !known.contains_key(node_ref)) {
+    for (node_ref, id) in run.registrations.iter().filter(|(node_ref, id)| known.get(node_ref) != Some(id)) {
         let message =
             internal::AwaitCorrelation { id: Some(id.clone()), node_run_id: Some(run.node_run_id(*node_ref)) };
         send(run, id, Message::AwaitCorrelation(message), context);

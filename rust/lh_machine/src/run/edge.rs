@@ -134,6 +134,11 @@ fn mutate(
         let declared = owning_run
             .spec_of(owner.1)
             .declared(owner_thread, name)
+            .or_else(|| {
+                // The owner may have migrated to a version that no longer declares the variable.
+                let own = run.spec_of(node_ref.thread).declared(owner_thread, name);
+                own.filter(|_| owner.0 == 0 && context.machine_version.preserves_migrated_runs())
+            })
             .ok_or_else(|| named(VarSubError::new(format!("Variable {name} is not declared."))))?;
         let new = scope.track(|| {
             if matches!(mutation.rhs_value, Some(pb::variable_mutation::RhsValue::NodeOutput(_)))

@@ -28,7 +28,7 @@ pub fn finish_node(
     if output.is_some() && context.machine_version.masks_all_by_source() {
         masking::mask_output(run, node_ref, &node_name, context.definitions);
     }
-    store_output(run, node_ref.thread, &node_name, output);
+    store_output(run, node_ref.thread, &node_name, output, context);
     edge::take_edge(run, node_ref, context);
 }
 
@@ -36,20 +36,26 @@ pub fn finish_node(
 /// apply no mutations (03/E-530, E-323).
 pub fn pass_handled_failure(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     let Some(node_name) = run.node_run(node_ref).map(|node_run| node_run.node_name.clone()) else { return };
-    store_output(run, node_ref.thread, &node_name, None);
+    store_output(run, node_ref.thread, &node_name, None, context);
     edge::take_edge(run, node_ref, context);
 }
 
 /// Stores the output of a node for later references. A node without output removes that of an earlier iteration,
 /// because the most recent run counts (03/E-323).
-pub(super) fn store_output(run: &mut Run, thread: i32, node_name: &str, output: Option<pb::VariableValue>) {
+pub(super) fn store_output(
+    run: &mut Run,
+    thread: i32,
+    node_name: &str,
+    output: Option<pb::VariableValue>,
+    context: &Context<'_>,
+) {
     let Some(thread_name) = run.thread(thread).map(|thread| &thread.thread_spec_name) else { return };
     let referenced = run
         .spec_of(thread)
         .threads
         .get(thread_name)
         .is_some_and(|compiled| compiled.referenced_outputs.contains(node_name));
-    if !referenced && !migration::needs_output(run, thread, node_name) {
+    if !referenced && !migration::needs_output(run, thread, node_name, context.machine_version) {
         return;
     }
     if let Some(state) = run.threads.get_mut(&thread) {

@@ -75,10 +75,11 @@ fn start_handler(run: &mut Run, pending: &pb::PendingFailureHandler, context: &m
     let last =
         run.node_run(node_ref).and_then(|node_run| Some((node_run.failures.len() - 1, node_run.failures.last()?)));
     let Some((failure_number, failure)) = last else { return };
-    let values = values_with_input(&run.spec, &pending.handler_spec_name, failure.content.clone());
+    let spec = run.spec_for_children(failed, context.machine_version);
+    let values = values_with_input(&spec, &pending.handler_spec_name, failure.content.clone());
     let name = &pending.handler_spec_name;
     let kind = pb::ThreadType::FailureHandler;
-    let number = start::start_thread(run, name, kind, Some(failed), values, context);
+    let number = start::start_thread(run, (&spec, name), kind, Some(failed), values, context);
     if let Some(thread) = run.thread_mut(number) {
         thread.failure_being_handled = Some(pb::FailureBeingHandled {
             thread_run_number: failed,

@@ -72,9 +72,10 @@ fn start_handler(run: &mut Run, pending: &pb::PendingInterrupt, context: &mut Co
     let (definition, guid) = events::names(id);
     let content = run.events.external(&definition, &guid).and_then(|event| event.content.clone());
     let name = &pending.handler_spec_name;
-    let values = handler::values_with_input(&run.spec, name, content);
+    let spec = run.spec_for_children(interrupted, context.machine_version);
+    let values = handler::values_with_input(&spec, name, content);
     let kind = pb::ThreadType::Interrupt;
-    let number = start::start_thread(run, name, kind, Some(interrupted), values, context);
+    let number = start::start_thread(run, (&spec, name), kind, Some(interrupted), values, context);
     if masking::is_masked_event(context.definitions, &run.tenant, id.external_event_def_id.as_ref()) {
         masking::mask_inputs(run, number, &[INPUT.to_owned()], context);
     }

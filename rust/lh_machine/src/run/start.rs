@@ -98,7 +98,7 @@ pub fn new_run(tenant: &str, id: pb::WfRunId, spec: Arc<CompiledWfSpec>, now_ms:
 /// Starts a ThreadRun, or queues it if the limit of active threads is reached. Returns its final number.
 pub fn start_thread(
     run: &mut Run,
-    thread_name: &str,
+    (spec, thread_name): (&Arc<CompiledWfSpec>, &str),
     kind: pb::ThreadType,
     parent: Option<i32>,
     values: BTreeMap<String, pb::VariableValue>,
@@ -106,8 +106,9 @@ pub fn start_thread(
 ) -> i32 {
     let number = run.wf_run.greatest_threadrun_number + 1;
     run.wf_run.greatest_threadrun_number = number;
+    run.bind_new_thread(number, spec);
     let mut thread = pb::ThreadRun {
-        wf_spec_id: Some(run.spec.id.clone()),
+        wf_spec_id: Some(spec.id.clone()),
         number,
         thread_spec_name: thread_name.to_owned(),
         parent_thread_id: parent,

@@ -28,7 +28,9 @@ pub(super) fn enqueue(run: &mut Run, mut thread: pb::ThreadRun, inputs: BTreeMap
     thread.set_status(LhStatus::Starting);
     thread.current_node_position = 0;
     run.wf_run.thread_run_queue.push(thread.number);
-    let is_masked = |name: &&String| run.spec.declared(&thread.thread_spec_name, name).is_some_and(|it| it.masked);
+    let is_masked = |name: &&String| {
+        run.spec_of(thread.number).declared(&thread.thread_spec_name, name).is_some_and(|it| it.masked)
+    };
     let masked = inputs.keys().filter(is_masked).cloned().collect();
     run.queued_threads.insert(thread.number, internal::QueuedThread { thread: Some(thread), inputs, masked });
 }

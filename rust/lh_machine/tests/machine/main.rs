@@ -9,6 +9,7 @@ mod feeds;
 mod large_values;
 mod limits;
 mod loops;
+mod migrations;
 mod properties;
 mod reruns;
 mod residence;

@@ -74,7 +74,8 @@ pub fn clear_deadlines(run: &mut Run, node_ref: NodeRunRef) {
     });
 }
 
-fn due_ms(
+/// Returns the due time of an action whose delay starts now.
+pub(crate) fn due_ms(
     run: &Run,
     node_ref: NodeRunRef,
     action: &pb::UtActionTrigger,

@@ -9,8 +9,8 @@ use super::{
 use crate::{
     admin,
     internal::{
-        ChildRun, EndedChild, NodeRecord, NodeRunPosition, RerunStart, RunHistory, RunRecord, ThreadState,
-        VariableBefore, VariableChange,
+        ChildRun, EndedChild, MigrationRecord, NodeRecord, NodeRunPosition, RerunStart, RunHistory, RunRecord,
+        ThreadState, VariableBefore, VariableChange,
     },
     key,
     pb::{self, LhStatus, ThreadType, node_run::NodeType, thread_halt_reason::Reason},
@@ -163,8 +163,14 @@ impl<'a> Builder<'a> {
         if self.arrival < run.history.restorable_from {
             return Err("Its variables have changed too often since then.".to_owned());
         }
-        if run.migration.is_some() {
-            return Err("It has moved to another version of its workflow.".to_owned());
+        match run.migration.as_deref() {
+            Some(state) if state.migration.is_some() => {
+                return Err("It is moving to another version of its workflow.".to_owned());
+            }
+            Some(state) if state.restorable_from == 0 || self.arrival < state.restorable_from => {
+                return Err("It has moved to another version of its workflow since then.".to_owned());
+            }
+            _ => {}
         }
         if run.events.workflow_event_count() > run.events.workflow_events().count() {
             return Err(format!("It has thrown more than {} events.", events::WORKFLOW_EVENTS_INLINE_MAX));
@@ -193,7 +199,10 @@ impl<'a> Builder<'a> {
 
     /// Returns the results of the child runs that had started, and for which a later step may wait.
     fn ended_children(&self) -> Result<Vec<EndedChild>, String> {
-        let mut nodes = self.run.spec.wf_spec.thread_specs.values().flat_map(|thread| thread.nodes.values());
+        let specs: BTreeMap<_, _> =
+            self.threads.keys().map(|it| self.run.spec_of(*it)).map(|it| (it.uid, it)).collect();
+        let threads = specs.values().flat_map(|spec| spec.wf_spec.thread_specs.values());
+        let mut nodes = threads.flat_map(|thread| thread.nodes.values());
         if !nodes.any(|node| matches!(node.node, Some(pb::node::Node::WaitForChildWf(_)))) {
             return Ok(Vec::new());
         }
@@ -284,6 +293,7 @@ impl<'a> Builder<'a> {
             archived,
             external_events,
             workflow_events,
+            migration: self.migration(),
             history: Some(RunHistory {
                 start: Some(Box::new(RerunStart { restarted })),
                 ended_children,
@@ -292,6 +302,13 @@ impl<'a> Builder<'a> {
             ..Default::default()
         };
         Moment { record, node_name, unknown_variables }
+    }
+
+    /// Returns the versions of the threads that had begun, if the run had migrated.
+    fn migration(&self) -> Option<MigrationRecord> {
+        let mut record = self.run.migration.as_ref()?.to_record();
+        record.spec_uids.retain(|number, _| self.threads.contains_key(number));
+        Some(record)
     }
 
     /// Returns whether a thread has failed at this node, and its parent has handled that.
@@ -428,26 +445,29 @@ impl<'a> Builder<'a> {
             return Some(state.clone());
         }
         let thread = self.run.thread(number)?;
-        let referenced = &self.run.spec.threads.get(&thread.thread_spec_name)?.referenced_outputs;
-        let positions = NodeRunRef::new(number, 0)..=NodeRunRef::new(number, i32::MAX);
+        let referenced = &self.run.spec_of(number).threads.get(&thread.thread_spec_name)?.referenced_outputs;
+        // NodeRuns of earlier versions have other names. Their migration has recorded which steps they are.
+        let migrated = self.run.migration.as_deref();
+        let first = migrated.map_or(0, |migrated| migrated.first_position(number));
+        let brought = |name: &str| {
+            let position = migrated?.visited.get(&number)?.positions.get(name).filter(|position| **position < first)?;
+            self.nodes.get_key_value(&NodeRunRef::new(number, *position))
+        };
+        let positions = NodeRunRef::new(number, first)..=NodeRunRef::new(number, i32::MAX);
         let latest = |name: &str, is_wanted: &dyn Fn(NodeRunRef) -> bool| {
             let is_it = |(at, record): &(&NodeRunRef, &NodeRecord)| {
                 is_wanted(**at) && record.node_run.as_ref().is_some_and(|node_run| node_run.node_name == name)
             };
-            self.nodes.range(positions.clone()).rev().find(is_it)
+            self.nodes.range(positions.clone()).rev().find(is_it).or_else(|| brought(name))
         };
         let output = |name: &String| {
-            let (at, record) = latest(name, &|at| self.is_closed(at))?;
-            if latest(name, &|_| true).map(|(last, _)| last) == Some(at) {
-                return state.outputs.get(name).cloned();
+            let closed = latest(name, &|at| self.is_closed(at));
+            if latest(name, &|_| true).map(|(at, _)| at) == closed.map(|(at, _)| at) {
+                return state.outputs.get(name).filter(|_| closed.is_some() || first > 0).cloned();
             }
-            let node_run = record.node_run.as_ref().filter(|node_run| node_run.status() == LhStatus::Completed)?;
-            match node_run.node_type.as_ref()? {
-                NodeType::WaitForChildWf(wait) => {
-                    child_result(self.run, wait.child_wf_run_id.as_ref()?)?.output.clone()
-                }
-                _ => migration::output_of(self.run, record),
-            }
+            let (_, record) = closed?;
+            record.node_run.as_ref().filter(|node_run| node_run.status() == LhStatus::Completed)?;
+            migration::output_of(self.run, record)
         };
         let outputs = referenced.iter().filter_map(|name| Some((name.clone(), output(name)?))).collect();
         Some(ThreadState { number, outputs, masked_outputs: state.masked_outputs.clone(), ..Default::default() })

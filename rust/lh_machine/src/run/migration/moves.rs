@@ -1,0 +1,262 @@
+//! Moves a ThreadRun to the new version: when it enters a node, while it waits at one, or when it has finished one
+//! (02/M-17, M-19).
+
+use super::{
+    graph::Nodes,
+    is_wait,
+    obstacles::{MigrationPoint, obstacle},
+    plan_entry, results, step_pairs, waits,
+};
+use crate::{
+    internal::{self, deadline::Kind},
+    mutants::{self, Mutant},
+    node::{self, NodeProgress, user_task},
+    pb::{self, LhStatus, node::Node},
+    run::{
+        NodeRunRef, Run, VariableRef, advance, edge, failure, finish,
+        history::VariableWriter,
+        scope::{RunScope, masking},
+        start, timestamp,
+    },
+    state::Context,
+    value,
+};
+
+/// Returns the node of the new version, if a ThreadRun can migrate at this point now: the threads that its new ThreadSpec
+/// depends on exist (02/M-18), and its past is preserved (02/M-23, M-24).
+fn target(run: &Run, number: i32, point: MigrationPoint<'_>, context: &Context<'_>) -> Option<String> {
+    let (migration, entry) = plan_entry(run, number)?;
+    let (MigrationPoint::At(name) | MigrationPoint::After(name)) = point;
+    if matches!(point, MigrationPoint::At(_)) && !entry.node_migrations.contains_key(name) {
+        return None;
+    }
+    let is_there = |name: &String| {
+        let is_it = |other: &pb::ThreadRun| {
+            other.thread_spec_name == *name && other.wf_spec_id.as_ref() == Some(&migration.destination.id)
+        };
+        run.every_thread().any(is_it)
+    };
+    if !entry.thread_spec_dependencies.iter().all(is_there) {
+        return None;
+    }
+    if !context.machine_version.preserves_migrated_runs() {
+        return entry.node_migrations.get(name).map(|node| node.new_node_name.clone());
+    }
+    let pairs = step_pairs(run, number)?;
+    let is_possible = (matches!(point, MigrationPoint::At(_)) || pairs.migrates_after(name))
+        && obstacle(run, number, &pairs, point, &Nodes::new()).is_none();
+    pairs.target(name).filter(|_| is_possible).map(str::to_owned)
+}
+
+/// Migrates a ThreadRun that is about to enter this node, if it can. Returns the node that it enters instead.
+pub(in crate::run) fn migrate_before(
+    run: &mut Run,
+    number: i32,
+    node_name: &str,
+    context: &mut Context<'_>,
+) -> Option<String> {
+    let target = target(run, number, MigrationPoint::At(node_name), context)?;
+    let first_position = run.thread(number)?.current_node_position + 1;
+    bind_thread(run, NodeRunRef::new(number, first_position), context);
+    Some(target)
+}
+
+/// Migrates a ThreadRun that waits at a node of the plan, or has just finished one. Returns whether it did.
+pub fn migrate_at_current_node(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
+    if plan_entry(run, node_ref.thread).is_none() {
+        return false;
+    }
+    let spec = run.spec_of(node_ref.thread).clone();
+    let Some(node_run) = run.node_run(node_ref) else { return false };
+    let name = node_run.node_name.clone();
+    let Some(node) = spec.node(&node_run.thread_spec_name, &name).and_then(|it| it.node.as_ref()) else { return false };
+    let preserves = context.machine_version.preserves_migrated_runs();
+    if is_wait(node) && node_run.failures.is_empty() {
+        let Some(target) = target(run, node_ref.thread, MigrationPoint::At(&name), context) else { return false };
+        let is_same_wait = step_pairs(run, node_ref.thread).is_some_and(|pairs| pairs.keeps_purpose(&name));
+        if preserves && is_same_wait && !is_restarted_by_mutant(node) {
+            rebind(run, node_ref, node, target, context);
+        } else {
+            leave_wait(run, node_ref, &name, context);
+        }
+        return true;
+    }
+    // The progress of these nodes changes nothing, so the next step finds it again.
+    let is_finished = preserves
+        && matches!(node::progress(run, node_ref, context), NodeProgress::Finished { .. } | NodeProgress::Handled);
+    let target = is_finished.then(|| target(run, node_ref.thread, MigrationPoint::After(&name), context)).flatten();
+    let Some(target) = target else { return false };
+    rebind(run, node_ref, node, target, context);
+    true
+}
+
+fn is_restarted_by_mutant(node: &Node) -> bool {
+    match node {
+        Node::Sleep(_) | Node::ExternalEvent(_) => mutants::is_on(Mutant::SleepRestartedByMigration),
+        Node::UserTask(_) => mutants::is_on(Mutant::FormResetByMigration),
+        _ => false,
+    }
+}
+
+/// Migrates a ThreadRun together with its current NodeRun, which becomes one of the node `target` (02/M-25).
+fn rebind(run: &mut Run, node_ref: NodeRunRef, old: &Node, target: String, context: &mut Context<'_>) {
+    bind_thread(run, node_ref, context);
+    let spec = run.spec_of(node_ref.thread).clone();
+    let thread_name = run.thread(node_ref.thread).map(|thread| thread.thread_spec_name.clone()).unwrap_or_default();
+    let new = spec.node(&thread_name, &target).and_then(|node| node.node.as_ref());
+    let Some((node_run, new)) = run.node_run_mut(node_ref).zip(new) else { return };
+    (node_run.wf_spec_id, node_run.thread_spec_name, node_run.node_name) = (Some(spec.id.clone()), thread_name, target);
+    let is_open = node_run.failures.is_empty();
+    let mut outcome = set_variables(run, node_ref.thread, context);
+    if is_open {
+        outcome = outcome.and_then(|()| waits::adapt(run, node_ref, (old, new), context));
+    }
+    if let Err(failure) = outcome {
+        abandon(run, node_ref, context);
+        failure::fail_node(run, node_ref, failure, context);
+    }
+}
+
+/// Ends a wait that the plan replaces by another step, and enters that step, even if the wait finishes now.
+fn leave_wait(run: &mut Run, node_ref: NodeRunRef, name: &str, context: &mut Context<'_>) {
+    match node::progress(run, node_ref, context) {
+        NodeProgress::Failed(failure) => {
+            failure::fail_node(run, node_ref, failure, context);
+            return;
+        }
+        NodeProgress::Finished { output, end_ms } => {
+            if let Some(node_run) = run.node_run_mut(node_ref) {
+                node_run.set_status(LhStatus::Completed);
+                node_run.end_time = Some(timestamp(end_ms));
+            }
+            finish::store_output(run, node_ref.thread, name, output, context);
+        }
+        NodeProgress::Waiting | NodeProgress::Handled => abandon(run, node_ref, context),
+    }
+    advance::activate(run, node_ref.thread, name, context);
+}
+
+/// Stops the wait of a node, so that late events have no effect on it. Its tasks continue to their end (02/M-19).
+fn abandon(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) {
+    if user_task::user_task(run, node_ref).is_some_and(user_task::is_open) {
+        let failure = failure::technical("USER_TASK_CANCELLED", "The WfRun was migrated.");
+        user_task::cancel(run, node_ref, failure, context.now_ms);
+    }
+    if let Some(node_run) = run.node_run_mut(node_ref) {
+        node_run.set_status(LhStatus::Halted);
+    }
+    run.deadlines.retain(|deadline| {
+        NodeRunRef::new(deadline.thread_run_number, deadline.position) != node_ref
+            || matches!(deadline.kind, Some(Kind::TaskTimeout(_) | Kind::TaskRetry(_)))
+    });
+}
+
+/// Binds a ThreadRun to the version that the migration leads to, from the NodeRun `first` on.
+fn bind_thread(run: &mut Run, first: NodeRunRef, context: &mut Context<'_>) {
+    let number = first.thread;
+    let pairs = step_pairs(run, number).filter(|_| context.machine_version.preserves_migrated_runs());
+    let renamed = pairs.map(|pairs| results::rename(run, number, &pairs));
+    record_left_version(run, first);
+    switch_version(run, number, context);
+    let Some(renamed) = renamed else { return };
+    if let Some(state) = run.threads.get_mut(&number) {
+        (state.outputs, state.masked_outputs) = (renamed.outputs, renamed.masked_outputs);
+    }
+    masking::mask_inputs(run, number, &renamed.masked_variables, context);
+    if let Some(state) = &mut run.migration {
+        state.visited.remove(&number);
+        if first.position > 0 {
+            state.visited.insert(number, renamed.visited);
+        }
+    }
+    for (name, value) in renamed.handles {
+        if run.variables.get(&VariableRef::new(number, &name)).is_some_and(|it| it.value.as_ref() != Some(&value)) {
+            edge::write(run, VariableWriter::Other, (0, number, name), value, context);
+        }
+    }
+    record_change(run, context);
+}
+
+/// Records that the state at all NodeRuns so far lacks a change by the migration.
+fn record_change(run: &mut Run, context: &Context<'_>) {
+    if let Some(state) = run.migration.as_mut().filter(|_| context.machine_version.preserves_migrated_runs()) {
+        state.restorable_from = run.history.arrivals + 1;
+    }
+}
+
+/// Changes the version of a ThreadRun, and creates the variables that it lacks there.
+fn switch_version(run: &mut Run, number: i32, context: &Context<'_>) {
+    let Some((migration, entry)) = plan_entry(run, number) else { return };
+    let (destination, name) = (migration.destination.clone(), entry.new_thread_name.clone());
+    let old = run.thread(number).and_then(|thread| thread.wf_spec_id.clone());
+    if let Some(thread) = run.thread_mut(number) {
+        thread.wf_spec_id = Some(destination.id.clone());
+        thread.thread_spec_name.clone_from(&name);
+    }
+    if number == 0 {
+        run.wf_run.old_wf_spec_versions.extend(old);
+        run.wf_run.wf_spec_id = Some(destination.id.clone());
+        // Index entries with unchanged keys contain the version.
+        run.stored.rewrites_index = true;
+    }
+    let threads = run.wf_run.thread_runs.iter().map(|thread| thread.number).chain(run.queued_threads.keys().copied());
+    let others: Vec<i32> = threads.filter(|other| *other != number).collect();
+    if let Some(migration_state) = &mut run.migration {
+        if number == 0 {
+            // The other threads keep their version.
+            let before = std::mem::replace(&mut run.spec, destination.clone());
+            for other in others {
+                migration_state.specs.entry(other).or_insert_with(|| before.clone());
+            }
+        }
+        migration_state.specs.insert(number, destination.clone());
+        migration_state.specs.retain(|_, spec| spec.uid != run.spec.uid);
+    }
+    let missing = destination.thread(&name).into_iter().flat_map(|thread| &thread.variable_defs);
+    let missing = missing.filter(|it| it.access_level() != pb::WfRunVariableAccessLevel::InheritedVar);
+    let values = missing.filter_map(|definition| definition.var_def.as_ref()).filter_map(|variable| {
+        let is_there = run.variables.contains_key(&VariableRef::new(number, &variable.name));
+        (!is_there).then(|| (variable.name.clone(), variable.default_value.clone().unwrap_or_default()))
+    });
+    let values = values.collect();
+    start::create_variables(run, number, &name, values, timestamp(context.now_ms));
+}
+
+/// Records the NodeRuns that a ThreadRun had in the version that it leaves, for the counts of that version (07/C-2).
+fn record_left_version(run: &mut Run, first: NodeRunRef) {
+    let wf_spec_id = run.thread(first.thread).and_then(|thread| thread.wf_spec_id.clone());
+    let Some(state) = run.migration.as_mut().filter(|_| first.position > 0) else { return };
+    let node_runs = first.position - state.first_position(first.thread);
+    state.left_versions.push(internal::PreviousVersion { thread_run_number: first.thread, wf_spec_id, node_runs });
+}
+
+/// Sets the variables of a migrated ThreadRun to the values that the migration request contains.
+///
+/// # Errors
+/// One of them cannot be evaluated: the failure of the ThreadRun.
+pub(in crate::run) fn set_variables(run: &mut Run, number: i32, context: &mut Context<'_>) -> Result<(), pb::Failure> {
+    let name = run.thread(number).map_or("", |thread| &thread.thread_spec_name);
+    let Some(wanted) = run.wf_run.migration_variables.get(name).cloned() else { return Ok(()) };
+    let mut written = Vec::new();
+    for (name, assignment) in &wanted.var_assignment_by_var_name {
+        let scope = RunScope::of(run, number, context);
+        let unresolved = |error: value::VarSubError| {
+            failure::value_failure("VAR_SUB_ERROR", error.at(format!("Variable {name} of the migration")))
+        };
+        let owner = scope.owner(name).ok_or_else(|| unresolved(value::VarSubError::new("it is not in scope.")))?;
+        let owning_run = scope.run_above(owner.0).unwrap_or(run);
+        let thread = owning_run.thread(owner.1).map(|thread| thread.thread_spec_name.as_str()).unwrap_or_default();
+        let declared = owning_run.spec_of(owner.1).declared(thread, name);
+        let value = scope.track(|| {
+            let value = value::resolve::resolve_for(assignment, declared, &scope)?;
+            match declared.filter(|_| value.value.is_some()) {
+                Some(declared) => value::ingress::accept(declared, value, &scope),
+                None => Ok(value),
+            }
+        });
+        written.push((owner, value.map_err(unresolved)?));
+    }
+    written.into_iter().for_each(|(owner, value)| edge::write(run, VariableWriter::Other, owner, value, context));
+    record_change(run, context);
+    Ok(())
+}
