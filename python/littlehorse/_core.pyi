@@ -327,6 +327,9 @@ def run_path_of(key: bytes, /) -> list[str]:
 def is_masked_in(run_record: bytes, thread: int, name: str, /) -> bool:
     """Returns whether a run record has this Variable, and it is masked."""
 
+def rerun_links(run_record: bytes, /) -> tuple[str | None, list[str]]:
+    """Returns the id of the run from which a run began as a rerun, if any, and the ids of its own reruns."""
+
 def schedule_row(record: bytes, /) -> tuple[bytes, int, tuple[int, str] | None] | None:
     """Returns a schedule as lists show it: the serialized ScheduledWfRun, its next start, its latest refused start.
 

@@ -104,6 +104,10 @@ class FakeKeys:
         record = RunRecord.FromString(run_record.removeprefix(FORMAT))
         return record.wf_run.SerializeToString(), [], [node.node_run.SerializeToString() for node in record.nodes], []
 
+    def rerun_links(self, run_record: bytes, /) -> tuple[str | None, list[str]]:
+        history = RunRecord.FromString(run_record.removeprefix(FORMAT)).history
+        return history.origin.wf_run_id.id or None, [id.id for id in history.reruns]
+
     def schedule_row(self, record: bytes, /) -> tuple[bytes, int, tuple[int, str] | None] | None:
         raise NotImplementedError
 

@@ -230,6 +230,16 @@ pub fn run_row<'py>(py: Python<'py>, run_record: &[u8]) -> PyResult<Option<RunRo
     }))
 }
 
+/// Returns the id of the run from which the run of this record began as a rerun, if any, and the ids of its own reruns.
+#[pyfunction]
+#[pyo3(signature = (run_record, /))]
+pub fn rerun_links(run_record: &[u8]) -> PyResult<(Option<String>, Vec<String>)> {
+    let record = lh_machine::run::encoding::record::decode(run_record);
+    let history = record.map_err(|corrupt| PyValueError::new_err(corrupt.0))?.history.unwrap_or_default();
+    let origin = history.origin.and_then(|origin| origin.wf_run_id).map(|id| id.id);
+    Ok((origin, history.reruns.into_iter().map(|id| id.id).collect()))
+}
+
 /// Returns the record of a schedule as a row of a list: the serialized ScheduledWfRun, masked, the minute of its next
 /// start in ms since the epoch (0 = there is none), and minute and reason of the latest start that was refused; `None`
 /// if the record does not belong to a schedule.

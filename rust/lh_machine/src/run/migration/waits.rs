@@ -141,11 +141,6 @@ fn adapt_user_task(
     (old, new): (&pb::UserTaskNode, &pb::UserTaskNode),
     context: &Context<'_>,
 ) -> Result<(), pb::Failure> {
-    let counterparts = counterparts(&old.actions, &new.actions);
-    for reminder in run.nodes.get_mut(&node_ref).into_iter().flat_map(|record| &mut record.reminders) {
-        let before = reminder.action.and_then(|action| usize::try_from(action).ok());
-        reminder.action = before.and_then(|_| counterparts.iter().position(|it| *it == before)).map(|at| at as i32);
-    }
     if !user_task::user_task(run, node_ref).is_some_and(user_task::is_open) {
         return Ok(());
     }
@@ -157,7 +152,7 @@ fn adapt_user_task(
         id.version = form.version;
     }
     let mut triggers = Vec::new();
-    for (index, (action, counterpart)) in new.actions.iter().zip(counterparts).enumerate() {
+    for (index, (action, counterpart)) in new.actions.iter().zip(counterparts(&old.actions, &new.actions)).enumerate() {
         let keeps_delay = counterpart.is_some_and(|before| {
             is_unchanged(old.actions[before].delay_seconds.as_ref(), action.delay_seconds.as_ref())
         });

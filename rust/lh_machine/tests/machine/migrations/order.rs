@@ -107,7 +107,7 @@ fn later_migrations_are_checked_in_advance() {
 fn a_run_that_has_not_begun_migrates_as_a_whole() {
     for is_stopped in [false, true] {
         let mut world = World::without_run(&version("go, 1"));
-        let limit = Limit { name: "one".to_owned(), workflow: "w".to_owned(), running: 1, ..Default::default() };
+        let limit = Limit { name: "one".to_owned(), workflow: "w".to_owned(), running: Some(1), ..Default::default() };
         world.define(MetaKind::Limit, "one", &[], &limit);
         world.start("first");
         world.start("r");
@@ -150,7 +150,7 @@ fn queued_threads_migrate() {
 fn common_steps_are_executed_once() {
     let mut accepted = 0;
     for seed in 1..=300 {
-        let mut numbers = NumberGenerator(seed);
+        let mut numbers = NumberGenerator::new(seed);
         let mut steps: Vec<String> = ["1", "2", "go", "3", "4"].map(str::to_owned).into();
         let mut world = World::new(&version(&steps.join(", ")));
         world.restarts = seed % 4 == 0;
