@@ -125,6 +125,21 @@ def test_many_are_stopped_resumed_and_deleted(real_lh: Lh, client: Client) -> No
             assert f"Status   {status}" in done(real_lh(f"get wf-run {run.id.id}"))
 
 
+def test_a_second_rerun_leaves_out_the_reruns_of_the_first(real_lh: Lh, client: Client) -> None:
+    """Each repair runs an original again once; through its first rerun if the filter does not match the original."""
+    bank = Bank(client, 1)
+    bank.declines.clear()
+    client.run(bank.workflow, customer=5)
+
+    def rerun(status: str) -> int:
+        output = done(real_lh(f"repair rerun {bank.workflow} --status {status} --from {client.name('pay')} --rate 100"))
+        if "WAITING FOR YOU" in output:
+            done(real_lh(f"repair continue {repair_id(output)} --wait"))
+        return len(json.loads(done(real_lh(f"search wf-run {bank.workflow} --output json")))["results"])
+
+    assert [rerun(status) for status in ("ERROR", "COMPLETED", "COMPLETED")] == [3, 5, 7]
+
+
 def test_a_bulk_job_deletes_finished_runs(real_lh: Lh, client: Client) -> None:
     """It can be followed and listed, and removed from the list when it is done."""
     workflow = client.deploy("short", lambda thread: None)

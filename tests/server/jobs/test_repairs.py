@@ -8,7 +8,7 @@ import pytest
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.model import ERROR, Failure, NodeRun, NodeRunId, WfRun, WfRunId
+from littlehorse.model import ERROR, RUNNING, STARTING, Failure, LHStatus, NodeRun, NodeRunId, WfRun, WfRunId
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.command_pb2 import Command
@@ -34,13 +34,13 @@ class RepairFixture:
             self.put(f"run-{number}", NOW_MS - 1000 + number, error)
         server.engine.apply = self.apply
 
-    def put(self, name: str, start_ms: int, error: str) -> None:
-        """Stores a failed run in its shard."""
+    def put(self, name: str, start_ms: int, error: str, status: LHStatus = ERROR) -> None:
+        """Stores a run, by default a failed one, in its shard."""
         id = WfRunId(id=name)
-        self.server.add_wf_run(id, "pay", ERROR, start_ms)
+        self.server.add_wf_run(id, "pay", status, start_ms)
         node = NodeRun(id=NodeRunId(wf_run_id=id), node_name="charge", status=ERROR)
         node.failures.append(Failure(failure_name="TASK_FAILURE", message=error))
-        record = RunRecord(wf_run=WfRun(id=id, status=ERROR), nodes=[NodeRecord(node_run=node)])
+        record = RunRecord(wf_run=WfRun(id=id, status=status), nodes=[NodeRecord(node_run=node)])
         record.wf_run.start_time.FromMilliseconds(start_ms)
         store = self.server.stores[self.server.shard_of(id)]
         store.entries[self.server.keys.run_key(TENANT, id.SerializeToString())] = FORMAT + record.SerializeToString()
@@ -141,6 +141,16 @@ def test_a_repeated_rerun_starts_no_second_run(server: FakeServer) -> None:
     assert len({server.keys.shard_of(TENANT, run, SLOTS) for run in (started[0], "run-0")}) == 1
     now = fixture.now(repair)
     assert (now["refused"], [watched["run"] for watched in now["watched"]]) == (0, ["run-0"])
+
+
+def test_a_run_that_starts_meanwhile_is_stopped(server: FakeServer) -> None:
+    """It has got its permit between its selection and the command."""
+    fixture = RepairFixture(server, 0)
+    fixture.put("late", NOW_MS - 1, "", STARTING)
+    server.engine.apply = lambda it: None if it.conditional_command.status == RUNNING else "WfRun late is RUNNING now."
+    repair = fixture.call(rpc.create, wf_spec="pay", does="stop")
+    fixture.repairs.step()
+    assert [watched["run"] for watched in fixture.now(repair)["watched"]] == ["late"]
 
 
 def test_stored_errors_are_truncated(server: FakeServer) -> None:

@@ -384,9 +384,9 @@ class Run:
     def migrate(self, *, renamed: Mapping[str, str] | None = None) -> bool:
         """Moves the run to the latest version of its workflow; returns whether it is there now.
 
-        Steps with the same purpose correspond. If the run is at a step without a counterpart, or in a task, it moves
-        when it reaches the next step that has one. `lh migrate` moves many runs. Raises Conflict if the run has ended,
-        or if a migration is already in progress.
+        Steps with the same purpose correspond. A run moves later if it is stopped, in a task, or at a step without a
+        counterpart. `lh migrate` moves many runs. Raises Conflict if the run has ended, if a migration is already in
+        progress, or if the run would repeat a step, skip one or lack a result; ValueError if a pair is unclear.
 
         Args:
             renamed: Names of steps in the run's version and in the latest one, if they differ.

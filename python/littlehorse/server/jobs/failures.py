@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from littlehorse.model import ERROR, EXCEPTION, NodeRun, WfRun, WfRunId
+from littlehorse.model import ERROR, EXCEPTION, NodeRun, ThreadRun, WfRun, WfRunId
 from littlehorse.run_ids import run_name
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.tracebacks import reason_of
@@ -76,6 +76,11 @@ def rescue_target(
             break
         row, thread = inner, its_failure.thread
     return row[0].id, thread
+
+
+def is_stopped(thread: ThreadRun) -> bool:
+    """Returns whether a client has stopped a thread. It may still wait for the end of a task."""
+    return any(reason.HasField("manual_halt") for reason in thread.halt_reasons)
 
 
 def _child_of(node: NodeRun) -> WfRunId | None:

@@ -7,6 +7,7 @@ itself when a run fails again for the same reason, or does not change.
 
 from __future__ import annotations
 
+import heapq
 import itertools
 import json
 from collections.abc import Iterator
@@ -21,8 +22,8 @@ from littlehorse.model import (
     ERROR,
     EXCEPTION,
     HALTED,
-    HALTING,
     RUNNING,
+    STARTING,
     ApplyWorkflowMigrationPlanRequest,
     DeleteWfRunRequest,
     LHStatus,
@@ -33,14 +34,16 @@ from littlehorse.model import (
     StopWfRunRequest,
     WfRun,
     WfRunId,
+    WfSpecId,
     WorkflowMigrationPlanId,
 )
 from littlehorse.run_ids import run_id_of, run_name
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.internal.command_pb2 import Command, ConditionalCommand
-from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failure_of, rescue_target
+from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failure_of, is_stopped, rescue_target
 from littlehorse.server.jobs.job_thread import JobRetries
-from littlehorse.server.jobs.reruns import is_repetition, new_run_id, rerun_command, result_of_rerun
+from littlehorse.server.jobs.migrations import MigrationRoute, refusal_of, result_of_migration
+from littlehorse.server.jobs.reruns import is_repetition, new_run_id, relatives_of, rerun_command, result_of_rerun
 from littlehorse.server.rpc.definitions.wf_spec import resolve
 from littlehorse.server.rpc.runs.search_wf_run import WfRunSearch
 from littlehorse.server.search.run_index import RunIndex, decode, open_index
@@ -60,6 +63,8 @@ IN_PROGRESS_MAX = 100
 # stay there, and the others get an entry of their own.
 RESULTS_MAX = 100
 LATEST_RESULTS = 50
+# Maximum number of runs that the trial of a migration passes in one step because they are refused.
+REFUSALS_PER_STEP_MAX = 20
 # Maximum length of an error in a result.
 TEXT_LENGTH_MAX = 300
 
@@ -73,6 +78,13 @@ STATUS_BY_ACTION: dict[str, LHStatus | None] = {
     DELETE: None,
     MIGRATE: RUNNING,
     RERUN: None,
+}
+# Further statuses of the runs that an action concerns. A stopped run is RUNNING until its task has ended, and a failed
+# one, which cannot migrate, may be rescued on its old version.
+FURTHER_STATUSES: dict[str, tuple[LHStatus, ...]] = {
+    RESUME: (RUNNING,),
+    STOP: (STARTING,),
+    MIGRATE: (STARTING, HALTED, ERROR),
 }
 ENDED = (COMPLETED, HALTED, ERROR, EXCEPTION)
 
@@ -103,7 +115,7 @@ class RepairJob:
     other: int = 0
     refused: int = 0
     watched: list[FailurePoint] = field(default_factory=list)
-    results: list[dict[str, str]] = field(default_factory=list)
+    results: list[dict[str, Any]] = field(default_factory=list)
     # Ids of runs that the repair lists, in place of a search; at most RESULTS_MAX.
     runs: list[str] = field(default_factory=list)
     # Name of the migration plan, for `migrate`.
@@ -114,6 +126,10 @@ class RepairJob:
     step: str = ""
     variables: dict[str, Any] = field(default_factory=dict)
     principal: str = ""
+    # For `migrate`: the number of `good` runs that still had threads on the old version.
+    pending: int = 0
+    # An operator has ended it before it had examined all runs.
+    is_ended_early: bool = False
 
     @classmethod
     def from_json(cls, stored: StoredDefinition) -> RepairJob:
@@ -124,7 +140,17 @@ class RepairJob:
 
     def to_json(self) -> bytes:
         """Returns the stored form. Empty fields that older releases do not know are left out."""
-        optional = ("ended_since_ms", "runs", "plan", "parts", "step", "variables", "principal")
+        optional = (
+            "ended_since_ms",
+            "runs",
+            "plan",
+            "parts",
+            "step",
+            "variables",
+            "principal",
+            "pending",
+            "is_ended_early",
+        )
         content = {name: value for name, value in self.as_dict().items() if name not in optional or value}
         return json.dumps(content, sort_keys=True).encode()
 
@@ -146,13 +172,23 @@ class RepairJob:
             request.latest_start.FromMilliseconds(self.created_ms)
         return request
 
-    def record_result(self, run: str, result: str, text: str = "") -> None:
-        """Records the result of a run: `good`, `same`, `other` or `refused`."""
-        setattr(self, result, getattr(self, result) + 1)
-        other_results = [earlier for earlier in self.results if earlier["run"] != run]
-        self.results = [*other_results, {"run": run, "result": result, "text": text[:TEXT_LENGTH_MAX]}]
+    def statuses(self) -> tuple[LHStatus, ...]:
+        """Returns the statuses of the runs that the repair examines."""
+        if self.runs and STATUS_BY_ACTION[self.does] is None:
+            return ENDED
+        return self.search_request().status, *FURTHER_STATUSES.get(self.does, ())
 
-    def take_earlier_results(self) -> list[dict[str, str]]:
+    def record_result(self, run: str, result: str, text: str = "") -> None:
+        """Records the result of a run: `good`, `same`, `other`, `refused`, or `pending`, which is a kind of `good`."""
+        entry: dict[str, Any] = {"run": run, "result": result, "text": _shorten(text)}
+        setattr(self, result, getattr(self, result) + 1)
+        if result == "pending":
+            entry |= {"result": "good", "is_pending": True}
+            self.good += 1
+        other_results = [earlier for earlier in self.results if earlier["run"] != run]
+        self.results = [*other_results, entry]
+
+    def take_earlier_results(self) -> list[dict[str, Any]]:
         """Removes all but the latest results if there are too many; returns them, for an entry of their own."""
         if len(self.results) <= RESULTS_MAX:
             return []
@@ -162,26 +198,31 @@ class RepairJob:
 
     def update_state(self, result: str) -> None:
         """Updates the state of the repair after the result of a run."""
+        if result == "refused" and self.does == MIGRATE:
+            # The run is unchanged, and the next one may be at another step.
+            return
         if self.state == TRIAL:
-            self.state = AWAITING_DECISION if result == "good" else STOPPED
-            if result == "good" and self.same + self.other + self.refused and self.does != RERUN:
+            self.state = AWAITING_DECISION if result in ("good", "pending") else STOPPED
+            if result == "good" and self.same + self.other + self.refused and self.can_restart():
                 # The cause has been fixed, so the runs that failed before get another attempt.
                 self.restart()
         elif self.state == ACTIVE and result == "same":
             self.state = STOPPED
 
-    def restart(self) -> None:
-        """Starts again with the first run. Runs that were repaired do not match the filter any more.
+    def can_restart(self) -> bool:
+        """Returns whether treated runs no longer match the filter. Those of `rerun` and `migrate` may still do."""
+        return self.does not in (RERUN, MIGRATE)
 
-        Those that were run again still do. So `rerun` never starts again: the new runs that failed can be rescued.
-        """
+    def restart(self) -> None:
+        """Starts again with the first run."""
         self.same = self.other = self.refused = self.last_ms = 0
         self.last_id = ""
 
     def matching_failure(self, wf_run: WfRun, nodes: list[NodeRun]) -> FailurePoint | None:
         """Returns where the run failed or is now, if the repair applies to it; else None."""
-        status = STATUS_BY_ACTION[self.does]
-        if self.runs and wf_run.status not in (ENDED if status is None else (status,)):
+        if self.runs and wf_run.status not in self.statuses():
+            return None
+        if self.does in (STOP, RESUME) and wf_run.status == RUNNING and _is_stopped(wf_run) != (self.does == RESUME):
             return None
         if self.ended_since_ms and wf_run.end_time.ToMilliseconds() < self.ended_since_ms:
             return None
@@ -205,6 +246,10 @@ class PlannedAction:
     after: tuple[int, str]
     failure: FailurePoint
     command: Command
+    # For `migrate`: the new steps that the run does not execute.
+    omitted: str = ""
+    # The reason why the command is not submitted.
+    refusal: str | None = None
 
 
 class RepairRunner:
@@ -233,6 +278,12 @@ class RepairRunner:
                 repair.state = DONE
         try:
             self._execute(tenant, repair, planned)
+            for _ in range(REFUSALS_PER_STEP_MAX):
+                if not planned or repair.state != TRIAL or repair.watched:
+                    break
+                with open_index(self._services, tenant, is_exact=False) as index:
+                    planned = self._plan_next(index, repair)
+                self._execute(tenant, repair, planned)
         finally:
             self._save(tenant, stored, repair)
 
@@ -265,18 +316,20 @@ class RepairRunner:
         limit, planned = wanted.get(repair.state, 0), list[PlannedAction]()
         if limit <= 0:
             return planned
+        route = MigrationRoute.load(self._services, index.tenant, repair.plan) if repair.does == MIGRATE else None
         for examined, (position, failure, row) in enumerate(self._candidates(index, repair), start=1):
             previous = repair.last_ms, repair.last_id
             repair.last_ms, repair.last_id = position.time_ms, position.id.decode()
             if failure is not None and row is not None:
-                planned.append(PlannedAction(previous, failure, self._command(index, repair, failure, row)))
+                action = PlannedAction(previous, failure, self._command(index, repair, failure, row))
+                planned.append(_for_migration(action, route, row) if repair.does == MIGRATE else action)
             elif repair.runs:
                 now = "not there any more" if row is None else LHStatus.Name(row[0].status)
                 repair.record_result(repair.last_id, "refused", f"nothing was done to it: it is {now}")
             if len(planned) == limit or examined == SCANNED_MAX:
                 return planned
         if not planned and not repair.watched and repair.state != STOPPED:
-            if repair.state == TRIAL and repair.same + repair.other and repair.does != RERUN:
+            if repair.state == TRIAL and repair.same + repair.other and repair.can_restart():
                 # All runs have had an attempt, and the operator has requested another trial.
                 repair.restart()
             else:
@@ -299,19 +352,51 @@ class RepairRunner:
         if repair.runs:
             yield from self._named_candidates(index, repair)
             return
-        request, call = repair.search_request(), Call(index.tenant, "")
-        wf_spec = resolve(self._services, call, repair.wf_spec, None, None) if request.variable_filters else None
-        if request.variable_filters and wf_spec is None:
+        last = Position(repair.last_ms, repair.last_id.encode())
+        for position, failure, row in self._search(index, repair, last):
+            if position != last:
+                is_covered = failure is not None and repair.does == RERUN and self._is_covered(index, repair, position)
+                yield position, None if is_covered else failure, row
+
+    def _search(
+        self, index: RunIndex, repair: RepairJob, start: Position
+    ) -> Iterator[tuple[Position, FailurePoint | None, RunWithNodes | None]]:
+        """Yields the runs from `start` on, in one order for all statuses: none is missed because its status changes."""
+        call, requests = Call(index.tenant, ""), [repair.search_request() for _ in repair.statuses()]
+        has_variables = bool(requests[0].variable_filters)
+        wf_spec = resolve(self._services, call, repair.wf_spec, None, None) if has_variables else None
+        if has_variables and wf_spec is None:
             # The WfSpec has been deleted, so the variables of the filter are unknown.
             repair.state = STOPPED
             return
-        search = WfRunSearch(self._services, call, request, wf_spec, index)
-        last = Position(repair.last_ms, repair.last_id.encode())
-        for found in search.candidates(last):
-            if found.position != last:
-                entry = decode(found.value)
-                row = self._row(index, WfRunId.FromString(entry.id)) if search.accepts(found, entry) else None
-                yield found.position, None if row is None else repair.matching_failure(*row), row
+        streams = []
+        for request, status in zip(requests, repair.statuses(), strict=True):
+            request.status = status
+            search = WfRunSearch(self._services, call, request, wf_spec, index)
+            streams.append(zip(search.candidates(start), itertools.repeat(search)))
+        merged = heapq.merge(*streams, key=lambda it: it[0].position)
+        # With a parent in the filter, each search has all children as its candidates.
+        for position, group in itertools.groupby(merged, key=lambda it: it[0].position):
+            entries = ((found, search, decode(found.value)) for found, search in group)
+            id = next((entry.id for found, search, entry in entries if search.accepts(found, entry)), None)
+            row = None if id is None else self._row(index, WfRunId.FromString(id))
+            yield position, None if row is None else repair.matching_failure(*row), row
+
+    def _is_covered(self, index: RunIndex, repair: RepairJob, position: Position) -> bool:
+        """Returns whether a run is a rerun, and the repair selects its original or an earlier rerun of that."""
+
+        def links(run: str) -> tuple[str | None, list[str]]:
+            record = index.find_run_record(run_id_of(run))
+            return (None, []) if record is None else self._services.keys.rerun_links(record)
+
+        for run in relatives_of(position.id.decode(), links):
+            row = self._row(index, run_id_of(run))
+            earlier = position if row is None else Position(row[0].start_time.ToMilliseconds(), run.encode())
+            if earlier < position:
+                found = next(self._search(index, repair, earlier), None)
+                if found is not None and found[0] == earlier and found[1] is not None:
+                    return True
+        return False
 
     def _named_candidates(
         self, index: RunIndex, repair: RepairJob
@@ -359,21 +444,28 @@ class RepairRunner:
     def _execute(self, tenant: str, repair: RepairJob, planned: list[PlannedAction]) -> None:
         """Submits the commands. Raises RpcError if a shard is unavailable: the next step continues with its run."""
         for action in planned:
-            root_id = _root(action.command.conditional_command.wf_run_id)
-            shard = next(shards_of_tree(self._services, tenant, root_id))
             try:
-                rejection = self._services.engine.propose(shard, [action.command.SerializeToString()], STEP_TIMEOUT_MS)[
-                    0
-                ]
+                rejection = action.refusal or self._submit(tenant, repair, action.command)
             except Exception:
                 repair.last_ms, repair.last_id = action.after
                 raise
             if rejection is None or is_repetition(rejection, action.command):
                 # The text of the error is also in the run.
-                repair.watched.append(replace(action.failure, text=""))
+                repair.watched.append(replace(action.failure, text=action.omitted))
             else:
                 repair.record_result(action.failure.run, "refused", rejection)
                 repair.update_state("refused")
+
+    def _submit(self, tenant: str, repair: RepairJob, command: Command) -> str | None:
+        """Returns the rejection of a command. It is repeated once if the run has changed to another selected status."""
+        condition = command.conditional_command
+        shard = next(shards_of_tree(self._services, tenant, _root(condition.wf_run_id)))
+        rejection = self._services.engine.propose(shard, [command.SerializeToString()], STEP_TIMEOUT_MS)[0]
+        for status in repair.statuses() if repair.does in FURTHER_STATUSES else ():
+            if rejection == f"WfRun {run_name(condition.wf_run_id)} is {LHStatus.Name(status)} now.":
+                condition.status = status
+                return self._services.engine.propose(shard, [command.SerializeToString()], STEP_TIMEOUT_MS)[0]
+        return rejection
 
     def _save(self, tenant: str, stored: StoredDefinition, repair: RepairJob) -> None:
         earlier = repair.take_earlier_results()
@@ -385,12 +477,16 @@ class RepairRunner:
                 return change
             if now.version != stored.version:
                 current, before = RepairJob.from_json(now), RepairJob.from_json(stored)
-                if replace(current, state=before.state, rate=before.rate) != before:
+                if (
+                    replace(current, state=before.state, rate=before.rate, is_ended_early=before.is_ended_early)
+                    != before
+                ):
                     # Another server leads by now, and has continued the repair.
                     return change
                 # An operator has changed the state or the rate meanwhile, which takes precedence.
                 repair.rate = current.rate
                 if current.state != before.state:
+                    repair.is_ended_early = current.is_ended_early and repair.state != DONE
                     repair.state = current.state
             if now.value != repair.to_json():
                 change.put(stored.key, repair.to_json(), now)
@@ -402,8 +498,15 @@ class RepairRunner:
         self._services.definitions.change(evaluate)
 
 
+def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: RunWithNodes) -> PlannedAction:
+    """Adds why a run cannot move, or what it omits. Without a route, the machine names what has been deleted."""
+    if refusal := refusal_of(row[0]) or (route and route.dead_end(row)):
+        return replace(action, refusal=refusal)
+    return replace(action, omitted=_shorten(", ".join(route.omitted_steps(row)))) if route else action
+
+
 def _result_of(repair: RepairJob, before: FailurePoint, row: RunWithNodes | None) -> tuple[str, str] | None:
-    """Returns `good`, `same` or `other` with the run's present state; None while the result is open."""
+    """Returns the result with the run's present state; None while the result is open."""
     if row is not None and row[0].start_time.ToMilliseconds() > repair.created_ms:
         # The run was deleted, and a new one has its id.
         row = None
@@ -414,11 +517,15 @@ def _result_of(repair: RepairJob, before: FailurePoint, row: RunWithNodes | None
     wf_run, nodes = row
     status = LHStatus.Name(wf_run.status)
     if repair.does == MIGRATE and wf_run.status not in (ERROR, EXCEPTION):
-        return _migration_result(repair, wf_run)
+        old = repair.search_request()
+        id = WfSpecId(name=repair.wf_spec, major_version=old.wf_spec_major_version, revision=old.wf_spec_revision)
+        return result_of_migration(row, id, before.text)
+    if repair.does == STOP and wf_run.status in (STARTING, RUNNING) and _is_stopped(wf_run):
+        return "good", "HALTING"
     if repair.does != RESCUE and wf_run.status == STATUS_BY_ACTION[repair.does]:
         return "same", status
     if repair.does == STOP:
-        return "good" if wf_run.status in (HALTING, HALTED) else "other", status
+        return {HALTED: "good", STARTING: "same"}.get(wf_run.status, "other"), status
     if wf_run.status in (ERROR, EXCEPTION):
         now = failure_of(wf_run, nodes)
         text = status if now is None else now.describe
@@ -429,15 +536,12 @@ def _result_of(repair: RepairJob, before: FailurePoint, row: RunWithNodes | None
     return None if is_unchanged else ("good", status)
 
 
-def _migration_result(repair: RepairJob, wf_run: WfRun) -> tuple[str, str]:
-    """Returns the result for a run that has not failed. Its threads migrate when they reach a node of the plan."""
-    old, version = repair.search_request(), wf_run.wf_spec_id
-    text = f"version {version.major_version}.{version.revision}"
-    if (version.major_version, version.revision) != (old.wf_spec_major_version, old.wf_spec_revision):
-        return "good", f"on {text}"
-    if wf_run.HasField("workflow_migration_plan_id"):
-        return "good", f"on {text} until it reaches a step of the plan"
-    return "same", f"still on {text}"
+def _is_stopped(wf_run: WfRun) -> bool:
+    return any(is_stopped(thread) for thread in wf_run.thread_runs[:1])
+
+
+def _shorten(text: str) -> str:
+    return text if len(text) <= TEXT_LENGTH_MAX else f"{text[: TEXT_LENGTH_MAX - 1]}…"
 
 
 def _root(id: WfRunId) -> str:

@@ -135,6 +135,7 @@ def change(services: Services, call: Call, request: ChangeRepairRequest) -> Repa
         if repair.state == DONE:
             raise RpcError(Code.FAILED_PRECONDITION, f"Repair {repair.id!r} has already ended.")
         repair.state, repair.rate = state or repair.state, _rate(request) or repair.rate
+        repair.is_ended_early = repair.state == DONE
         update = MetadataChange(repair)
         _expect_right(services, call, repair, update)
         update.put(stored.key, repair.to_json(), stored)
@@ -238,6 +239,7 @@ def _to_message(repair: RepairJob) -> Repair:
         match.ClearField("value")
     fields = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
     del fields["parts"], fields["principal"]
+    fields |= {"pending": repair.pending or None, "is_ended_early": repair.is_ended_early or None}
     return Repair(**fields)
 
 

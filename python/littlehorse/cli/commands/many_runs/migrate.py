@@ -28,7 +28,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default=[],
         type=_renamed_step,
         metavar="OLD=NEW",
-        help="names of a step in the two versions, if they differ; repeatable",
+        help="names of a step in the two versions, if they differ; OLD= leaves the step out of the plan; repeatable",
     )
     parser.add_argument("--plan-only", action="store_true", help="store and show the plan, but move no WfRun")
     repair.add_run_filters(parser)
@@ -47,12 +47,13 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     try:
         migration = plan_migration(old, new, dict(arguments.step))
     except ValueError as error:
-        raise CliError(f"{error}.") from error
+        raise CliError(f"{error}. See --step in `lh migrate --help`.") from error
     plan = connection.call("PutWorkflowMigrationPlan", migration.request)
     table = Table(["STEP", "BECOMES"])
     for thread in migration.request.thread_migrations.values():
         table.rows += [[before, node.new_node_name] for before, node in sorted(thread.node_migrations.items())]
     table.rows += [[step, "(WfRuns move when they reach the next step)"] for step in migration.unmatched]
+    table.rows += [["(new)", f"{step} (WfRuns that are past it do not execute it)"] for step in migration.added]
     if arguments.plan_only:
         return CommandResult(plan, [table], f"Stored the migration plan {migration.request.name}.")
     request = CreateRepairRequest(
@@ -68,8 +69,8 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
 
 
 def _renamed_step(text: str) -> tuple[str, str]:
-    old, _, new = text.partition("=")
-    if not old or not new:
+    old, separator, new = text.partition("=")
+    if not old or not separator:
         raise argparse.ArgumentTypeError(f"{text!r} is not of the form OLD=NEW")
     return old, new
 

@@ -36,7 +36,7 @@ ENDED = ("COMPLETED", "HALTED", "ERROR", "EXCEPTION")
 ACTIONS = {
     "rescue": "run the failed node of WfRuns in ERROR again, or continue after it",
     "resume": "let stopped WfRuns continue",
-    "stop": "stop WfRuns that are running",
+    "stop": "stop WfRuns that are running or wait for a limit",
     "delete": "delete WfRuns that have ended",
     "rerun": "run WfRuns that have ended again from a step, with the results of the earlier steps",
 }
@@ -56,11 +56,12 @@ STATES = {
     "done": "DONE",
 }
 RESULTS = {"good": "continues", "same": "same error again", "other": "other error", "refused": "refused"}
+PENDING = "moves later"
 RESULTS_OF = {
     "resume": {"good": "resumed", "same": "still stopped", "other": "resumed, then failed"},
     "stop": {"good": "stopped", "same": "still running", "other": "had ended"},
     "delete": {"good": "deleted"},
-    "migrate": {"good": "migrated", "same": "not migrated"},
+    "migrate": {"good": "migrated", "same": "not migrated", "other": "has failed"},
     "rerun": {"good": "runs again", "same": "failed again"},
 }
 
@@ -79,7 +80,9 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         order_parser.add_argument("id", metavar="REPAIR", help="id of the repair, as `lh repair list` shows it")
         if name in ("try", "continue"):
             _add_rate(order_parser)
-        order_parser.set_defaults(carry_out=change_repair, state=state, rate=None)
+        if name == "continue":
+            order_parser.add_argument("--wait", action="store_true", help="wait for the end, and show all results")
+        order_parser.set_defaults(carry_out=change_repair, state=state, rate=None, wait=False)
     show_parser = actions.add_parser("show", parents=[output], help="show the progress of a repair, and the results")
     show_parser.add_argument("id", metavar="REPAIR", help="id of the repair, as `lh repair list` shows it")
     show_parser.set_defaults(carry_out=show)
@@ -199,6 +202,11 @@ def change_repair(connection: Connection, arguments: argparse.Namespace) -> Comm
     """Calls ChangeRepair."""
     request = ChangeRepairRequest(id=arguments.id, state=arguments.state, rate=arguments.rate)
     reply: Repair = connection.call_admin("ChangeRepair", request)
+    if arguments.wait:
+        while reply.state == "works":
+            time.sleep(POLL_SECONDS)
+            reply = connection.call_admin("GetRepair", GetRepairRequest(id=reply.id))
+        return show(connection, arguments)
     return _after_trial(connection, reply) if arguments.state == "tries" else _result(reply)
 
 
@@ -212,9 +220,9 @@ def list_all(connection: Connection, _arguments: argparse.Namespace) -> CommandR
     reply: ListRepairsResponse = connection.call_admin("ListRepairs", ListRepairsRequest(brief=True))
     table = Table(["REPAIR", "STATE", "DOES", "WF SPEC", "CREATED", "GOOD", "NOT"])
     for repair in reply.repairs:
-        failed = repair.same + repair.other + repair.refused
-        state = STATES[repair.state]
-        table.rows.append([repair.id, state, repair.does, repair.wf_spec, _time(repair), str(repair.good), str(failed)])
+        good, failed = repair.good - repair.pending, repair.same + repair.other + repair.refused + repair.pending
+        state = _state(repair)
+        table.rows.append([repair.id, state, repair.does, repair.wf_spec, _time(repair), str(good), str(failed)])
     return CommandResult(reply, [table])
 
 
@@ -226,33 +234,54 @@ def _after_trial(connection: Connection, repair: Repair) -> CommandResult:
     return _result(repair)
 
 
+def _left_behind(repair: Repair) -> int:
+    """Returns the number of runs on which the action has not had its effect. One that had ended needs no stop."""
+    return repair.same + repair.refused + repair.pending + (0 if repair.does == "stop" else repair.other)
+
+
+def _state(repair: Repair) -> str:
+    is_incomplete = repair.state == "done" and (repair.is_ended_early or _left_behind(repair))
+    return "INCOMPLETE" if is_incomplete else STATES[repair.state]
+
+
 def _result(repair: Repair) -> CommandResult:
     words = RESULTS | RESULTS_OF.get(repair.does, {})
     filters = [f"{name} {text}" for name, text in (("failure", repair.failure), ("cause", repair.cause)) if text]
+    counts = {result: getattr(repair, result) for result in RESULTS} | {"good": repair.good - repair.pending}
     facts = [
         ("Repair", repair.id),
-        ("State", STATES[repair.state]),
+        ("State", _state(repair)),
         ("Does", f"{repair.does}{', skips the failed node' if repair.skips else ''}"),
         ("WfSpec", repair.wf_spec),
         ("Node", node_title(repair.node)),
         ("Only", ", ".join(filters)),
         ("From", repair.step),
+        ("Leaves out", "reruns of the selected WfRuns" if repair.does == "rerun" and not repair.runs else ""),
         ("Sets", ", ".join(repair.variables)),
         ("Created", _time(repair)),
         ("Rate", f"{repair.rate} WfRuns per second"),
-        *((words[result].capitalize(), str(getattr(repair, result) or "")) for result in RESULTS),
+        *((words[result].capitalize(), str(count or "")) for result, count in counts.items()),
+        (PENDING.capitalize(), str(repair.pending or "")),
         ("Still open", str(len(repair.watched) or "")),
     ]
     blocks: list[Block] = [FieldList(facts)]
     if repair.results:
-        rows = [[run.run, words[run.result], run.text] for run in repair.results]
+        rows = [[run.run, PENDING if run.is_pending else words[run.result], run.text] for run in repair.results]
         blocks.append(Table(["WF RUN", "RESULT", "NOW"], rows))
-    return CommandResult(repair, blocks, _next_step_hint(repair))
+    notes = [_next_step_hint(repair)]
+    if len(repair.results) < sum(counts.values()) + repair.pending:
+        notes.insert(0, f"These are the latest {len(repair.results)} results. To see all: lh repair show {repair.id}")
+    has_failed = repair.does == "migrate" and _left_behind(repair) > repair.pending
+    return CommandResult(repair, blocks, "\n".join(filter(None, notes)), exit_code=int(has_failed))
 
 
 def _next_step_hint(repair: Repair) -> str:
     """Returns the suggested next command, or an empty text."""
     id, state = repair.id, repair.state
+    if repair.is_ended_early:
+        return "The repair was ended before it had examined all WfRuns."
+    if state == "done" and repair.does == "migrate" and _left_behind(repair):
+        return "Not all WfRuns had moved. The same `lh migrate` finds those that are still on the old version."
     if state == "done":
         return "" if repair.results else NOTHING
     if state in ("tried", "paused"):

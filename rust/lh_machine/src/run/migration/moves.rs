@@ -225,9 +225,11 @@ fn switch_version(run: &mut Run, number: i32, context: &Context<'_>) {
 /// Records the NodeRuns that a ThreadRun had in the version that it leaves, for the counts of that version (07/C-2).
 fn record_left_version(run: &mut Run, first: NodeRunRef) {
     let wf_spec_id = run.thread(first.thread).and_then(|thread| thread.wf_spec_id.clone());
-    let Some(state) = run.migration.as_mut().filter(|_| first.position > 0) else { return };
+    let Some(state) = &mut run.migration else { return };
     let node_runs = first.position - state.first_position(first.thread);
-    state.left_versions.push(internal::PreviousVersion { thread_run_number: first.thread, wf_spec_id, node_runs });
+    if node_runs > 0 {
+        state.left_versions.push(internal::PreviousVersion { thread_run_number: first.thread, wf_spec_id, node_runs });
+    }
 }
 
 /// Sets the variables of a migrated ThreadRun to the values that the migration request contains.

@@ -32,6 +32,8 @@ pub struct World {
     versions: Vec<pb::WfSpec>,
     sequence: u64,
     has_failed: bool,
+    /// Due time of the armed timer.
+    timer_ms: Option<i64>,
 }
 
 impl World {
@@ -52,13 +54,16 @@ impl World {
             versions: Vec::new(),
             sequence: 0,
             has_failed: false,
+            timer_ms: None,
         };
         for task_def in TASK_DEFS {
             let words: Vec<&str> = task_def.split(' ').collect();
             world.define(MetaKind::TaskDef, words[0], &[], &language::task_def(&words));
         }
         for event in ["go", "on"] {
-            world.define(MetaKind::ExternalEventDef, event, &[], &language::event_def(&[event]));
+            let correlated_event_config = Some(pb::CorrelatedEventConfig::default());
+            let event_def = pb::ExternalEventDef { correlated_event_config, ..language::event_def(&[event]) };
+            world.define(MetaKind::ExternalEventDef, event, &[], &event_def);
         }
         world.define(MetaKind::UserTaskDef, "form", &[0], &user_tasks::user_task_def(&["form", "0", "a:INT"]));
         world.define(MetaKind::UserTaskDef, "form", &[1], &user_tasks::user_task_def(&["form", "1", "a:INT", "b:INT"]));
@@ -84,6 +89,7 @@ impl World {
     /// Applies a command, and the messages that follow from it.
     pub fn apply(&mut self, kind: Kind) -> Effects {
         let mut effects = self.replica.apply(self.now_ms, &Command { tenant: TENANT.to_owned(), kind: Some(kind) });
+        effects.timers.iter().for_each(|timer| self.timer_ms = timer.is_armed.then_some(timer.due_ms));
         let mut messages = VecDeque::from(std::mem::take(&mut effects.outbox));
         while let Some(message) = messages.pop_front() {
             messages.extend(self.replica.apply(self.now_ms, &message.command).outbox);
@@ -207,10 +213,8 @@ impl World {
     pub fn wait(&mut self, seconds: i64) {
         for _ in 0..seconds {
             self.now_ms += 1_000;
-            while let Some(timer) =
-                self.replica.state.armed_timers(false).into_iter().find(|it| it.due_ms <= self.now_ms)
-            {
-                let (wf_run_id, due_ms) = (Some(timer.wf_run_id), timer.due_ms);
+            while let Some(due_ms) = self.timer_ms.take_if(|due_ms| *due_ms <= self.now_ms) {
+                let wf_run_id = self.id();
                 self.apply(Kind::FireTimer(internal::FireTimer { wf_run_id, due_ms, was_missed: false }));
             }
         }

@@ -1,0 +1,129 @@
+"""Explains what a migration does to a WfRun, for the repairs that apply a plan. The machine decides whether it may."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from littlehorse.model import (
+    COMPLETED,
+    ERROR,
+    EXCEPTION,
+    HALTED,
+    STARTING,
+    NodeRun,
+    ThreadRun,
+    WfRun,
+    WfSpec,
+    WfSpecId,
+    WorkflowMigrationPlan,
+    WorkflowMigrationPlanId,
+)
+from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.jobs.failures import RunWithNodes, is_stopped
+from littlehorse.server.rpc.definitions import migration_plan
+from littlehorse.server.rpc.definitions.wf_spec import resolve
+from littlehorse.server.services import Call, Services
+from littlehorse.story.step_order import next_steps, reachable, steps_of
+
+_ENDED = (COMPLETED, ERROR, EXCEPTION)
+
+
+@dataclass(frozen=True, slots=True)
+class MigrationRoute:
+    """A plan, and the two versions that it connects."""
+
+    plan: WorkflowMigrationPlan
+    old: WfSpec
+    new: WfSpec
+
+    @classmethod
+    def load(cls, services: Services, tenant: str, name: str) -> MigrationRoute | None:
+        """Returns None if the plan or a version has been deleted."""
+        call = Call(tenant, "")
+        try:
+            plan = migration_plan.get(services, call, WorkflowMigrationPlanId(name=name))
+        except RpcError as error:
+            if error.code != Code.NOT_FOUND:
+                raise
+            return None
+        id = plan.old_wfSpec
+        old = resolve(services, call, id.name, id.major_version, id.revision)
+        new = resolve(services, call, id.name, plan.major_version, plan.revision)
+        return None if old is None or new is None else cls(plan, old, new)
+
+    def dead_end(self, row: RunWithNodes) -> str | None:
+        """Returns the reason if no thread of a run can reach a step of the plan. The plan would only block others."""
+        wf_run, nodes = row
+        if wf_run.thread_run_queue or any(self._migration_steps(node) for node in _open_nodes(row, self.old.id)):
+            return None
+        step = next((node.node_name for node in nodes if node.id.thread_run_number == 0), "")
+        return f"no step of the plan follows {step}, so it ends on {_version(self.old.id)}"
+
+    def omitted_steps(self, row: RunWithNodes) -> list[str]:
+        """Returns the new steps that a run does not execute, because they are behind the step at which it moves."""
+        omitted: dict[str, None] = {}
+        for node in _open_nodes(row, self.old.id):
+            for step in self._migration_steps(node):
+                entry = self.plan.thread_migrations[node.thread_spec_name]
+                if step in entry.node_migrations:
+                    thread = self.new.thread_specs[entry.new_thread_name]
+                    target = entry.node_migrations[step].new_node_name
+                    known = reachable(thread, target) | {it.new_node_name for it in entry.node_migrations.values()}
+                    behind = (it for it in steps_of(thread) if it not in known and target in reachable(thread, it))
+                    omitted |= dict.fromkeys(behind)
+        return list(omitted)
+
+    def _migration_steps(self, node: NodeRun) -> list[str]:
+        """Returns the nodes of the old version at which the thread of a NodeRun may move next."""
+        if node.thread_spec_name not in self.plan.thread_migrations:
+            return []
+        thread = self.old.thread_specs[node.thread_spec_name]
+        if thread.nodes[node.node_name].HasField("entrypoint"):
+            return [node.node_name]
+        return next_steps(thread, node.node_name, self.plan.thread_migrations[node.thread_spec_name].node_migrations)
+
+
+def refusal_of(wf_run: WfRun) -> str | None:
+    """Returns why a run cannot accept a plan at present, and what would change that."""
+    if wf_run.status == ERROR:
+        return "it has failed: rescue it, then migrate it"
+    if wf_run.HasField("workflow_migration_plan_id"):
+        return f"it still follows the plan {wf_run.workflow_migration_plan_id.name}"
+    return None
+
+
+def result_of_migration(row: RunWithNodes, old: WfSpecId, omitted: str) -> tuple[str, str]:
+    """Returns `good`, `pending` or `refused`, with the state of a run that has accepted the plan and has not failed.
+
+    `omitted` names the new steps that it does not execute.
+    """
+    wf_run, nodes = row
+    version, without = _version(wf_run.wf_spec_id), f"; does not execute the new {omitted}" if omitted else ""
+    behind = [thread for thread in wf_run.thread_runs if thread.wf_spec_id == old and thread.status not in _ENDED]
+    if wf_run.status != COMPLETED and wf_run.HasField("workflow_migration_plan_id"):
+        reason = _delay(wf_run, behind[0], nodes) if behind else "its queued threads move when they begin"
+        return "pending", f"on {version}; {reason}{without}"
+    if wf_run.wf_spec_id == old:
+        return "refused", f"it has not reached a step of the plan on {version}"
+    return "good", f"on {version}{without}"
+
+
+def _delay(wf_run: WfRun, thread: ThreadRun, nodes: list[NodeRun]) -> str:
+    subject = f"thread {thread.number}" if thread.number else "it"
+    if wf_run.status == HALTED or is_stopped(thread):
+        return f"{subject} is stopped, and moves when it is resumed"
+    if wf_run.status == STARTING:
+        return "it waits for a limit, and moves when it begins"
+    step = next((node.node_name for node in nodes if node.id.thread_run_number == thread.number), "")
+    return f"{subject} is at {step}, and moves when it finishes or reaches a step of the plan"
+
+
+def _open_nodes(row: RunWithNodes, version: WfSpecId) -> Iterator[NodeRun]:
+    """Yields the current NodeRuns of the threads that are on this version and have not ended."""
+    numbers = {thread.number for thread in row[0].thread_runs if thread.status not in _ENDED}
+    return (node for node in row[1] if node.id.thread_run_number in numbers and node.wf_spec_id == version)
+
+
+def _version(id: WfSpecId) -> str:
+    return f"version {id.major_version}.{id.revision}"
