@@ -50,6 +50,8 @@ class Table:
     rows: list[list[str]] = field(default_factory=list)
     # Number of columns, from the last one, that are omitted before others are truncated.
     extras: int = 0
+    # Headings of further columns that are never truncated.
+    complete: Sequence[str] = ()
 
     def render(self, screen: Screen = ANYWHERE) -> str:
         """Returns the table as text, or "(none)" if it is empty."""
@@ -75,15 +77,15 @@ class Table:
 
     def _widths(self, rows: list[list[str]], space: int | None) -> list[int] | None:
         """Returns the width of each column; None if the table does not fit into `space`."""
-        widths = []
+        widths, whole = [], (*IDS, *self.complete)
         for number, name in enumerate(self.headings):
             longest = max(columns(row[number]) for row in rows)
-            widths.append(max(len(name), longest if name in IDS else min(longest, CELL_LENGTH_MAX)))
+            widths.append(max(len(name), longest if name in whole else min(longest, CELL_LENGTH_MAX)))
         excess = 0 if space is None else sum(widths) + 2 * (len(widths) - 1) - space
         # The last columns have the longest texts, and it matters least that these are complete.
         for number in reversed(range(len(widths))):
             name = self.headings[number]
-            if excess > 0 and name not in IDS and name != "STATUS":
+            if excess > 0 and name not in whole and name != "STATUS":
                 reduction = min(excess, max(0, widths[number] - max(len(name), CELL_LENGTH_MIN)))
                 widths[number] -= reduction
                 excess -= reduction

@@ -49,7 +49,7 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     except ValueError as error:
         raise CliError(f"{error}. See --step in `lh migrate --help`.") from error
     plan = connection.call("PutWorkflowMigrationPlan", migration.request)
-    table = Table(["STEP", "BECOMES"])
+    table = Table(["STEP", "BECOMES"], complete=["STEP", "BECOMES"])
     for thread in migration.request.thread_migrations.values():
         table.rows += [[before, node.new_node_name] for before, node in sorted(thread.node_migrations.items())]
     table.rows += [[step, "(WfRuns move when they reach the next step)"] for step in migration.unmatched]

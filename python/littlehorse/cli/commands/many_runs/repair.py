@@ -267,7 +267,7 @@ def _result(repair: Repair) -> CommandResult:
     blocks: list[Block] = [FieldList(facts)]
     if repair.results:
         rows = [[run.run, PENDING if run.is_pending else words[run.result], run.text] for run in repair.results]
-        blocks.append(Table(["WF RUN", "RESULT", "NOW"], rows))
+        blocks.append(Table(["WF RUN", "RESULT", "NOW"], rows, complete=["NOW"] if repair.does == "migrate" else []))
     notes = [_next_step_hint(repair)]
     if len(repair.results) < sum(counts.values()) + repair.pending:
         notes.insert(0, f"These are the latest {len(repair.results)} results. To see all: lh repair show {repair.id}")

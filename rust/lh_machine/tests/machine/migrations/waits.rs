@@ -51,7 +51,9 @@ fn form(world: &World) -> pb::UserTaskRun {
 fn a_user_task_keeps_its_owner_and_draft() {
     let (first, second) = ("arrival=int:5/task,echo,int:1", "arrival=int:15/task,echo,int:2");
     let mut world = World::new(&format!(": user form version=0 group=str:g {first} {second} -> exit"));
-    ["assign r 0-1 user=ann", "save r 0-1 ann a=int:4", "comment r 0-1 ann soon"].map(|line| world.user(line));
+    for line in ["assign r 0-1 user=ann", "save r 0-1 ann a=int:4", "comment r 0-1 ann soon"] {
+        world.user(line);
+    }
     world.wait(10);
     world.work();
     let mut before = form(&world);
