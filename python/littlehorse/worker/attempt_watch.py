@@ -74,6 +74,7 @@ class AttemptWatch:
         self._is_reachable: bool | None = None
         self._timeouts: deque[float] = deque(maxlen=_TIMEOUTS_KEPT)
         self._shortest_timeout = math.inf
+        self._old_poll = self._old_poll_until = -math.inf
 
     def on_connected(self) -> None:
         """Must be called when the connection was opened again: the server may have another release now."""
@@ -83,6 +84,11 @@ class AttemptWatch:
         """Estimates the lease of an attempt that has arrived. `polled` is the time at which its poll was sent."""
         if not self._is_supported:
             return
+        # Shards respond in any order, so an attempt may belong to the old poll that another one has just used up.
+        if attempt.received < self._old_poll_until:
+            polled = min(polled, self._old_poll)
+        elif attempt.received - polled > settings.LATE_START_SECONDS:
+            self._old_poll, self._old_poll_until = polled, attempt.received + settings.LATE_START_SECONDS
         attempt.claimed_after = polled
         if attempt.received - polled > settings.WATCH_INTERVAL_SECONDS:
             # The poll has waited, so the time of scheduling may be the better bound. A clock that differs in either
@@ -104,8 +110,8 @@ class AttemptWatch:
         try:
             async with asyncio.timeout(None if self._is_reachable else settings.WATCH_RESPONSE_SECONDS):
                 while self._is_supported and self._is_reachable is not False and attempt.cancellation is None:
-                    await self._update(attempt, f"{self._channel} 0", wait_ms=0)
-                    if not attempt.is_overdue():
+                    is_needed = await self._update(attempt, f"{self._channel} 0", wait_ms=0)
+                    if (attempt.has_lease or not is_needed) and not attempt.is_overdue():
                         break
         except TimeoutError:
             if self._is_reachable is None:

@@ -142,6 +142,37 @@ def test_a_stalled_attempt_does_not_shorten_later_ones(bench: Bench, stall: floa
     asyncio.run(scenario())
 
 
+def test_a_response_from_before_a_pause_confirms_nothing(bench: Bench) -> None:
+    """04/TW-54b: the attempt has timed out while the response waited."""
+
+    def answer() -> WatchTaskAttemptResponse:
+        bench.now += 5
+        bench.answer = lambda: lease(0, WatchTaskAttemptResponse.ENDED)
+        return lease(3)
+
+    async def scenario() -> None:
+        bench.answer = answer
+        async with bench.attempt() as running:
+            await running.confirm()
+            assert running.must_stop()
+
+    asyncio.run(scenario())
+
+
+def test_an_overtaken_attempt_is_late(bench: Bench) -> None:
+    """04/TW-54b: after a pause of the server, a new task can arrive before the one that an old poll has claimed."""
+
+    async def scenario() -> None:
+        await bench.learn(60)
+        async with bench.attempt(poll_age=5, task_age=0) as new, bench.attempt(poll_age=0, task_age=5) as old:
+            assert [bench.watch.needs_confirmation(each) for each in (new, old)] == [False, True]
+        bench.now += 1
+        async with bench.attempt(poll_age=0, task_age=5) as queued:
+            assert not bench.watch.needs_confirmation(queued)
+
+    asyncio.run(scenario())
+
+
 def test_a_server_overrules_an_estimate(bench: Bench) -> None:
     """04/TW-54a: an attempt with a long timeout may block the event loop for longer than the shortest one."""
 

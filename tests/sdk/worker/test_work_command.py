@@ -35,7 +35,7 @@ class Work:
 @contextlib.contextmanager
 def lh_work(folder: Path, *words: str) -> Iterator[Work]:
     """Runs the command until the block ends; the block begins when it is ready."""
-    environment = os.environ | {"PYTHONPATH": str(ROOT)}
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))}
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     with (folder / "output").open("w") as log:
         process = subprocess.Popen([LH, "work", *words], cwd=folder, stdout=log, stderr=log, env=environment)

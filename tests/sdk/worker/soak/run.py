@@ -111,7 +111,7 @@ class WorkerSoak:
         self._statuses: dict[str, LHStatus] = {}
         self._with_retries: set[str] = set()
         self._outcome = Outcome()
-        self._faults: dict[str, Callable[[], None]] = {
+        self._faults: dict[str, Callable[[], object]] = {
             "SIGTERM": partial(self._replace_workers, signal.SIGTERM),
             "SIGINT": partial(self._replace_workers, signal.SIGINT),
             "SIGKILL": partial(self._replace_workers, signal.SIGKILL),
@@ -175,17 +175,20 @@ class WorkerSoak:
         """Calls the server, which may just have been restarted."""
         return getattr(self._config.stub(), rpc)(request, timeout=STUCK_SECONDS, wait_for_ready=True)
 
-    def _start_run(self, name: str, blocks: float = 0) -> None:
+    def _start_run(self, name: str, blocks: float = 0, overruns: bool = False) -> str:
+        """Starts a run. Its function first `blocks` for these seconds; its first call `overruns` the timeout."""
         rng, run = self._task_rng, f"{name}-{len(self._statuses)}"
-        has_retries = name != "unchecked" and not blocks and rng.random() < 0.5
+        has_retries = overruns or (name != "unchecked" and not blocks and rng.random() < 0.5)
+        overruns = overruns or (has_retries and rng.random() < 0.25)
         seconds = rng.uniform(0, 1.6 if name == "unchecked" else 0.6)
-        order = {"run": run, "seconds": seconds, "blocks": blocks, "overruns": has_retries and rng.random() < 0.25}
+        order = {"run": run, "seconds": seconds, "blocks": blocks, "overruns": overruns}
         variables = {"order": VariableValue(str=json.dumps(order))}
         workflow = f"{name}-{RETRIES if has_retries else 0}"
         self._call("RunWf", RunWfRequest(wf_spec_name=workflow, id=run, variables=variables))
         self._statuses[run] = LHStatus.RUNNING
         if has_retries:
             self._with_retries.add(run)
+        return run
 
     def _active_runs(self) -> list[str]:
         for run in [run for run, status in self._statuses.items() if status not in _ENDED]:
@@ -212,8 +215,10 @@ class WorkerSoak:
         return self._rng.uniform(*self._rng.choice(STALLS))
 
     def _replace_workers(self, number: signal.Signals) -> None:
-        """Ends one worker of each kind."""
-        for position in (self._rng.randrange(2), 2 + self._rng.randrange(2)):
+        """Ends one worker of each kind. That with the pool has just begun a long call."""
+        mark = self._folder / "overruns" / self._start_run("process", overruns=True)
+        busy = eventually(lambda: mark.exists() and mark.read_text(), "a long call has begun", STUCK_SECONDS)
+        for position in (self._rng.randrange(2), 2 if int(busy) == self._workers[2].process.pid else 3):
             self._workers[position].send(number)
             self._workers[position] = self._new_worker(self._workers[position].has_pool)
 

@@ -39,7 +39,7 @@ def steps(order: str) -> Iterator[None]:
     record("begin", time.monotonic_ns())
     seconds, mark = fields["seconds"], folder / "overruns" / fields["run"]
     if fields["overruns"] and not mark.exists():
-        mark.touch()
+        mark.write_text(str(os.getppid()))  # for a function in the pool, that is its worker
         seconds = OVERRUN_SECONDS
     time.sleep(fields["blocks"])
     for _ in range(int(seconds / STEP_SECONDS) + 1):
