@@ -5,10 +5,18 @@ from __future__ import annotations
 import grpc
 import pytest
 
-from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, CreateRepairRequest, ListRepairsRequest
+from littlehorse.admin.admin_pb2 import (
+    CancelWfRunRequest,
+    CountWfRunsRequest,
+    CountWfRunsResponse,
+    CreateRepairRequest,
+    GetLimitRequest,
+    Limit,
+    ListRepairsRequest,
+)
 from littlehorse.admin.client import AdminClient
 from littlehorse.cli.main import main
-from littlehorse.model import ERROR
+from littlehorse.model import ERROR, EXCEPTION, RUNNING
 from littlehorse.testing import Server
 from littlehorse.workflow import WorkflowThread
 from tests.server.notifications.receiver import receiver
@@ -24,6 +32,18 @@ def fail_later(thread: WorkflowThread) -> None:
     thread.complete(text.cast_to_int())
 
 
+def end_on_purpose(client: Client, admin: AdminClient) -> None:
+    """Lets a newer run replace another one, then cancels it. Neither is a problem."""
+    name = client.deploy("ended", fail_later)
+    admin.call("PutLimit", Limit(name="latest", workflow=name, running=1, when_full="REPLACE"), 30)
+    eventually(lambda: not admin.call("GetLimit", GetLimitRequest(name="latest"), 30).is_counting, "the limit applies")
+    replaced = client.wait(client.start(name, seconds=DAY_SECONDS), RUNNING)
+    cancelled = client.start(name, seconds=DAY_SECONDS)
+    client.wait(replaced, EXCEPTION)
+    admin.call("CancelWfRun", CancelWfRunRequest(wf_run_id=cancelled.id), 30)
+    client.wait(cancelled, EXCEPTION)
+
+
 def test_the_failure_of_an_old_run_is_new(monkeypatch: pytest.MonkeyPatch) -> None:
     """It is counted, reported and repaired, unlike that of a run which failed as long ago as it started."""
     loop_thread = EventLoopThread()
@@ -36,17 +56,19 @@ def test_the_failure_of_an_old_run_is_new(monkeypatch: pytest.MonkeyPatch) -> No
             run = client.start(late, seconds=10 * DAY_SECONDS)
             server.skip(days=10, seconds=1)
             week_ms = client.wait(run, ERROR).end_time.ToMilliseconds() - 6 * DAY_SECONDS * 1000
+            end_on_purpose(client, AdminClient(channel))
 
         def count(earliest_ms: int) -> CountWfRunsResponse:
             request = CountWfRunsRequest(earliest_ms=earliest_ms, by_cause=True)
             response: CountWfRunsResponse = AdminClient(channel).call("CountWfRuns", request, 30)
             return response
 
+        eventually(lambda: [it.runs for it in count(week_ms).counts] == [{"EXCEPTION": 2}], "all runs are counted")
         [cause] = eventually(lambda: count(week_ms).failures, "the failure is counted")
         [counted] = count(week_ms).late_failures
         assert (cause.wf_spec, counted.wf_spec, dict(counted.runs)) == (late, late, {"ERROR": 1})
         assert [(it.node, it.status, it.threads) for it in counted.standing] == [("2-complete-EXIT", ERROR, 1)]
-        eventually(lambda: len(count(0).failures) == 2, "a longer period has both")
+        eventually(lambda: len(count(0).failures) == 2, "a longer period has the early failure, too")
         assert not count(0).late_failures
         assert main(["notify", "put", "on-call", url, "--about", "failures"]) == 0
         [message] = eventually(lambda: messages, "the channel gets its first message")

@@ -76,9 +76,9 @@ def _wait_for_deletion(services: Services, tenant: str, ids: list[WfRunId]) -> l
     Returns the ids that still have a record, for child runs or for events that were posted in advance.
     """
     until = time.monotonic() + DELETION_SECONDS
-    with_record = []
+    with_record: list[WfRunId] = []
     while True:
-        left = []
+        left: list[WfRunId] = []
         with open_index(services, tenant) as index:
             for id in ids:
                 if (record := index.find_run_record(id)) is not None:
