@@ -23,7 +23,8 @@ from tests.wire.driver import eventually
 pytestmark = pytest.mark.usefixtures("lh_server")
 
 
-def test_a_decorated_function_is_cancelled() -> None:
+@pytest.mark.parametrize("operation", ["stop", "cancel"])
+def test_a_decorated_function_is_cancelled(operation: str) -> None:
     """04/TW-55b: a wrapper without `async` runs in a thread, and the coroutine that it returns in the event loop."""
     events: list[str] = []
 
@@ -44,8 +45,8 @@ def test_a_decorated_function_is_cancelled() -> None:
             await workers.ready()
             run = await start(client)
             await until(lambda: events, "it has begun")
-            await run.stop()
-            await until(lambda: attempts(run)[0].error.type == LHErrorType.INTERNAL_ERROR, "it was handed back")
+            await getattr(run, operation)()
+            await until(lambda: len(events) == 2 and attempts(run)[0].HasField("end_time"), "the attempt has ended")
             assert events == ["begun", "cancelled"]
 
     asyncio.run(scenario())
