@@ -46,6 +46,16 @@ def test_running_tasks_count_for_a_new_and_for_a_changed_limit(wire: WireClient)
         assert wire.take("charge").task_run_id.wf_run_id.id == "later"
 
 
+def test_a_limit_with_another_subject_forgets_the_former_one(wire: WireClient) -> None:
+    """04/L-10: the run counts once, not also by its task."""
+    with Client() as client:
+        client.put_limit(Limit("bank", task="charge", running=2))
+        client.start("order", inputs=ANN)
+        wire.take("charge")
+        client.put_limit(Limit("bank", workflow="order", running=2))
+        assert uses(wire.address, "bank") == {"": (1, 0)}
+
+
 def test_stored_runs_are_counted_during_a_split_and_a_restart(tmp_path: Path) -> None:
     """04/L-10: the count has several steps."""
 

@@ -121,7 +121,7 @@ pub enum Reply {
     RequestedWfRun {
         /// The run, which is STARTING.
         wf_run: Box<pb::WfRun>,
-        /// Name of the limit.
+        /// Name of the limit, or names with "or" between them.
         limit: String,
     },
     /// `PutCorrelatedEvent`.

@@ -73,6 +73,9 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
         _expect_single(services, call, request, change)
         limit.CopyFrom(request)
         limit.has_hashed_keys, limit.is_counting = True, _needs_count(former, request)
+        if before is not None and (former.task, former.workflow) != (limit.task, limit.workflow):
+            # The permits of the former subject no longer count.
+            change.delete(before)
         if limit != former:
             change.put(key, limit.SerializeToString(deterministic=True), before)
         return change

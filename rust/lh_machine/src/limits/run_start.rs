@@ -111,7 +111,7 @@ pub fn resume_waiting(run: &mut Run) {
     }
 }
 
-/// Returns the name of a limit that may refuse the run, which waits for the decision.
+/// Returns the names of the limits that may refuse the run, which waits for the decision.
 pub fn may_be_refused_by(run: &Run, context: &Context<'_>) -> Option<String> {
     if !is_waiting(run) || run.wf_run.parent_trigger.is_some() {
         return None;
@@ -121,11 +121,14 @@ pub fn may_be_refused_by(run: &Run, context: &Context<'_>) -> Option<String> {
 
 fn refusing_limit(run: &Run, context: &Context<'_>) -> Option<String> {
     let needed = Requester::Run.needed_permits(run, context, |limit| limit.when_full() == WhenFull::Refuse);
-    needed.first().map(|permit| permit.limit.name.clone())
+    let names: Vec<&str> = needed.iter().map(|permit| permit.limit.name.as_str()).collect();
+    (!names.is_empty()).then(|| names.join(" or "))
 }
 
 /// Returns the permits of a run that has ended or is being deleted.
 pub fn return_permits(run: &mut Run, context: &mut Context<'_>) {
+    // A cancellation may have ended it before the decision.
+    admit(run);
     if context.machine_version.limits_rescued_ancestors() {
         delayed_rescue::abandon(run, context);
     }

@@ -3,7 +3,7 @@
 use lh_machine::{
     RejectionCode,
     admin::{Limit, limit::WhenFull},
-    internal::command::Kind,
+    internal::{CancelWfRun, command::Kind},
     key::MetaKind,
     pb::{self, LhStatus},
 };
@@ -47,6 +47,17 @@ fn a_run_that_a_command_has_found_is_not_refused() {
     shards.command(shards.shard_of("second"), Kind::StopWfRun(stop)).reply.unwrap().unwrap();
     assert_eq!(statuses(&mut shards, ["second"]), [Some(LhStatus::Halted)]);
     assert_eq!(shards.uses("total"), [(String::new(), [1, 0, 1])]);
+}
+
+/// 04/L-11, 03/E-710
+#[test]
+fn a_run_that_is_cancelled_before_the_decision_stays() {
+    let mut shards = full_shards();
+    shards.start("second", "ann", 0);
+    let cancel = CancelWfRun { wf_run_id: Some(run_id("second")), ..Default::default() };
+    shards.command(shards.shard_of("second"), Kind::CancelWfRun(cancel)).reply.unwrap().unwrap();
+    assert_eq!(statuses(&mut shards, ["second"]), [Some(LhStatus::Exception)]);
+    assert!(shards.is_indexed("second"));
 }
 
 /// 04/L-11, 05/E-19: the next start with this id gets them.

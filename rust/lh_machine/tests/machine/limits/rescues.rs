@@ -2,7 +2,7 @@
 
 use lh_machine::{
     admin::Limit,
-    internal::command::Kind,
+    internal::{CancelWfRun, command::Kind},
     key::MetaKind,
     pb::{self, LhStatus},
 };
@@ -97,6 +97,20 @@ fn a_rescue_does_not_wait_for_a_deleted_ancestor() {
     let delete = pb::DeleteWfRunRequest { id: Some(run_id("first")) };
     shards.command(shards.shard_of("first"), Kind::DeleteWfRun(delete));
     assert_eq!(statuses(&mut shards, FIRST), [None, RUNNING, RUNNING]);
+}
+
+/// 04/L-7, 03/E-710: whichever run of a waiting rescue is cancelled, all end and no permit remains.
+#[test]
+fn a_waiting_rescue_can_be_cancelled() {
+    for id in FIRST {
+        let (mut shards, rival) = rescued_beside_a_rival(9, &["release", "build", "order"]);
+        let cancel = CancelWfRun { wf_run_id: Some(run_id(id)), ..Default::default() };
+        shards.command(shards.shard_of(id), Kind::CancelWfRun(cancel)).reply.unwrap().unwrap();
+        shards.report(&rival);
+        assert!(claim_all(&mut shards).is_empty());
+        assert_eq!(statuses(&mut shards, FIRST), [Some(LhStatus::Exception); 3], "{id}");
+        assert_eq!(shards.stored_permits(), 0);
+    }
 }
 
 /// 04/L-7: each child waits for the thread of the parent that has failed with it.
