@@ -3,21 +3,26 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import grpc
 import pytest
 
 from littlehorse import create_workflow_spec
-from littlehorse.admin.admin_pb2 import ListSchedulesRequest
+from littlehorse.admin.admin_pb2 import ListSchedulesRequest, ReadChangesRequest
 from littlehorse.admin.client import AdminClient
 from littlehorse.client import Client, Conflict, InvalidRequest, Limit, RunFailed
 from littlehorse.limit import WhenFull
 from littlehorse.model import (
+    HALTED,
     RUNNING,
     STARTING,
     DeleteWfRunRequest,
+    OutputTopicConfig,
+    PutTenantRequest,
     ReportTaskRun,
     ScheduledTask,
+    StopWfRunRequest,
     TaskStatus,
     VariableValue,
     WfRunId,
@@ -154,6 +159,29 @@ def test_a_run_is_refused_before_it_waits(wire: WireClient) -> None:
         with ThreadPoolExecutor(4) as callers:
             assert set(callers.map(start, range(20))) == {grpc.StatusCode.FAILED_PRECONDITION}
         assert {run.id for run in client.runs("order")} == {"first", "second"}
+
+
+def test_the_change_feed_has_admitted_runs_only(wire: WireClient) -> None:
+    """04/L-11, 07/T-3: a run that then waits for another limit appears as STARTING."""
+    wire.stub.PutTenant(PutTenantRequest(id="default", output_topic_config=OutputTopicConfig()))
+    with Client() as client, grpc.insecure_channel(wire.address) as channel:
+        read = partial(AdminClient(channel).call, "ReadChanges")
+        client.put_limit(Limit("customer", workflow="order", by="customer", running=1))
+        client.put_limit(Limit("total", workflow="order", running=2, when_full="refuse"))
+        position = read(ReadChangesRequest(position="now"), 30).position
+        for id in ("first", "second"):
+            wire.start("order", id, **ANN)
+        with pytest.raises(grpc.RpcError, match="total"):
+            wire.start("order", "third", **ANN)
+        wire.stub.StopWfRun(StopWfRunRequest(wf_run_id=WfRunId(id="second")))
+
+        def statuses() -> list[tuple[str, int]]:
+            changes = read(ReadChangesRequest(position=position), 30).changes
+            return [(it.key, it.execution.wf_run.status) for it in changes if it.execution.HasField("wf_run")]
+
+        eventually(lambda: ("second", HALTED) in statuses(), "the feed has the last change")
+        assert [it for it in statuses() if it[0] != "first"] == [("second", STARTING), ("second", HALTED)]
+    wire.stub.PutTenant(PutTenantRequest(id="default"))
 
 
 def test_a_refused_child_fails_the_node_that_waits_for_it(wire: WireClient) -> None:

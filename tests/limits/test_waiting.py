@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from littlehorse import create_workflow_spec
 from littlehorse.client import Client, Limit
+from littlehorse.model import STARTING, TaskStatus
+from littlehorse.run_ids import run_name
+from littlehorse.workflow import Workflow, WorkflowThread
 from tests.cli.conftest import lh
 from tests.limits.conftest import charge
 from tests.limits.test_commands import Lh, server_settings
+from tests.limits.test_runs import ANN, report
 from tests.wire.driver import Client as WireClient
 from tests.wire.driver import eventually
 
@@ -54,3 +59,27 @@ def test_a_run_says_what_it_waits_for(wire: WireClient, by: str | None, shown: s
         client.put_limit(Limit("one-order", workflow="order", by=by, running=1))
         runs = [client.start("order", inputs={"customer": "ann", "urgency": 0}) for _ in range(3)]
         explains(runs[2], f"it waits for its turn: 1 run{shown} is active, 1 waits before it")
+
+
+def test_a_rescued_child_says_that_its_parent_waits(wire: WireClient, lh: Lh) -> None:
+    """04/L-7, L-8: the parent has failed because of it, and needs a permit again."""
+
+    def parent(thread: WorkflowThread) -> None:
+        thread.wait_for_child_wf(thread.run_wf("order", ANN))
+
+    create_workflow_spec(Workflow("parent", parent), wire.config)
+    with Client() as client:
+        client.put_limit(Limit("alone", workflow="parent", running=1))
+        failed = client.start("parent")
+        task = wire.take("charge")
+        report(wire, task, TaskStatus.TASK_FAILED)
+        assert failed.wait(timeout=30) == "ERROR"
+        client.start("parent")
+        active = wire.take("charge")
+        failed.rescue()
+        child = task.task_run_id.wf_run_id
+        eventually(lambda: "1 run is active" in lh(f"describe wf-run {run_name(child)}").out, "the rescue waits")
+        assert (failed.status(), wire.stub.GetWfRun(child).status) == ("STARTING", STARTING)
+        report(wire, active)
+        report(wire, wire.take("charge"))
+        assert failed.wait(timeout=30) == "COMPLETED"

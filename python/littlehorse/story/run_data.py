@@ -170,6 +170,12 @@ def _fetch_permit_waits(call: Call, data: RunData) -> None:
         request = GetPermitWaitRequest(wf_run_id=data.run.id, task_guid=guid)
         try:
             found = _list_if_permitted(call, "GetPermitWait", request)
+            # A rescued child has no request of its own while an ancestor waits for its turn (04/L-7).
+            while not guid and found and not found[0].HasField("limit_use"):
+                if not request.wf_run_id.HasField("parent_wf_run_id"):
+                    break
+                request = GetPermitWaitRequest(wf_run_id=request.wf_run_id.parent_wf_run_id)
+                found = _list_if_permitted(call, "GetPermitWait", request)
         except grpc.RpcError as error:
             # Older servers have no limits, and the run may have been deleted.
             if error.code() in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.NOT_FOUND):
