@@ -100,7 +100,7 @@ def test_filters_leave_out_other_runs(real_lh: Lh, client: Client) -> None:
     assert bank.statuses() == [ERROR, COMPLETED, ERROR]
 
 
-def test_many_are_stopped_resumed_and_deleted(real_lh: Lh, client: Client) -> None:
+def test_many_are_stopped_resumed_cancelled_and_deleted(real_lh: Lh, client: Client) -> None:
     """Each of these repairs starts with a trial, too."""
 
     def wait(thread: WorkflowThread) -> None:
@@ -112,7 +112,8 @@ def test_many_are_stopped_resumed_and_deleted(real_lh: Lh, client: Client) -> No
         ("stop", "HALTED"),
         ("resume", "RUNNING"),
         ("stop", "HALTED"),
-        ("delete --status HALTED", ""),
+        ("cancel --status HALTED", "EXCEPTION"),
+        ("delete --status EXCEPTION", ""),
     ):
         output = done(real_lh(f"repair {action} {workflow}"))
         assert "WAITING FOR YOU" in output

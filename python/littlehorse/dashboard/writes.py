@@ -143,6 +143,8 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
             "search": {name: value for name, value in search.items() if name != "status"},
         }
     )
+    if arguments.get("does") == "cancel":
+        request.update({"search": search})
     if arguments.get("does") == "rerun":
         spec = _wf_spec_of(client, query)
         declared = (variable.var_def for variable in inputs_of(spec))

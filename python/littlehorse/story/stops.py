@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, TASK_PENDING, TaskRun, ThreadRun, WfRun
+from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTING, RUNNING, TASK_PENDING, TaskRun, ThreadRun, WfRun
 from littlehorse.story.model import Cancellation
 
 # Starts of the server's messages (03/E-710, 04/L-7). The name of the failure is not enough: a workflow may raise an
@@ -37,17 +37,22 @@ class Stops:
         """Returns whether the next attempt of a task is not handed out (04/TW-15a). Other PENDING ones are retries."""
         if task.status != TASK_PENDING:
             return False
-        is_reminder = task.source.HasField("user_task_trigger")
-        source = task.source.user_task_trigger if is_reminder else task.source.task_node
-        thread = self._threads.get(source.node_run_id.thread_run_number, self._threads.get(0))
-        while thread is not None and thread.number and thread.status in (COMPLETED, ERROR, EXCEPTION):
-            thread = self._threads.get(thread.parent_thread_id)
         if self._is_cancelled or len(task.attempts) == 1:
             return True
-        # A retry would keep its thread HALTING.
-        return thread is not None and (
-            (thread.status == HALTED and not is_reminder) or self._has_reason(thread, "manual_halt", "halted_by_parent")
-        )
+        is_reminder = task.source.HasField("user_task_trigger")
+        node = (task.source.user_task_trigger if is_reminder else task.source.task_node).node_run_id
+        thread = self._threads.get(node.thread_run_number, self._threads.get(0))
+        if thread is None:
+            return False
+        # A retry keeps its thread at the node, and from halting.
+        if not is_reminder and (
+            thread.status not in (RUNNING, HALTING) or thread.current_node_position != node.position
+        ):
+            return True
+        # A reminder outlives its thread.
+        while thread.number and thread.status in (COMPLETED, ERROR, EXCEPTION):
+            thread = self._threads.get(thread.parent_thread_id, self._threads[0])
+        return self._has_reason(thread, "manual_halt", "halted_by_parent")
 
     def _has_reason(self, thread: ThreadRun, *kinds: str) -> bool:
         for reason in thread.halt_reasons:

@@ -10,7 +10,7 @@ from urllib.parse import parse_qs
 
 import pytest
 
-from littlehorse.model import COMPLETED, ERROR, HALTED, RUNNING, DeleteWfRunRequest
+from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, RUNNING, DeleteWfRunRequest
 from littlehorse.server.jobs.repairs import LATEST_RESULTS, RESULTS_MAX
 from tests.dashboard.conftest import Browser
 from tests.wire.driver import Client, eventually
@@ -104,6 +104,11 @@ def test_many_are_stopped_and_resumed(open_page: Callable[..., Any], shop: Clien
     select_and_stop_by_keys(page, workflow)
     assert {shop.stub.GetWfRun(run.id).status for run in runs[1:]} == {HALTED}
     assert shop.stub.GetWfRun(runs[0].id).status == RUNNING
+    page = open_page(f"repair?workflow={workflow}&status=RUNNING")
+    page.get_by_label("What to do").select_option("cancel")
+    page.get_by_role("button", name="Cancel it").click()
+    page.get_by_role("heading", name="1 run cancelled").wait_for()
+    assert [shop.stub.GetWfRun(run.id).status for run in runs[:2]] == [EXCEPTION, HALTED]
     for run in runs:
         shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))
 

@@ -39,7 +39,7 @@ from littlehorse.model import (
 )
 from littlehorse.run_ids import run_id_of, run_name
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
-from littlehorse.server.internal.command_pb2 import Command, ConditionalCommand
+from littlehorse.server.internal.command_pb2 import CancelWfRun, Command, ConditionalCommand
 from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failure_of, is_stopped, rescue_target
 from littlehorse.server.jobs.job_thread import JobRetries
 from littlehorse.server.jobs.migrations import MigrationRoute, refusal_of, result_of_migration
@@ -70,7 +70,8 @@ TEXT_LENGTH_MAX = 300
 
 TRIAL, AWAITING_DECISION, ACTIVE, PAUSED, STOPPED, DONE = "tries", "tried", "works", "paused", "stopped", "done"
 RESCUE, RESUME, STOP, DELETE, MIGRATE, RERUN = "rescue", "resume", "stop", "delete", "migrate", "rerun"
-# Actions, and the status of the runs to which they apply; None = the filter names the status of ended runs.
+CANCEL = "cancel"
+# Actions, and the status of the runs to which they apply; None = the filter names the status.
 STATUS_BY_ACTION: dict[str, LHStatus | None] = {
     RESCUE: ERROR,
     RESUME: HALTED,
@@ -78,6 +79,7 @@ STATUS_BY_ACTION: dict[str, LHStatus | None] = {
     DELETE: None,
     MIGRATE: RUNNING,
     RERUN: None,
+    CANCEL: None,
 }
 # Further statuses of the runs that an action concerns. A stopped run is RUNNING until its task has ended, and a failed
 # one, which cannot migrate, may be rescued on its old version.
@@ -87,6 +89,7 @@ FURTHER_STATUSES: dict[str, tuple[LHStatus, ...]] = {
     MIGRATE: (STARTING, HALTED, ERROR),
 }
 ENDED = (COMPLETED, HALTED, ERROR, EXCEPTION)
+CANCELLABLE = (STARTING, RUNNING, HALTED, ERROR)
 
 
 @dataclass(slots=True)
@@ -175,7 +178,7 @@ class RepairJob:
     def statuses(self) -> tuple[LHStatus, ...]:
         """Returns the statuses of the runs that the repair examines."""
         if self.runs and STATUS_BY_ACTION[self.does] is None:
-            return ENDED
+            return CANCELLABLE if self.does == CANCEL else ENDED
         return self.search_request().status, *FURTHER_STATUSES.get(self.does, ())
 
     def record_result(self, run: str, result: str, text: str = "") -> None:
@@ -425,6 +428,7 @@ class RepairRunner:
             )},
             RESUME: {"resume_wf_run": ResumeWfRunRequest(wf_run_id=id)},
             STOP: {"stop_wf_run": StopWfRunRequest(wf_run_id=id)},
+            CANCEL: {"cancel_wf_run": CancelWfRun(wf_run_id=id, reason=f"repair {repair.id}")},
             DELETE: {"delete_wf_run": DeleteWfRunRequest(id=id)},
             MIGRATE: {"apply_migration_plan": ApplyWorkflowMigrationPlanRequest(
                 id=WorkflowMigrationPlanId(name=repair.plan), wfRun_id=id
@@ -516,6 +520,8 @@ def _result_of(repair: RepairJob, before: FailurePoint, row: RunWithNodes | None
         return "other", "deleted"
     wf_run, nodes = row
     status = LHStatus.Name(wf_run.status)
+    if repair.does == CANCEL:
+        return ("good", "cancelled") if wf_run.status == EXCEPTION else None
     if repair.does == MIGRATE and wf_run.status not in (ERROR, EXCEPTION):
         old = repair.search_request()
         id = WfSpecId(name=repair.wf_spec, major_version=old.wf_spec_major_version, revision=old.wf_spec_revision)

@@ -26,6 +26,8 @@ from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.jobs.repairs import (
     ACTIVE,
+    CANCEL,
+    CANCELLABLE,
     DELETE,
     DONE,
     ENDED,
@@ -195,11 +197,10 @@ def _runs(request: CreateRepairRequest) -> list[str]:
 
 def _search(search: SearchWfRunRequest, does: str) -> dict[str, Any]:
     """Returns the further filters in their stored form."""
-    if STATUS_BY_ACTION[does] is None and search.status not in ENDED:
-        names, action = (
-            ", ".join(LHStatus.Name(status) for status in ENDED),
-            "deletes runs" if does == DELETE else "runs WfRuns again",
-        )
+    statuses = CANCELLABLE if does == CANCEL else ENDED
+    if STATUS_BY_ACTION[does] is None and not (search.HasField("status") and search.status in statuses):
+        names = ", ".join(LHStatus.Name(status) for status in statuses)
+        action = {DELETE: "deletes runs", CANCEL: "cancels runs"}.get(does, "runs WfRuns again")
         raise invalid(f"A repair that {action} needs search.status: one of {names}.")
     for name in ("limit", "bookmark", "wf_spec_name"):
         search.ClearField(name)

@@ -16,11 +16,12 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
             violations.push(Violation { rule: "I10", text });
         }
         // The tasks of halted threads and the reminders of user tasks run to their end, too, unless they were withdrawn.
-        // A thread whose retry is lost would stay HALTING.
+        // A thread whose retry is lost would stay HALTING. The interrupt of a stopped thread may fail its node.
         let is_withdrawn = |task: &TaskView| {
             let node = view.nodes.iter().find(|node| node.task.as_ref() == Some(&task.task));
             let mut halted = view.threads.iter().filter(|thread| thread.status == "HALTED");
-            task.status == "TASK_PENDING" && halted.any(|thread| node.is_none_or(|node| node.thread == thread.number))
+            let is_halted = halted.any(|thread| node.is_none_or(|node| node.thread == thread.number));
+            task.status == "TASK_PENDING" && (is_halted || node.is_some_and(|node| is_final(&node.status)))
         };
         let is_open = |task: &TaskView| task.attempts.iter().any(|attempt| !is_final_attempt(&attempt.status));
         let open = view.tasks.iter().find(|task| is_open(task) && !is_withdrawn(task));

@@ -32,11 +32,13 @@ TRIAL_SECONDS = 30.0
 POLL_SECONDS = 0.3
 NOTHING = "There was no such WfRun."
 ENDED = ("COMPLETED", "HALTED", "ERROR", "EXCEPTION")
+CANCELLABLE = ("STARTING", "RUNNING", "HALTED", "ERROR")
 # Action -> help text, which says to which runs it applies.
 ACTIONS = {
     "rescue": "run the failed node of WfRuns in ERROR again, or continue after it",
     "resume": "let stopped WfRuns continue",
     "stop": "stop WfRuns that are running or wait for a limit",
+    "cancel": "end WfRuns for good, with their child runs",
     "delete": "delete WfRuns that have ended",
     "rerun": "run WfRuns that have ended again from a step, with the results of the earlier steps",
 }
@@ -60,6 +62,7 @@ PENDING = "moves later"
 RESULTS_OF = {
     "resume": {"good": "resumed", "same": "still stopped", "other": "resumed, then failed"},
     "stop": {"good": "stopped", "same": "still running", "other": "had ended"},
+    "cancel": {"good": "cancelled"},
     "delete": {"good": "deleted"},
     "migrate": {"good": "migrated", "same": "not migrated", "other": "has failed"},
     "rerun": {"good": "runs again", "same": "failed again"},
@@ -91,14 +94,15 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
 
 def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
     parser.add_argument("wf_spec", metavar="WFSPEC", help="name of the WfSpec")
-    if does in ("rescue", "delete", "rerun"):
+    if does in ("rescue", "cancel", "delete", "rerun"):
         parser.add_argument("--failure", metavar="NAME", help="only runs with this failure, e.g. TASK_FAILURE")
         parser.add_argument(
             "--cause", metavar="TEXT", help="only runs with this error; numbers, ids and quoted words may differ"
         )
-    if does in ("delete", "rerun"):
+    if does in ("cancel", "delete", "rerun"):
+        statuses = CANCELLABLE if does == "cancel" else ENDED
         parser.add_argument(
-            "--status", choices=ENDED, type=str.upper, required=True, metavar="STATUS", help=", ".join(ENDED)
+            "--status", choices=statuses, type=str.upper, required=True, metavar="STATUS", help=", ".join(statuses)
         )
     add_run_filters(parser)
     if does in ("rescue", "delete", "rerun"):

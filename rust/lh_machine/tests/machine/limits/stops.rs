@@ -78,13 +78,16 @@ fn cancelled_runs_return_their_permits() {
     assert_eq!(shards.stored_permits(), 0);
 }
 
-/// 04/L-7: the queued task of a replaced run is withdrawn.
+/// 04/L-7: the queued task of a replaced run is withdrawn. Under version 8, it is executed.
 #[test]
 fn a_replaced_run_executes_nothing() {
-    let mut shards = Shards::new(2);
-    shards.put_run_limit("newest", Limit { when_full: WhenFull::Replace as i32, ..one_per_customer() });
-    start_all(&mut shards, &["old", "new"]);
-    assert_eq!(runs_of(&claim_all(&mut shards)), ["new"]);
+    for (version, executed) in [(8, &["new", "old"][..]), (9, &["new"])] {
+        let mut shards = Shards::new(2);
+        shards.version = version;
+        shards.put_run_limit("newest", Limit { when_full: WhenFull::Replace as i32, ..one_per_customer() });
+        start_all(&mut shards, &["old", "new"]);
+        assert_eq!(runs_of(&claim_all(&mut shards)), executed);
+    }
 }
 
 /// 03/E-752: an attempt whose key is corrected needs the permit of the new key.
