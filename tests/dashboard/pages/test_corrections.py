@@ -8,6 +8,8 @@ from typing import Any
 
 import pytest
 
+from littlehorse.admin.admin_pb2 import ListRepairsResponse, Repair, RepairResult
+from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views import repairs
 from littlehorse.model import ERROR, DeleteWfRunRequest, StopWfRunRequest, WfRunId
 from littlehorse.server.jobs.repairs import STATUS_BY_ACTION
@@ -115,13 +117,26 @@ def test_the_start_page_shows_repairs_of_every_kind(
     open_page: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also those that only `lh` creates, and one that a newer server may have."""
-    numbers = dict.fromkeys(("created", "rate", "good", "same", "other", "refused", "open"), 1)
+    numbers = dict.fromkeys(("created", "rate", "good", "same", "other", "refused", "open"), 1) | {"pending": 0}
     kinds = [*STATUS_BY_ACTION, "future"]
     listed = [numbers | {"id": kind, "workflow": f"to-{kind}", "does": kind, "state": "tried"} for kind in kinds]
     monkeypatch.setattr(repairs, "view", lambda _client, _query: {"repairs": listed})
     rows = open_page("now").get_by_role("listitem").filter(has_text="waits for you")
     done = [re.findall(r"waits for you, 1 (\w+)", text)[0] for text in rows.all_inner_texts()]
     assert len(set(done)) == len(kinds), done
+
+
+def test_a_migration_with_runs_left_is_not_done(open_page: Callable[..., Any], monkeypatch: pytest.MonkeyPatch) -> None:
+    """A run that moves later does not count as migrated."""
+    results = [RepairResult(run="late", result="good", text="it is stopped", is_pending=True)]
+    repair = Repair(id="m", wf_spec="order", does="migrate", state="done", rate=5, good=3, pending=1, results=results)
+    replies = {"GetRepair": repair, "ListRepairs": ListRepairsResponse(repairs=[repair])}
+    call = ServerClient.call_admin
+    monkeypatch.setattr(ServerClient, "call_admin", lambda it, rpc, *more: replies.get(rpc) or call(it, rpc, *more))
+    open_page("repair").get_by_text("incomplete, 2 migrated, 1 not").wait_for()
+    page = open_page("repair?id=m")
+    page.get_by_role("heading", name="2 of 3 runs migrated").wait_for()
+    page.get_by_text("moves later").wait_for()
 
 
 def test_a_cut_value_is_marked(browser: Browser, shop: Client) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from littlehorse.admin.admin_pb2 import GetRepairRequest, ListRepairsRequest, ListRepairsResponse, Repair
+from littlehorse.admin.repair_outcome import is_incomplete
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.run_pages import fetch_page
@@ -31,6 +32,7 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     found: Repair = client.call_admin("GetRepair", request)
     results = [
         {name: to_json_value(getattr(run, name), LIST_TEXT_MAX) for name in ("run", "result", "text")}
+        | ({"isPending": True} if run.is_pending else {})
         for run in reversed(found.results)
     ]
     return _repair(found) | {"told": results}
@@ -54,7 +56,7 @@ def view_plan(client: ServerClient, query: Query) -> dict[str, Any]:
 
 
 def _repair(found: Repair) -> dict[str, Any]:
-    numbers = {name: getattr(found, name) for name in ("rate", "good", "same", "other", "refused")}
+    numbers = {name: getattr(found, name) for name in ("rate", "good", "same", "other", "refused", "pending")}
     return numbers | {
         "id": found.id,
         "created": found.created_ms,
@@ -62,6 +64,8 @@ def _repair(found: Repair) -> dict[str, Any]:
         "does": found.does,
         "skips": found.skips,
         "state": found.state,
+        "isIncomplete": is_incomplete(found),
+        "isEndedEarly": found.is_ended_early,
         "step": node_title(found.node),
         "cause": found.cause,
         "plan": found.plan,

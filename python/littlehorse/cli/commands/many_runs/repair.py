@@ -16,6 +16,7 @@ from littlehorse.admin.admin_pb2 import (
     ListRepairsResponse,
     Repair,
 )
+from littlehorse.admin.repair_outcome import count_left_behind, is_incomplete
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
@@ -238,14 +239,8 @@ def _after_trial(connection: Connection, repair: Repair) -> CommandResult:
     return _result(repair)
 
 
-def _left_behind(repair: Repair) -> int:
-    """Returns the number of runs on which the action has not had its effect. One that had ended needs no stop."""
-    return repair.same + repair.refused + repair.pending + (0 if repair.does == "stop" else repair.other)
-
-
 def _state(repair: Repair) -> str:
-    is_incomplete = repair.state == "done" and (repair.is_ended_early or _left_behind(repair))
-    return "INCOMPLETE" if is_incomplete else STATES[repair.state]
+    return "INCOMPLETE" if is_incomplete(repair) else STATES[repair.state]
 
 
 def _result(repair: Repair) -> CommandResult:
@@ -275,7 +270,7 @@ def _result(repair: Repair) -> CommandResult:
     notes = [_next_step_hint(repair)]
     if len(repair.results) < sum(counts.values()) + repair.pending:
         notes.insert(0, f"These are the latest {len(repair.results)} results. To see all: lh repair show {repair.id}")
-    has_failed = repair.does == "migrate" and _left_behind(repair) > repair.pending
+    has_failed = repair.does == "migrate" and count_left_behind(repair) > repair.pending
     return CommandResult(repair, blocks, "\n".join(filter(None, notes)), exit_code=int(has_failed))
 
 
@@ -284,7 +279,7 @@ def _next_step_hint(repair: Repair) -> str:
     id, state = repair.id, repair.state
     if repair.is_ended_early:
         return "The repair was ended before it had examined all WfRuns."
-    if state == "done" and repair.does == "migrate" and _left_behind(repair):
+    if state == "done" and repair.does == "migrate" and count_left_behind(repair):
         return "Not all WfRuns had moved. The same `lh migrate` finds those that are still on the old version."
     if state == "done":
         return "" if repair.results else NOTHING

@@ -40,8 +40,10 @@ export interface Repair {
   plan: string; from: string; variables: string[];
   state: "tries" | "tried" | "works" | "paused" | "stopped" | "done";
   rate: number; good: number; same: number; other: number; refused: number; open: number;
+  /** `pending`: those of the `good` runs that move to the new version later. */
+  pending: number; isIncomplete: boolean; isEndedEarly: boolean;
 }
-export interface RunResult { run: string; result: "good" | "same" | "other" | "refused"; text: string }
+export interface RunResult { run: string; result: "good" | "same" | "other" | "refused"; text: string; isPending?: boolean }
 
 /** `isLoop`: the edge leads back to the beginning of a loop. */
 export interface Edge { to: string; when: string; sets: string[]; isLoop: boolean }

@@ -73,7 +73,7 @@ export function RepairPage({ fields }: { fields: URLSearchParams }) {
 
 // Actions on selected runs -> the statuses for which they are available.
 const FOR: Record<string, string[]> = {
-  rescue: ["ERROR"], resume: ["HALTED"], stop: ["RUNNING"], cancel: ["STARTING", "RUNNING", "HALTED", "ERROR"],
+  rescue: ["ERROR"], resume: ["HALTED"], stop: ["STARTING", "RUNNING"], cancel: ["STARTING", "RUNNING", "HALTED", "ERROR"],
   delete: ["COMPLETED", "HALTED", "ERROR", "EXCEPTION"],
 };
 // Actions that need a confirmation, because they are irreversible or affect other people.
@@ -111,9 +111,9 @@ export function subject({ workflow }: Repair): string {
 /** Describes the progress of a repair in a few words. */
 export function progress(repair: Repair): string {
   const { done } = wordsOf(repair.does);
-  const failed = repair.same + repair.other + repair.refused;
+  const failed = repair.same + repair.other + repair.refused + repair.pending;
   const state = { tries: "trying one", tried: "waits for you", works: "working", paused: "paused", stopped: "stopped", done: "done" }[repair.state];
-  return `${state}, ${repair.good.toLocaleString("en")} ${done}${failed ? `, ${failed.toLocaleString("en")} not` : ""}`;
+  return `${repair.isIncomplete ? "incomplete" : state}, ${(repair.good - repair.pending).toLocaleString("en")} ${done}${failed ? `, ${failed.toLocaleString("en")} not` : ""}`;
 }
 
 function All() {
@@ -223,7 +223,8 @@ function RepairDetails({ id, all, hasAllResults }: { id: string; all: number; ha
   const { act, done, results } = wordsOf(data.does);
   const over = data.good + data.same + data.other + data.refused;
   const isDone = data.state === "done" && !data.open;
-  const heading = isDone ? `${data.good === over ? count(over, "run") : `${data.good.toLocaleString("en")} of ${count(over, "run")}`} ${done}` : `${act} ${all ? count(all, "run") : "runs"}`;
+  const good = data.good - data.pending;
+  const heading = isDone ? `${good === over ? count(over, "run") : `${good.toLocaleString("en")} of ${count(over, "run")}`} ${done}` : `${act} ${all ? count(all, "run") : "runs"}`;
   return (
     <>
       <h1>{heading}</h1>
@@ -239,11 +240,11 @@ function RepairDetails({ id, all, hasAllResults }: { id: string; all: number; ha
         <Section title="Results" aside={over > data.told.length && !hasAllResults && (
           <span class="soft">the last {data.told.length} of {over.toLocaleString("en")}, <button type="button" onClick={() => change({ all: "1" })}>Show all</button></span>
         )}>
-          <LongList items={data.told} height={ROW} label="Results" at={-1} draw={({ run, result, text }) => (
+          <LongList items={data.told} height={ROW} label="Results" at={-1} draw={({ run, result, text, isPending }) => (
             <div class="result">
               <RunName id={run} about={[]} />
               <bdi class="short soft" title={text}>{result === "good" && !["rerun", "migrate"].includes(data.does) ? "" : text}</bdi>
-              <span class={`status ${results[result][1]}`}>{results[result][0]}</span>
+              <span class={`status ${isPending ? "wait" : results[result][1]}`}>{isPending ? "moves later" : results[result][0]}</span>
             </div>
           )} />
         </Section>
@@ -264,7 +265,7 @@ function Controls({ repair, all, over }: { repair: Repair; all: number; over: nu
     works: `Working, up to ${repair.rate} per second. It stops automatically if a run fails with the same error again.`,
     paused: "Paused.",
     stopped: over > 1 ? "Stopped: a run failed with the same error again." : "The trial run did not continue. No other run was changed.",
-    done: repair.open ? "Finishing the last runs." : over ? "" : "No matching run was left.",
+    done: repair.open ? "Finishing the last runs." : repair.isEndedEarly ? "Ended before all runs were examined." : over ? "" : "No matching run was left.",
   };
   return (
     <section class="repair" aria-label={act}>
