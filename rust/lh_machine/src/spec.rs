@@ -139,25 +139,43 @@ fn compile_thread(spec: &pb::ThreadSpec) -> CompiledThreadSpec {
         CompiledThreadSpec { next_task_defs: NextTaskDefs::new(spec.nodes.keys()), ..CompiledThreadSpec::default() };
     let mut variables = spec.variable_defs.iter().filter_map(|definition| definition.var_def.as_ref());
     compiled.input_type = variables.find(|variable| variable.name == INPUT).map(crate::value::types::var_def_type);
+    let mut references = References::default();
     for (name, node) in &spec.nodes {
         if matches!(node.node, Some(pb::node::Node::Entrypoint(_))) {
             compiled.entrypoint.clone_from(name);
         }
-        collect_edge_references(node, &mut compiled.referenced_outputs);
-        collect_input_references(node, &mut compiled.referenced_outputs);
+        collect_edge_references(node, &mut references);
+        collect_input_references(node, &mut references);
     }
+    compiled.referenced_outputs = references.outputs;
     compiled
+}
+
+/// The values that assignments read.
+#[derive(Debug, Default)]
+pub(crate) struct References {
+    /// Names of the nodes whose outputs they refer to.
+    pub(crate) outputs: BTreeSet<String>,
+    /// Names of variables.
+    pub(crate) variables: BTreeSet<String>,
 }
 
 /// Returns whether an assignment refers to the output of a node.
 pub(crate) fn refers_to_outputs(assignment: &pb::VariableAssignment) -> bool {
-    let mut found = BTreeSet::new();
+    let mut found = References::default();
     collect(assignment, &mut found);
-    !found.is_empty()
+    !found.outputs.is_empty()
 }
 
-/// Adds the nodes whose outputs the edges of a node refer to.
-pub(crate) fn collect_edge_references(node: &pb::Node, found: &mut BTreeSet<String>) {
+/// Returns whether a mutation sets its variable regardless of the present value.
+pub(crate) fn replaces_value(mutation: &pb::VariableMutation) -> bool {
+    mutation.operation() == pb::VariableMutationType::Assign
+        && mutation.lhs_json_path.is_none()
+        && mutation.lhs_lh_path.is_none()
+}
+
+/// Adds what the edges of a node read.
+pub(crate) fn collect_edge_references(node: &pb::Node, found: &mut References) {
     for edge in &node.outgoing_edges {
         match &edge.edge_condition {
             Some(pb::edge::EdgeCondition::Condition(condition)) => collect(condition, found),
@@ -171,12 +189,15 @@ pub(crate) fn collect_edge_references(node: &pb::Node, found: &mut BTreeSet<Stri
                 collect(assignment, found);
             }
             collect_path(mutation.lhs_lh_path.as_ref(), found);
+            if !replaces_value(mutation) {
+                found.variables.insert(mutation.lhs_name.clone());
+            }
         }
     }
 }
 
-/// Adds the nodes whose outputs a node itself refers to.
-pub(crate) fn collect_input_references(node: &pb::Node, found: &mut BTreeSet<String>) {
+/// Adds what a node itself reads.
+pub(crate) fn collect_input_references(node: &pb::Node, found: &mut References) {
     use pb::{node::Node, wait_for_condition_node::NodeCondition, wait_for_threads_node::ThreadsToWaitForOneOf};
     let assignments: Vec<&pb::VariableAssignment> = match &node.node {
         Some(Node::Task(task)) => {
@@ -249,7 +270,7 @@ fn user_task_assignments(node: &pb::UserTaskNode) -> Vec<&pb::VariableAssignment
     assignments
 }
 
-fn collect_path(path: Option<&pb::LhPath>, found: &mut BTreeSet<String>) {
+fn collect_path(path: Option<&pb::LhPath>, found: &mut References) {
     for selector in path.iter().flat_map(|path| &path.path) {
         if let Some(pb::lh_path::selector::SelectorType::Dynamic(assignment)) = &selector.selector_type {
             collect(assignment, found);
@@ -257,15 +278,18 @@ fn collect_path(path: Option<&pb::LhPath>, found: &mut BTreeSet<String>) {
     }
 }
 
-/// Adds every node whose output the assignment refers to, at any depth. The checks at registration bound the depth.
-fn collect(assignment: &pb::VariableAssignment, found: &mut BTreeSet<String>) {
+/// Adds everything that the assignment reads, at any depth. The checks at registration bound the depth.
+fn collect(assignment: &pb::VariableAssignment, found: &mut References) {
     use pb::variable_assignment::{Path, Source};
     if let Some(Path::LhPath(path)) = &assignment.path {
         collect_path(Some(path), found);
     }
     match &assignment.source {
         Some(Source::NodeOutput(reference)) => {
-            found.insert(reference.node_name.clone());
+            found.outputs.insert(reference.node_name.clone());
+        }
+        Some(Source::VariableName(name)) => {
+            found.variables.insert(name.clone());
         }
         Some(Source::FormatString(format)) => {
             format.format.iter().map(|format| &**format).chain(&format.args).for_each(|part| collect(part, found));
@@ -282,11 +306,11 @@ fn collect(assignment: &pb::VariableAssignment, found: &mut BTreeSet<String>) {
                 entry.key.iter().chain(&entry.value).for_each(|part| collect(part, found));
             }
         }
-        Some(Source::VariableName(_) | Source::LiteralValue(_)) | None => {}
+        Some(Source::LiteralValue(_)) | None => {}
     }
 }
 
-fn collect_builder(builder: &pb::InlineStructBuilder, found: &mut BTreeSet<String>) {
+fn collect_builder(builder: &pb::InlineStructBuilder, found: &mut References) {
     use pb::inline_struct_field_value::StructValue;
     for field in builder.fields.values() {
         match &field.struct_value {

@@ -45,13 +45,12 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
         let (run_key, version) = (key::run(tenant, id), MachineVersion::from_stamp(stamp));
         if version.preserves_migrated_runs() {
             let run = state.run(&run_key).ok_or_else(missing)?;
-            check_past(state, run, &migration, version)?;
+            check_past(state, run, (self, &migration), version)?;
         }
         let mut run = state.take_run(&run_key).ok_or_else(missing)?;
         let is_left_behind = mutants::is_on(Mutant::WaitingRunLeftBehind) && run_start::is_waiting(&run);
-        if !is_left_behind && attach(&mut run, migration, state, version) {
-            run.wf_run.workflow_migration_plan_id.clone_from(&self.id);
-            run.wf_run.migration_variables.clone_from(&self.migration_vars_by_thread);
+        if !is_left_behind {
+            attach(&mut run, (self, migration), state, version);
         }
         let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
         if version.preserves_migrated_runs() && has_not_begun(&run) {
@@ -65,14 +64,20 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
     }
 }
 
-/// Attaches a migration to a run, unless it leads to the version that it comes from. Returns whether it did.
-fn attach(run: &mut Run, migration: Migration, state: &State, version: MachineVersion) -> bool {
+/// Attaches a migration to a run, unless it leads to the version that it comes from.
+fn attach(
+    run: &mut Run,
+    (request, migration): (&pb::ApplyWorkflowMigrationPlanRequest, Migration),
+    state: &State,
+    version: MachineVersion,
+) {
     if migration.plan.old_wf_spec.as_ref() == Some(&migration.destination.id) {
-        return false;
+        return;
     }
+    run.wf_run.workflow_migration_plan_id.clone_from(&request.id);
+    run.wf_run.migration_variables.clone_from(&request.migration_vars_by_thread);
     run.migration.get_or_insert_default().migration = Some(migration);
     migration::recall(run, version, &state.definitions, |key| state.spilled(key));
-    true
 }
 
 /// Returns whether a new run waits for a permit. It executes no step meanwhile, so the command itself migrates it.
@@ -82,12 +87,17 @@ fn has_not_begun(run: &Run) -> bool {
 }
 
 /// Checks with a copy of the run that the migration preserves what has happened (02/M-23, M-24).
-fn check_past(state: &State, run: &Run, migration: &Migration, version: MachineVersion) -> Result<(), Rejection> {
+fn check_past(
+    state: &State,
+    run: &Run,
+    (request, migration): (&pb::ApplyWorkflowMigrationPlanRequest, &Migration),
+    version: MachineVersion,
+) -> Result<(), Rejection> {
     let reason = if run.thread(0).is_some_and(|thread| is_terminal(thread.status())) {
         Some("It has failed, and its rescue waits for a limit.".to_owned())
     } else {
         let mut copy = run.clone();
-        attach(&mut copy, migration.clone(), state, version);
+        attach(&mut copy, (request, migration.clone()), state, version);
         migration::refusal(&copy)
     };
     let Some(reason) = reason else { return Ok(()) };

@@ -1,19 +1,17 @@
 //! Decides whether a thread can migrate without repeating a step, skipping one, or lacking a result (02/M-23, M-24).
 
-use std::collections::BTreeSet;
-
 use super::{
     graph::{self, Graph, Nodes, Place},
     is_wait,
     pairs::StepPairs,
-    results, step_pairs,
+    plan_entry, results, step_pairs,
 };
 use crate::{
     internal::VisitedSteps,
     mutants::{self, Mutant},
-    pb::{self, node::Node, variable_assignment::Source, wait_for_threads_node::ThreadsToWaitForOneOf},
-    run::{NodeRunRef, Run, is_terminal},
-    spec,
+    pb,
+    run::{NodeRunRef, Run, VariableRef, is_terminal},
+    spec::{self, References},
 };
 
 /// Maximum number of steps that a reason names.
@@ -80,13 +78,16 @@ pub(super) fn obstacle<'a>(
 ) -> Option<String> {
     let (MigrationPoint::At(source) | MigrationPoint::After(source)) = point;
     let target = pairs.target(source)?;
-    let comparison = Comparison {
+    let mut comparison = Comparison {
         pairs,
         target,
+        enters_target: matches!(point, MigrationPoint::At(_)),
+        references: References::default(),
         old: Graph::new(pairs.old.spec, &pairs.old.compiled.entrypoint, source),
         new: Graph::new(pairs.new.spec, &pairs.new.compiled.entrypoint, target),
         visited: run.migration.as_ref()?.visited.get(&number),
     };
+    comparison.references = comparison.references_until(|_| false);
     let (mut repeated, mut skipped) = (Vec::new(), Vec::new());
     if !pairs.is_jump(source) && !mutants::is_on(Mutant::ReorderedStepsMigrated) {
         for (old, new) in pairs.steps().filter(|(_, new)| *new != target) {
@@ -98,8 +99,17 @@ pub(super) fn obstacle<'a>(
         }
     }
     let has_result = |old: &str| on_the_way.contains(old) || results::has_result(run, number, old);
-    let lacking = comparison.lacking_results(matches!(point, MigrationPoint::At(_)), has_result);
-    let parts = [("repeat", repeated), ("skip", skipped), ("lack the result of", lacking)];
+    let given = run.wf_run.migration_variables.get(&plan_entry(run, number)?.1.new_thread_name);
+    let has_value = |name: &str| {
+        run.variables.contains_key(&VariableRef::new(number, name))
+            || given.is_some_and(|given| given.var_assignment_by_var_name.contains_key(name))
+    };
+    let parts = [
+        ("repeat", repeated),
+        ("skip", skipped),
+        ("lack the result of", comparison.lacking_results(has_result)),
+        ("lack a value for", comparison.lacking_variables(has_value)),
+    ];
     let parts: Vec<String> =
         parts.iter().filter(|(_, steps)| !steps.is_empty()).map(|(verb, it)| format!("{verb} {}", list(it))).collect();
     (!parts.is_empty()).then(|| format!("From step {source} on, it would {}.", parts.join(", and ")))
@@ -109,7 +119,7 @@ fn list(steps: &[&str]) -> String {
     let named = steps[..steps.len().min(NAMED_STEPS_MAX)].join(", ");
     match steps.len().saturating_sub(NAMED_STEPS_MAX) {
         0 => named,
-        others => format!("{named} and {others} more steps"),
+        others => format!("{named} and {others} more"),
     }
 }
 
@@ -117,6 +127,10 @@ fn list(steps: &[&str]) -> String {
 struct Comparison<'a, 'b> {
     pairs: &'b StepPairs<'a>,
     target: &'a str,
+    /// Whether the inputs of the target have still to be evaluated.
+    enters_target: bool,
+    /// Everything that the thread may read in the new version.
+    references: References,
     old: Graph<'a>,
     new: Graph<'a>,
     visited: Option<&'a VisitedSteps>,
@@ -150,60 +164,68 @@ impl<'a> Comparison<'a, '_> {
         }
     }
 
+    /// Returns whether a new node is in a branch that the thread has not taken, as a run of the new version might not have.
+    fn is_in_other_branch(&self, new: &'a str) -> bool {
+        let sources = self.pairs.result_sources(new);
+        !sources.is_empty() && sources.iter().all(|old| !self.may_have_executed(old)) && !self.new.must_precede(new)
+    }
+
     /// Returns the new nodes behind the thread whose results it may need and does not have.
-    fn lacking_results(&self, enters_target: bool, has_result: impl Fn(&str) -> bool) -> Vec<&'a str> {
+    fn lacking_results(&self, has_result: impl Fn(&str) -> bool) -> Vec<&'a str> {
         if mutants::is_on(Mutant::OutputsByNodeName) {
             return Vec::new();
         }
-        let thread = self.pairs.new.spec;
-        let handles: BTreeSet<&str> = thread.nodes.values().flat_map(thread_handles).collect();
-        let is_used =
-            |name: &&str| self.pairs.new.compiled.referenced_outputs.contains(*name) || handles.contains(name);
+        // The SDKs keep started threads in a variable that is named after the node.
+        let reads = |it: &References, new: &str| it.outputs.contains(new) || it.variables.contains(new);
         let is_lacking = |new: &&'a str| {
-            let sources = self.pairs.result_sources(new);
-            // A run of the new version that has not taken this branch has no result either.
-            let is_in_other_branch = || {
-                !sources.is_empty()
-                    && sources.iter().all(|old| !self.may_have_executed(old))
-                    && !self.new.must_precede(new)
-            };
-            !sources.iter().any(|old| has_result(old)) && self.is_needed(new, enters_target) && !is_in_other_branch()
+            self.new.can_precede(new)
+                && reads(&self.references, new)
+                && !self.pairs.result_sources(new).iter().any(|old| has_result(old))
+                && reads(&self.references_until(|node| node == *new), new)
+                && !self.is_in_other_branch(new)
         };
-        let used = thread.nodes.keys().map(String::as_str).filter(is_used);
-        used.filter(|new| self.new.can_precede(new)).filter(is_lacking).collect()
+        self.pairs.new.spec.nodes.keys().map(String::as_str).filter(is_lacking).collect()
     }
 
-    /// Returns whether the thread can reach a use of a node's result before it has executed that node.
-    fn is_needed(&self, result: &str, enters_target: bool) -> bool {
+    /// Returns the new variables that the thread may read, and that would be NULL because an edge behind it sets them.
+    fn lacking_variables(&self, has_value: impl Fn(&str) -> bool) -> Vec<&'a str> {
         let thread = self.pairs.new.spec;
-        let reached = graph::reach(thread, [self.target], |node| node == result);
-        reached.into_iter().filter_map(|name| Some((name, thread.nodes.get(name)?))).any(|(name, node)| {
-            let mut used = BTreeSet::new();
-            if name != result {
-                spec::collect_edge_references(node, &mut used);
-            }
-            if enters_target || name != self.target {
-                spec::collect_input_references(node, &mut used);
-                used.extend(thread_handles(node).into_iter().map(str::to_owned));
-            }
-            used.contains(result)
-        })
+        let sets = |edge: &pb::Edge, name: &str| {
+            edge.variable_mutations.iter().any(|mutation| mutation.lhs_name == name && spec::replaces_value(mutation))
+        };
+        let is_lacking = |name: &&'a str| {
+            let writers = thread.nodes.iter().filter(|(_, node)| node.outgoing_edges.iter().any(|it| sets(it, name)));
+            let writers: Nodes<'a> = writers.map(|(writer, _)| writer.as_str()).collect();
+            let is_passed = |writer: &&'a str| {
+                *writer != self.target
+                    && self.new.can_precede(writer)
+                    && self.new.place(writer) != Place::Ahead
+                    && !self.is_in_other_branch(writer)
+            };
+            writers.iter().any(is_passed) && self.references_until(|it| writers.contains(it)).variables.contains(*name)
+        };
+        let own =
+            thread.variable_defs.iter().filter(|it| it.access_level() != pb::WfRunVariableAccessLevel::InheritedVar);
+        let variables = own.filter_map(|it| it.var_def.as_ref());
+        let names = variables.filter(|it| it.default_value.as_ref().is_none_or(|default| default.value.is_none()));
+        let names =
+            names.map(|it| it.name.as_str()).filter(|name| !has_value(name) && !thread.nodes.contains_key(*name));
+        names.filter(is_lacking).collect()
     }
-}
 
-/// Returns the variables with the threads for which a node waits. The SDKs name them after the node that starts these.
-fn thread_handles(node: &pb::Node) -> Vec<&str> {
-    let Some(Node::WaitForThreads(wait)) = &node.node else { return Vec::new() };
-    let assignments: Vec<&pb::VariableAssignment> = match &wait.threads_to_wait_for {
-        Some(ThreadsToWaitForOneOf::Threads(threads)) => {
-            threads.threads.iter().filter_map(|thread| thread.thread_run_number.as_ref()).collect()
+    /// Returns what the thread may read in the new version before it has finished one of these nodes.
+    fn references_until(&self, is_last: impl Fn(&str) -> bool) -> References {
+        let thread = self.pairs.new.spec;
+        let mut found = References::default();
+        for name in graph::reach(thread, [self.target], &is_last) {
+            let Some(node) = thread.nodes.get(name) else { continue };
+            if !is_last(name) {
+                spec::collect_edge_references(node, &mut found);
+            }
+            if self.enters_target || name != self.target {
+                spec::collect_input_references(node, &mut found);
+            }
         }
-        Some(ThreadsToWaitForOneOf::ThreadList(list)) => vec![list],
-        None => Vec::new(),
-    };
-    let names = assignments.into_iter().filter_map(|assignment| match &assignment.source {
-        Some(Source::VariableName(name)) => Some(name.as_str()),
-        _ => None,
-    });
-    names.collect()
+        found
+    }
 }

@@ -1,11 +1,14 @@
 //! Tests that results follow the pairs of the plan (02/M-20, M-22, M-24).
 
 use lh_machine::{
+    Read,
     internal::{RerunWfRun, command::Kind},
+    key::MetaKind,
     pb::{self, LhStatus},
 };
 
 use super::world::World;
+use crate::scripted::language;
 
 const OLD: &str = ": task echo in=int:3 -> task echo in=int:9000 -> event go -> task echo in=@1-task -> exit";
 const NEW: &str =
@@ -66,6 +69,34 @@ fn a_run_that_lacks_a_result_is_refused() {
     assert_eq!(world.migrate(new, "1>1 4>2"), lacks("1-task", "4-event"));
     let repeats = Err("From step 4-event on, it would repeat 1-task.".to_owned());
     assert_eq!(world.migrate(": event go -> task echo in=int:3 -> exit", "1>2 4>1"), repeats);
+}
+
+/// 02/M-24: the new version sets a new variable behind the run, and reads it later.
+#[test]
+fn a_run_that_lacks_the_value_of_a_variable_is_refused() {
+    let mut world = waiting(": task echo in=int:3 -> event go -> exit");
+    let new = "x:INT : task echo in=int:3 set=x:@1-task -> event go -> task echo in=$x -> exit";
+    assert_eq!(world.migrate(new, "1>1 2>2"), Err("From step 2-event on, it would lack a value for x.".to_owned()));
+    world.migrate(&new.replace("x:INT", "x:INT=int:5"), "1>1 2>2").unwrap();
+    let sets_again = "y:INT : task echo in=int:3 set=y:@1-task -> event go set=y:int:7 -> task echo in=$y -> exit";
+    world.migrate(sets_again, "1>1 2>2 3>3").unwrap();
+    world.post("go");
+    world.assert_completed(3, &[3, 7]);
+}
+
+/// 02/M-20, 01/MSK-4: the mask of a result follows it, and a variable gets the mask of the new version.
+#[test]
+fn masks_pass_through_a_migration() {
+    let mut world = World::without_run("pin:INT=int:1 : task other in=int:3 -> event go -> exit");
+    world.define(MetaKind::TaskDef, "other", &[], &language::task_def(&["other", "n:INT", "returns=INT*"]));
+    world.start("r");
+    world.work();
+    let new = "pin:INT*=int:1 copy:INT : nop -> task other in=int:3 -> event go set=copy:@2-task -> exit";
+    world.migrate(new, "1>2 2>3").unwrap();
+    world.post("go");
+    let request = pb::ListVariablesRequest { wf_run_id: world.id(), ..Default::default() };
+    let variables: pb::VariableList = world.read(&Read::Variables(request));
+    assert_eq!(variables.results.iter().map(|variable| variable.masked).collect::<Vec<_>>(), [true, true]);
 }
 
 /// 02/M-20: a plan needs no entries for steps that have not changed, but an equal name is not enough.
