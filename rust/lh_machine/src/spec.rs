@@ -139,7 +139,7 @@ fn compile_thread(spec: &pb::ThreadSpec) -> CompiledThreadSpec {
         CompiledThreadSpec { next_task_defs: NextTaskDefs::new(spec.nodes.keys()), ..CompiledThreadSpec::default() };
     let mut variables = spec.variable_defs.iter().filter_map(|definition| definition.var_def.as_ref());
     compiled.input_type = variables.find(|variable| variable.name == INPUT).map(crate::value::types::var_def_type);
-    let mut references = References::default();
+    let mut references = UsedValues::default();
     for (name, node) in &spec.nodes {
         if matches!(node.node, Some(pb::node::Node::Entrypoint(_))) {
             compiled.entrypoint.clone_from(name);
@@ -153,7 +153,7 @@ fn compile_thread(spec: &pb::ThreadSpec) -> CompiledThreadSpec {
 
 /// The values that assignments read.
 #[derive(Debug, Default)]
-pub(crate) struct References {
+pub(crate) struct UsedValues {
     /// Names of the nodes whose outputs they refer to.
     pub(crate) outputs: BTreeSet<String>,
     /// Names of variables.
@@ -162,7 +162,7 @@ pub(crate) struct References {
 
 /// Returns whether an assignment refers to the output of a node.
 pub(crate) fn refers_to_outputs(assignment: &pb::VariableAssignment) -> bool {
-    let mut found = References::default();
+    let mut found = UsedValues::default();
     collect(assignment, &mut found);
     !found.outputs.is_empty()
 }
@@ -175,7 +175,7 @@ pub(crate) fn replaces_value(mutation: &pb::VariableMutation) -> bool {
 }
 
 /// Adds what the edges of a node read.
-pub(crate) fn collect_edge_references(node: &pb::Node, found: &mut References) {
+pub(crate) fn collect_edge_references(node: &pb::Node, found: &mut UsedValues) {
     for edge in &node.outgoing_edges {
         match &edge.edge_condition {
             Some(pb::edge::EdgeCondition::Condition(condition)) => collect(condition, found),
@@ -197,7 +197,7 @@ pub(crate) fn collect_edge_references(node: &pb::Node, found: &mut References) {
 }
 
 /// Adds what a node itself reads.
-pub(crate) fn collect_input_references(node: &pb::Node, found: &mut References) {
+pub(crate) fn collect_input_references(node: &pb::Node, found: &mut UsedValues) {
     use pb::{node::Node, wait_for_condition_node::NodeCondition, wait_for_threads_node::ThreadsToWaitForOneOf};
     let assignments: Vec<&pb::VariableAssignment> = match &node.node {
         Some(Node::Task(task)) => {
@@ -270,7 +270,7 @@ fn user_task_assignments(node: &pb::UserTaskNode) -> Vec<&pb::VariableAssignment
     assignments
 }
 
-fn collect_path(path: Option<&pb::LhPath>, found: &mut References) {
+fn collect_path(path: Option<&pb::LhPath>, found: &mut UsedValues) {
     for selector in path.iter().flat_map(|path| &path.path) {
         if let Some(pb::lh_path::selector::SelectorType::Dynamic(assignment)) = &selector.selector_type {
             collect(assignment, found);
@@ -279,7 +279,7 @@ fn collect_path(path: Option<&pb::LhPath>, found: &mut References) {
 }
 
 /// Adds everything that the assignment reads, at any depth. The checks at registration bound the depth.
-fn collect(assignment: &pb::VariableAssignment, found: &mut References) {
+fn collect(assignment: &pb::VariableAssignment, found: &mut UsedValues) {
     use pb::variable_assignment::{Path, Source};
     if let Some(Path::LhPath(path)) = &assignment.path {
         collect_path(Some(path), found);
@@ -310,7 +310,7 @@ fn collect(assignment: &pb::VariableAssignment, found: &mut References) {
     }
 }
 
-fn collect_builder(builder: &pb::InlineStructBuilder, found: &mut References) {
+fn collect_builder(builder: &pb::InlineStructBuilder, found: &mut UsedValues) {
     use pb::inline_struct_field_value::StructValue;
     for field in builder.fields.values() {
         match &field.struct_value {

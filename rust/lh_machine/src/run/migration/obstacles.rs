@@ -11,7 +11,7 @@ use crate::{
     mutants::{self, Mutant},
     pb,
     run::{NodeRunRef, Run, VariableRef, is_terminal},
-    spec::{self, References},
+    spec::{self, UsedValues},
 };
 
 /// Maximum number of steps that a reason names.
@@ -82,7 +82,7 @@ pub(super) fn obstacle<'a>(
         pairs,
         target,
         enters_target: matches!(point, MigrationPoint::At(_)),
-        references: References::default(),
+        references: UsedValues::default(),
         old: Graph::new(pairs.old.spec, &pairs.old.compiled.entrypoint, source),
         new: Graph::new(pairs.new.spec, &pairs.new.compiled.entrypoint, target),
         visited: run.migration.as_ref()?.visited.get(&number),
@@ -130,7 +130,7 @@ struct Comparison<'a, 'b> {
     /// Whether the inputs of the target have still to be evaluated.
     enters_target: bool,
     /// Everything that the thread may read in the new version.
-    references: References,
+    references: UsedValues,
     old: Graph<'a>,
     new: Graph<'a>,
     visited: Option<&'a VisitedSteps>,
@@ -176,7 +176,7 @@ impl<'a> Comparison<'a, '_> {
             return Vec::new();
         }
         // The SDKs keep started threads in a variable that is named after the node.
-        let reads = |it: &References, new: &str| it.outputs.contains(new) || it.variables.contains(new);
+        let reads = |it: &UsedValues, new: &str| it.outputs.contains(new) || it.variables.contains(new);
         let is_lacking = |new: &&'a str| {
             self.new.can_precede(new)
                 && reads(&self.references, new)
@@ -214,9 +214,9 @@ impl<'a> Comparison<'a, '_> {
     }
 
     /// Returns what the thread may read in the new version before it has finished one of these nodes.
-    fn references_until(&self, is_last: impl Fn(&str) -> bool) -> References {
+    fn references_until(&self, is_last: impl Fn(&str) -> bool) -> UsedValues {
         let thread = self.pairs.new.spec;
-        let mut found = References::default();
+        let mut found = UsedValues::default();
         for name in graph::reach(thread, [self.target], &is_last) {
             let Some(node) = thread.nodes.get(name) else { continue };
             if !is_last(name) {
