@@ -21,11 +21,14 @@ from littlehorse.story.error_causes import cause_of, has_cause
         ("[Errno 111] Connection refused", "[Errno 111] Connection refused"),
         ("card of order-4713: error 51, 3 attempts", "card of order-…: error 51, … attempts"),
         ("order 503 is missing", "order … is missing"),
+        ("no mailbox ann.lee+7@mail.example.com.", "no mailbox …."),
+        ("12345678x@example.com is blocked: HTTP 403", "… is blocked: HTTP 403"),
+        ("postgres://shop@db.example.com is down", "postgres://shop@db.example.com is down"),
         ("KeyError: 'tea'", "KeyError: …"),
     ],
 )
 def test_codes_belong_to_the_cause(text: str, cause: str) -> None:
-    """Ids, numbers and quoted values do not."""
+    """Ids, e-mail addresses, numbers and quoted values do not."""
     assert cause_of(text) == cause
     assert cause_of(cause) == cause
 

@@ -15,7 +15,9 @@ _CODES = (
 )
 # Parts of an error text that differ between runs with the same cause: ids, numbers, quoted values.
 _VARIABLE_PARTS = r"[0-9a-fA-F]{8}[0-9a-fA-F-]*|\d+(?:[.,:]\d+)*|'[^']*'|\"[^\"]*\""
-_PARTS = re.compile(rf"(?P<code>['\"]?(?i:{_CODES})['\"]?)|{_VARIABLE_PARTS}")
+# An e-mail address identifies a customer, as an id does.
+_ADDRESS = r"(?<![\w.+%/-])[\w.+%-]{1,64}@[\w-]{1,63}(?:\.[\w-]{1,63})+"
+_PARTS = re.compile(rf"(?P<code>['\"]?(?i:{_CODES})['\"]?)|{_ADDRESS}|{_VARIABLE_PARTS}")
 _CAUSE_LENGTH_MAX = 160
 # The name that the SDK gives a node: a number, the purpose, the kind.
 _NODE_NAME = re.compile(r"\d+-(?P<name>.+)-[A-Z_]+")
@@ -35,7 +37,7 @@ def cause_of(text: str) -> str:
 def has_cause(text: str, cause: str) -> bool:
     """Returns whether an error has this cause; a cause may leave out the class of the error.
 
-    Repairs that were created by a release before this one have causes without codes.
+    Repairs that were created by a release before this one have causes without codes, and with addresses.
     """
     causes = (cause_of(text), re.sub(_VARIABLE_PARTS, "…", text)[:_CAUSE_LENGTH_MAX])
     return cause in causes or any(one.endswith(f": {cause}") for one in causes)
