@@ -68,11 +68,11 @@ def erasure_result(
 
 def _outcome(found: PersonalData, is_dry_run: bool) -> list[str]:
     """Says what was deleted, and what was not."""
-    amount = f"{len(found.runs)} WfRun{'' if len(found.runs) == 1 else 's'}"
+    amount, their = ("1 WfRun", "its") if len(found.runs) == 1 else (f"{len(found.runs)} WfRuns", "their")
     if is_dry_run:
-        lines = [f"Nothing was deleted. Without --dry-run, the command deletes {amount} and all their data."]
+        lines = [f"Nothing was deleted. Without --dry-run, the command deletes {amount} and all {their} data."]
     else:
-        lines = [f"Deleted {amount} with all their data, and {found.changes} changes in the change feed."]
+        lines = [f"Deleted {amount} with all {their} data, and {found.changes} changes in the change feed."]
     if left := len(found.mentions):
         shown = f" The first {MENTIONS_SHOWN} are shown; --output json has all." if left > MENTIONS_SHOWN else ""
         lines.append(
