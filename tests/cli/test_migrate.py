@@ -65,6 +65,26 @@ def test_one_run_moves_first_then_the_others(real_lh: Lh, tmp_path: Path, monkey
     assert versions(real_lh) == ["0.1", "0.1", "0.1"]
 
 
+def test_the_plan_lists_each_thread_in_order(real_lh: Lh) -> None:
+    """The steps of two threads can have the same name, and 10 follows 9."""
+    for children in (["kept", "removed"], ["kept"]):
+
+        def steps(thread: WorkflowThread, children: list[str] = children) -> None:
+            for seconds in range(1, 11):
+                thread.sleep(seconds)
+            for name in children:
+                thread.spawn_thread(lambda child: child.sleep(1), name)
+
+        with LHConfig() as config:
+            create_workflow_spec(Workflow("long", steps), config)
+    rows = [line.split(None, 2) for line in real_lh("migrate long --from 0.0 --plan-only").out.splitlines()[1:15]]
+    assert rows[:10] == [["entrypoint", f"{number}-sleep-SLEEP", f"{number}-sleep-SLEEP"] for number in range(1, 11)]
+    assert rows[12:] == [
+        ["kept", "1-sleep-SLEEP", "1-sleep-SLEEP"],
+        ["removed", "1-sleep-SLEEP", "(the thread stays on the old version)"],
+    ]
+
+
 def deploy_waits(name: str, *events: str) -> None:
     """Deploys a version that waits for these events. A run whose variable `fails` is true fails at once."""
 

@@ -75,7 +75,7 @@ def test_a_step_that_may_have_moved_must_be_named() -> None:
         plan(old, new)
     assert pairs(plan(old, new, {"1-charge-TASK": "2-charge-TASK"})) == {1: 2, 2: 1}
     removed = plan(old, new, {"1-charge-TASK": ""})
-    assert (removed.unmatched, removed.added) == (("1-charge-TASK",), ("2-charge-TASK", "3-charge-TASK"))
+    assert removed.unmatched == ("1-charge-TASK",)
 
 
 def test_the_target_of_a_jump_keeps_its_counterpart() -> None:

@@ -20,13 +20,11 @@ _REFERENCE = re.compile(r'(node_name|variable_name|lhs_name): "([^"]*)"')
 class Migration:
     """A plan, and the steps that it does not contain.
 
-    Runs that are at an `unmatched` step of the old version stay on it until they reach a step of the plan. Runs do not
-    execute the `added` steps of the new version that are behind them.
+    Runs that are at an `unmatched` step of the old version stay on it until they reach a step of the plan.
     """
 
     request: PutWorkflowMigrationPlanRequest
     unmatched: tuple[str, ...]
-    added: tuple[str, ...] = ()
 
 
 def plan_migration(old: WfSpec, new: WfSpec, renamed: Mapping[str, str] | None = None) -> Migration:
@@ -61,10 +59,8 @@ def plan_migration(old: WfSpec, new: WfSpec, renamed: Mapping[str, str] | None =
     if remaining:
         pairs = ", ".join(f"{before}={after}" for before, after in remaining.items())
         raise ValueError(f"No thread has these steps in both versions: {pairs}")
-    entries = [(name, it.new_thread_name, it.node_migrations) for name, it in request.thread_migrations.items()]
-    sources = {(name, step) for name, _, nodes in entries for step in nodes}
-    targets = {(name, node.new_node_name) for _, name, nodes in entries for node in nodes.values()}
-    return Migration(request, _steps_except(old, sources), _steps_except(new, targets))
+    sources = {(name, step) for name, entry in request.thread_migrations.items() for step in entry.node_migrations}
+    return Migration(request, _steps_except(old, sources))
 
 
 def version_text(wf_spec: WfSpec) -> str:

@@ -11,6 +11,7 @@ from littlehorse.cli.commands.many_runs import repair
 from littlehorse.cli.commands.run import get_wf_spec
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
+from littlehorse.model import PutWorkflowMigrationPlanRequest, WfSpec
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -49,11 +50,7 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     except ValueError as error:
         raise CliError(f"{error}. See --step in `lh migrate --help`.") from error
     plan = connection.call("PutWorkflowMigrationPlan", migration.request)
-    table = Table(["STEP", "BECOMES"], complete=["STEP", "BECOMES"])
-    for thread in migration.request.thread_migrations.values():
-        table.rows += [[before, node.new_node_name] for before, node in sorted(thread.node_migrations.items())]
-    table.rows += [[step, "(WfRuns move when they reach the next step)"] for step in migration.unmatched]
-    table.rows += [["(new)", f"{step} (WfRuns that are past it do not execute it)"] for step in migration.added]
+    table = _plan_table(old, new, migration.request)
     if arguments.plan_only:
         return CommandResult(plan, [table], f"Stored the migration plan {migration.request.name}.")
     request = CreateRepairRequest(
@@ -66,6 +63,33 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     )
     result = repair.create_and_try(connection, request)
     return replace(result, blocks=[table, *result.blocks])
+
+
+def _plan_table(old: WfSpec, new: WfSpec, plan: PutWorkflowMigrationPlanRequest) -> Table:
+    """Lists the steps thread by thread, in the order of the program. The names of steps repeat in other threads."""
+    from littlehorse.story.step_order import steps_of  # slow to import
+
+    table = Table(["THREAD", "STEP", "BECOMES"], complete=["STEP", "BECOMES"])
+    targets = set()
+    for name in _threads_of(old):
+        entry = plan.thread_migrations.get(name)
+        for step in steps_of(old.thread_specs[name]):
+            if entry is None:
+                table.rows.append([name, step, "(the thread stays on the old version)"])
+            elif step in entry.node_migrations:
+                target = entry.node_migrations[step].new_node_name
+                targets.add((entry.new_thread_name, target))
+                table.rows.append([name, step, target])
+            else:
+                table.rows.append([name, step, "(WfRuns move when they reach the next step)"])
+    for name in _threads_of(new):
+        added = [step for step in steps_of(new.thread_specs[name]) if (name, step) not in targets]
+        table.rows += [[name, "(new)", f"{step} (WfRuns that are past it do not execute it)"] for step in added]
+    return table
+
+
+def _threads_of(wf_spec: WfSpec) -> list[str]:
+    return sorted(wf_spec.thread_specs, key=lambda name: (name != wf_spec.entrypoint_thread_name, name))
 
 
 def _renamed_step(text: str) -> tuple[str, str]:
