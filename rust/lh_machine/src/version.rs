@@ -244,6 +244,12 @@ impl MachineVersion {
         self.0 >= 9
     }
 
+    /// Returns whether a halted node takes an event that arrived before its timeout. Before version 9, the timeout failed
+    /// the node when it resumed (05/E-39).
+    pub fn takes_events_in_time(self) -> bool {
+        self.0 >= 9
+    }
+
     /// Returns whether runs can be cancelled. Before version 9, the command for it was rejected (03/E-710).
     pub fn cancels_runs(self) -> bool {
         self.0 >= 9

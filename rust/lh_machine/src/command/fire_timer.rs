@@ -143,7 +143,7 @@ fn handle(run: &mut Run, due: &internal::Deadline, was_missed: bool, context: &m
     let node_ref = NodeRunRef::new(due.thread_run_number, due.position);
     match &due.kind {
         Some(Kind::Sleep(_)) => sleep::on_timer(run, node_ref, context.now_ms),
-        Some(Kind::EventTimeout(_)) => external_event::time_out(run, node_ref),
+        Some(Kind::EventTimeout(_)) => external_event::time_out(run, node_ref, context),
         Some(Kind::EventRetention(retention)) => events::expire(run, retention),
         Some(Kind::TaskRetry(retry)) => {
             let at = TaskRunRef { node_run: node_ref, reminder: retry.reminder };

@@ -5,7 +5,7 @@ use super::NodeProgress;
 use crate::{
     internal::deadline::{EventTimeout, Kind},
     pb::{self, node_run::NodeType, variable_value::Value},
-    run::{NodeRunRef, Run, deadline, events, failure, is_terminal, scope::RunScope},
+    run::{NodeRunRef, Run, deadline, events, failure, is_terminal, milliseconds, scope::RunScope},
     state::Context,
     value::{self, VarSubError},
 };
@@ -76,12 +76,13 @@ fn correlation_key(
 pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> NodeProgress {
     let Some(waiting) = waiting_mut(run, node_ref) else { return NodeProgress::Waiting };
     let definition = waiting.external_event_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
-    if waiting.timed_out {
+    if waiting.timed_out && !has_event_in_time(run, &definition, node_ref) {
         let message = format!("ExternalEvent {definition} did not arrive in time.");
         return NodeProgress::Failed(failure::technical("TIMEOUT", message));
     }
     let Some(event) = events::claim_for_node(run, &definition, node_ref) else { return NodeProgress::Waiting };
     if let Some(waiting) = waiting_mut(run, node_ref) {
+        waiting.timed_out = false;
         waiting.event_time = event.created_at;
         waiting.external_event_id = event.id;
     }
@@ -89,12 +90,28 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Contex
     NodeProgress::Finished { output: Some(event.content.unwrap_or_default()), end_ms: context.now_ms }
 }
 
-/// Records that the timeout has expired. The next step of the thread fails the node; a halted thread has no step until
-/// it resumes (05/E-37..39).
-pub fn time_out(run: &mut Run, node_ref: NodeRunRef) {
+/// Returns whether the next event for a node that has timed out arrived before that, while its thread was halted.
+fn has_event_in_time(run: &Run, definition: &str, node_ref: NodeRunRef) -> bool {
+    let timeout_ms = run.nodes.get(&node_ref).map(|record| record.event_timeout_ms).filter(|ms| *ms != 0);
+    let created = run.events.eligible(definition, node_ref).and_then(|event| event.created_at.as_ref());
+    timeout_ms.zip(created).is_some_and(|(timeout_ms, created)| milliseconds(created) <= timeout_ms)
+}
+
+/// Records that the timeout has expired. The next step of the thread fails the node, unless an event has arrived in time;
+/// a halted thread has no step until it resumes (05/E-37..39).
+pub fn time_out(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) {
     let is_finished = run.node_run(node_ref).is_none_or(|node_run| is_terminal(node_run.status()));
-    if !is_finished && let Some(waiting) = waiting_mut(run, node_ref) {
-        waiting.timed_out = true;
+    if is_finished {
+        return;
+    }
+    let Some(waiting) = waiting_mut(run, node_ref) else { return };
+    waiting.timed_out = true;
+    let definition = waiting.external_event_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
+    if context.machine_version.takes_events_in_time()
+        && run.events.eligible(&definition, node_ref).is_some()
+        && let Some(record) = run.nodes.get_mut(&node_ref)
+    {
+        record.event_timeout_ms = context.now_ms;
     }
 }
 
