@@ -6,6 +6,7 @@ use crate::{
     Effects, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{RescuedThread, deadline::Kind},
+    key,
     limits::delayed_rescue,
     missing_records::ancestor_records,
     pb::{self, LhStatus, node_run::NodeType, wait_for_threads_run::WaitingThreadStatus},
@@ -156,6 +157,12 @@ fn waiting_parent<'a>(run: &Run, related_runs: &'a RelatedRuns) -> Result<Option
         || parent.current_node_ref(node_ref.thread) != Some(node_ref)
     {
         return Err(failed_precondition("The failure of the WfRun was handled by its parent WfRun."));
+    }
+    if parent.thread(node_ref.thread).is_some_and(|thread| thread.status() == LhStatus::Halted) {
+        return Err(failed_precondition(format!(
+            "The parent WfRun {} waits for this one in a thread that is halted. If it was stopped, resume it first.",
+            key::path(&parent.id()).join("_")
+        )));
     }
     check(parent, node_ref.thread)?;
     Ok(Some((parent, node_ref.thread)))
