@@ -3,6 +3,7 @@
 
 use super::{Requester, permits, requester::MAIN_THREAD, run_start};
 use crate::{
+    admin::Limit,
     internal::{CountPermit, HeldPermit, ReturnPermit, receive_message::Message},
     node::task,
     pb::TaskStatus,
@@ -26,16 +27,37 @@ pub fn count_work(mut run: Box<Run>, limit: &str, context: &mut Context<'_>) -> 
     run
 }
 
-/// Moves a run to the pools of its new keys after a client has corrected a variable. The caller advances the run.
+/// Moves a run to the pools of its new keys, and to its new place among those that wait, after a client has corrected a
+/// variable. The caller advances the run.
 pub fn on_corrected(mut run: Box<Run>, thread: i32, variable: &str, context: &mut Context<'_>) -> Box<Run> {
     if thread != MAIN_THREAD || !context.machine_version.counts_running_work() {
         return run;
+    }
+    let all = Requester::Run.limits(&run, context);
+    let orders_by = |limit: &Limit| limit.priority_by == variable || limit.fair_by == variable;
+    if all.is_some_and(|all| all.priority().into_iter().chain(all.fair_by()).any(|limit| orders_by(limit))) {
+        run = update_order(run, context);
     }
     let limits = Requester::Run.limits(&run, context).into_iter().flat_map(|limits| limits.with_permits());
     for limit in limits.filter(|limit| limit.by == variable) {
         run = count_work(run, &limit.name, context);
     }
     run
+}
+
+/// Gives a run the priority and the turn of its present variables. If they have changed, a run that waits requests its
+/// permit again.
+fn update_order(mut run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
+    let order = Requester::Run.order(&run, context);
+    if Requester::Run.state(&run).is_none_or(|state| state.order == order) {
+        return run;
+    }
+    let Some(state) = Requester::Run.state_mut(&mut run) else { return run };
+    state.order = order;
+    let Some(awaited) = state.permits.extract_if(.., |held| !held.is_granted).next() else { return run };
+    let messages = permits::return_message(&run, Requester::Run, awaited).into_iter().collect();
+    permits::send(&run.tenant, messages, context.slots, context.effects);
+    run_start::proceed(run, context)
 }
 
 /// Returns the attempts that workers have, with their TaskDefs and the times of their claims.

@@ -82,7 +82,8 @@ pub(super) fn next_number(context: &mut Context<'_>) -> u64 {
     xxh3_64_with_seed(&context.queues.next_sequence().to_le_bytes(), context.seed)
 }
 
-fn return_message(run: &Run, requester: Requester<'_>, held: HeldPermit) -> Option<Message> {
+/// Returns the message that returns a permit that was not used, or withdraws the request for it.
+pub(super) fn return_message(run: &Run, requester: Requester<'_>, held: HeldPermit) -> Option<Message> {
     let holder = Some(requester.holder(run, held.number)?);
     Some(Message::ReturnPermit(ReturnPermit { pool: held.pool, holder, ..Default::default() }))
 }

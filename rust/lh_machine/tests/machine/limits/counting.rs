@@ -138,6 +138,28 @@ fn a_corrected_run_counts_under_its_new_key() {
     assert_eq!(shards.uses("orders"), ["ann", "bob", "eve"].map(|name| (name.to_owned(), [1, 0, 0])));
 }
 
+/// 04/L-10: a waiting run takes the place of its corrected priority.
+#[test]
+fn a_corrected_priority_moves_a_waiting_run() {
+    for (version, expected) in [(8, [RUNNING, STARTING]), (9, [STARTING, RUNNING])] {
+        let mut shards = Shards::new(2);
+        shards.version = version;
+        shards.store_limit(&Limit { priority_by: "urgency".to_owned(), ..of_runs(1, "") });
+        for (id, urgency) in [("first", 0), ("early", 1), ("late", 0)] {
+            shards.start(id, "ann", urgency);
+            shards.settle();
+        }
+        let (wf_run_id, name, value) = (Some(run_id("late")), "urgency".to_owned(), Some(literal("int:2")));
+        let command = SetVariable { wf_run_id, name, value, ..Default::default() };
+        shards.command(shards.shard_of("late"), Kind::SetVariable(command)).reply.unwrap().unwrap();
+        shards.settle();
+        assert_eq!(shards.uses("orders")[0].1, [1, 0, 2]);
+        let tasks = claim_all(&mut shards);
+        shards.report(&tasks[0]);
+        assert_eq!(statuses(&mut shards, ["early", "late"]), expected, "version {version}");
+    }
+}
+
 /// 04/L-10
 #[test]
 fn version_8_counts_nothing() {
