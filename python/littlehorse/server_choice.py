@@ -29,10 +29,13 @@ def first_available(addresses: Sequence[str]) -> str:
     return addresses[0]
 
 
-def was_not_sent(error: grpc.RpcError) -> bool:
-    """Returns whether a call failed before any server received it, so that another one can be tried."""
-    details = error.details() if isinstance(error, (grpc.Call, grpc.aio.AioRpcError)) else None
-    return (details or "").startswith("failed to connect")
+def can_try_another(rpc: str, error: grpc.RpcError) -> bool:
+    """Returns whether a failed call can be sent to another server: none has received it, or it only reads."""
+    if not isinstance(error, (grpc.Call, grpc.aio.AioRpcError)):
+        return False
+    only_reads = rpc.startswith(("Get", "List", "Search"))
+    was_not_sent = (error.details() or "").startswith("failed to connect")
+    return was_not_sent or (only_reads and error.code() is grpc.StatusCode.UNAVAILABLE)
 
 
 class FailureObserver(grpc.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]  # generic in the stubs only

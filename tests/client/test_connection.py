@@ -6,7 +6,9 @@ import asyncio
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
+import grpc
 import pytest
 
 from littlehorse.client import AsyncClient, Client, NotFound, Unreachable
@@ -78,6 +80,44 @@ def test_several_servers(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> 
                         await client.start("echo")
 
             asyncio.run(start())
+
+
+def test_a_run_is_cancelled_at_another_server(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Administrative calls, too, go to another server when theirs is gone."""
+    with Server() as first:
+        monkeypatch.setenv("LHC_API_HOST", f"{first.address}, {lh_server.address}")
+        with Client() as client:
+            with pytest.raises(NotFound):
+                client.run("none").cancel()
+            first.__exit__(None, None, None)
+            with pytest.raises(NotFound):
+                client.run("none").cancel()
+
+
+def test_only_reads_are_repeated_after_they_were_sent(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A server that fails during a call may have executed it."""
+
+    class FailingOnce(grpc.GenericRpcHandler):
+        def __init__(self) -> None:
+            self.calls: list[str] = []
+
+        def service(self, details: Any) -> Any:
+            self.calls.append(details.method.rpartition("/")[2])
+            is_first = self.calls.count(self.calls[-1]) == 1
+            code = grpc.StatusCode.UNAVAILABLE if is_first else grpc.StatusCode.NOT_FOUND
+            return grpc.unary_unary_rpc_method_handler(lambda _, context: context.abort(code, "Connection reset"))
+
+    handler = FailingOnce()
+    failing = grpc.server(ThreadPoolExecutor(1), [handler])
+    monkeypatch.setenv("LHC_API_HOST", f"127.0.0.1:{failing.add_insecure_port('127.0.0.1:0')}, {lh_server.address}")
+    failing.start()
+    try:
+        with Client() as client, pytest.raises(NotFound):
+            client.run("none").status()
+        with Client() as client, pytest.raises(Unreachable):
+            client.run("none").stop()
+    finally:
+        failing.stop(None).wait()
 
 
 def test_waiting_bears_a_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,7 @@ from littlehorse.admin.client import is_admin_rpc, rpc_on
 from littlehorse.client.errors import NotAllowed, NotFound, as_client_errors
 from littlehorse.config import LHConfig
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server_choice import was_not_sent
+from littlehorse.server_choice import can_try_another
 from littlehorse.story.run_data import Call
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 
 class _Rpcs:
-    """The RPCs of the contract by name. A call that reaches no server is repeated with the other configured ones."""
+    """All RPCs by name. A call that reaches no server, or a read whose server fails, is repeated with another one."""
 
     def __init__(self, config: LHConfig) -> None:
         self._config = config
@@ -35,13 +35,16 @@ class _Rpcs:
         def call(request: Any, timeout: float) -> Any:
             for _ in self._config.bootstrap_servers[1:]:
                 try:
-                    return getattr(self._config.stub(), name)(request, timeout=timeout)
+                    return self._rpc(name)(request, timeout=timeout)
                 except grpc.RpcError as error:
-                    if not was_not_sent(error):
+                    if not can_try_another(name, error):
                         raise
-            return getattr(self._config.stub(), name)(request, timeout=timeout)
+            return self._rpc(name)(request, timeout=timeout)
 
         return call
+
+    def _rpc(self, name: str) -> Any:
+        return rpc_on(self._config.channel(), name) if is_admin_rpc(name) else getattr(self._config.stub(), name)
 
 
 class _AsyncRpcs:
@@ -54,13 +57,18 @@ class _AsyncRpcs:
         async def call(request: Any, timeout: float) -> Any:
             for _ in self._config.bootstrap_servers[1:]:
                 try:
-                    return await getattr(self._config.stub(async_channel=True), name)(request, timeout=timeout)
+                    return await self._rpc(name)(request, timeout=timeout)
                 except grpc.RpcError as error:
-                    if not was_not_sent(error):
+                    if not can_try_another(name, error):
                         raise
-            return await getattr(self._config.stub(async_channel=True), name)(request, timeout=timeout)
+            return await self._rpc(name)(request, timeout=timeout)
 
         return call
+
+    def _rpc(self, name: str) -> Any:
+        if is_admin_rpc(name):
+            return rpc_on(self._config.channel(async_channel=True), name)
+        return getattr(self._config.stub(async_channel=True), name)
 
 
 class Connection:
@@ -92,8 +100,7 @@ class Connection:
         rpcs = self.rpcs
 
         def call(name: str, request: Any) -> Any:
-            rpc = rpc_on(self.config.channel(), name) if is_admin_rpc(name) else getattr(rpcs, name)
-            return rpc(request, timeout=CALL_SECONDS)
+            return getattr(rpcs, name)(request, timeout=CALL_SECONDS)
 
         with as_client_errors(self.config.bootstrap_server):
             return fetch(call)
@@ -145,9 +152,7 @@ class AsyncConnection:
         rpcs, loop = self.rpcs, asyncio.get_running_loop()
 
         async def send(name: str, request: Any) -> Any:
-            is_admin = is_admin_rpc(name)
-            rpc = rpc_on(self.config.channel(async_channel=True), name) if is_admin else getattr(rpcs, name)
-            return await rpc(request, timeout=CALL_SECONDS)
+            return await getattr(rpcs, name)(request, timeout=CALL_SECONDS)
 
         def call(name: str, request: Any) -> Any:
             return asyncio.run_coroutine_threadsafe(send(name, request), loop).result()
