@@ -38,7 +38,8 @@ def describe_run(data: RunData) -> Story:
         wf_spec=run.wf_spec_id,
         status=LHStatus.Name(run.status),
         started=run.start_time,
-        ended=optional(run, "end_time"),
+        # A failed run keeps its end while its rescue waits for a limit.
+        ended=None if run.status == LHStatus.STARTING else optional(run, "end_time"),
         threads=tuple(
             _thread(thread, nodes[thread.number], variables[thread.number], origins.get(thread.number), details)
             for thread in threads

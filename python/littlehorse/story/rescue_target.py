@@ -6,7 +6,7 @@ from littlehorse.model import ERROR, WfRunId
 from littlehorse.story.build import describe_run
 from littlehorse.story.model import ChildRun
 from littlehorse.story.root_failure import root_failure
-from littlehorse.story.run_data import Call, fetch_run_data
+from littlehorse.story.run_data import Call, fetch_run_data, find_run
 
 
 def rescue_target(call: Call, wf_run_id: WfRunId) -> tuple[WfRunId, int]:
@@ -19,6 +19,7 @@ def rescue_target(call: Call, wf_run_id: WfRunId) -> tuple[WfRunId, int]:
     if root is None:
         return wf_run_id, 0
     child = root.step.detail.id if isinstance(root.step.detail, ChildRun) else None
-    if child is not None and call("GetWfRun", child).status == ERROR:
-        return rescue_target(call, child)
+    child_run = None if child is None else find_run(call, child)
+    if child_run is not None and child_run.status == ERROR:
+        return rescue_target(call, child_run.id)
     return wf_run_id, root.thread.number

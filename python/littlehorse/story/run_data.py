@@ -81,7 +81,7 @@ def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHI
     run: WfRun = call("GetWfRun", wf_run_id)
     data = RunData(
         run,
-        nodes=_all(call, "ListNodeRuns", ListNodeRunsRequest(wf_run_id=wf_run_id), NodeRunList()),
+        nodes=list_node_runs(call, wf_run_id),
         tasks=_all(call, "ListTaskRuns", ListTaskRunsRequest(wf_run_id=wf_run_id), TaskRunList()),
         user_tasks=_all(call, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=wf_run_id), UserTaskRunList()),
         variables=_all(call, "ListVariables", ListVariablesRequest(wf_run_id=wf_run_id), VariableList()),
@@ -95,6 +95,22 @@ def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHI
     _fetch_workers(call, data)
     _fetch_permit_waits(call, data)
     return data
+
+
+def list_node_runs(call: Call, wf_run_id: WfRunId) -> list[NodeRun]:
+    """Fetches all NodeRuns of a WfRun."""
+    return _all(call, "ListNodeRuns", ListNodeRunsRequest(wf_run_id=wf_run_id), NodeRunList())
+
+
+def find_run(call: Call, wf_run_id: WfRunId) -> WfRun | None:
+    """Fetches a WfRun; returns None if it was deleted."""
+    try:
+        run: WfRun = call("GetWfRun", wf_run_id)
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.NOT_FOUND:
+            raise
+        return None
+    return run
 
 
 def fetch_current_steps(call: Call, run: WfRun) -> RunData:

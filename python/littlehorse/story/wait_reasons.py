@@ -176,6 +176,11 @@ def _failures(story: Story) -> Iterator[WaitReason]:
 
 def _remaining_work(story: Story) -> str:
     """Names the tasks of a cancelled run that workers still have, as the end of a sentence."""
+    names = tasks_with_workers(story)
+    return f"; a worker still has {', '.join(names)}" if names else ""
+
+
+def tasks_with_workers(story: Story) -> list[str]:
+    """Returns the names of the tasks that workers execute now."""
     current = (thread.steps[-1].detail for thread in story.threads if thread.steps)
-    names = {task.name for task in current if isinstance(task, Task) and task.status == "TASK_RUNNING"}
-    return f"; a worker still has {', '.join(sorted(names))}" if names else ""
+    return sorted({task.name for task in current if isinstance(task, Task) and task.status == "TASK_RUNNING"})

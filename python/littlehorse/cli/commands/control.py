@@ -9,7 +9,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import definitions, limit, schedule
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
-from littlehorse.cli.display.wait_reasons import current_reasons
+from littlehorse.cli.display.wait_reasons import current_reasons, obstacle
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import whole_number
@@ -26,10 +26,18 @@ from littlehorse.model import (
     SearchWfRunRequest,
     StopWfRunRequest,
     WfRun,
+    WfRunId,
     WfRunIdList,
 )
 from littlehorse.run_ids import run_name
+from littlehorse.story import describe_run, fetch_current_steps
 from littlehorse.story.rescue_target import rescue_target
+from littlehorse.story.run_data import find_run
+from littlehorse.story.stops import cancellation_of
+from littlehorse.story.wait_reasons import tasks_with_workers
+
+# Maximum number of child runs that `lh cancel` examines for tasks that workers still have. Each takes some calls.
+EXAMINED_CHILDREN_MAX = 50
 
 
 def add_thread_arguments(parser: argparse.ArgumentParser) -> None:
@@ -48,14 +56,16 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh rescue`."""
     add_thread_arguments(parser)
     parser.add_argument(
-        "--skip", action="store_true", help="continue after the failed node instead of running it again"
+        "--skip",
+        action="store_true",
+        help="continue after the failed node of this thread instead of running it again, even if it waits for a child",
     )
 
 
 def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the subcommands of `lh delete`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
-    runs = kinds.add_parser("wf-run", parents=[output], help="a finished WfRun and everything that belongs to it")
+    runs = kinds.add_parser("wf-run", parents=[output], help="a WfRun in any status, and everything that belongs to it")
     runs.add_argument("wf_run", nargs="+", metavar="WFRUN", help="id of a WfRun; several may be given")
     runs.set_defaults(carry_out=delete_wf_run)
     schedules = kinds.add_parser("schedule", parents=[output], help="a schedule, which then starts no more WfRuns")
@@ -98,37 +108,63 @@ def resume(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     connection.call("ResumeWfRun", ResumeWfRunRequest(wf_run_id=wf_run_id, thread_run_number=arguments.thread))
     reply: WfRun = connection.call("GetWfRun", wf_run_id)
     note = f"Next: lh describe wf-run {arguments.wf_run}"
-    was_stopped = any(
-        reason.HasField("manual_halt")
-        for thread in before.thread_runs
-        if thread.number == arguments.thread
-        for reason in thread.halt_reasons
-    )
-    if not was_stopped:
+    if others := _stopped_threads(reply):
+        note = f"Thread {others[0]} remains stopped. Next: lh resume {arguments.wf_run} --thread {others[0]}"
+    elif arguments.thread not in _stopped_threads(before):
         has_ended = _status(before, arguments.thread) in (COMPLETED, ERROR, EXCEPTION)
         note = f"{'It had ended already' if has_ended else 'Nobody had stopped it'}. {note}"
-    return CommandResult(reply, show.wf_run(reply), note)
+    return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), note)
+
+
+def _stopped_threads(run: WfRun) -> list[int]:
+    """Returns the numbers of the threads that a client has stopped."""
+    return [it.number for it in run.thread_runs if any(reason.HasField("manual_halt") for reason in it.halt_reasons)]
 
 
 def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls CancelWfRun, and says whether a worker still has a task of the run."""
     request = CancelWfRunRequest(wf_run_id=parse_wf_run_id(arguments.wf_run), reason=arguments.reason)
     reply: WfRun = connection.call_admin("CancelWfRun", request)
-    reason = (
-        "" if arguments.output == "json" else if_permitted(lambda: current_reasons(connection, reply), otherwise="")
-    )
-    return CommandResult(reply, show.wf_run(reply, reason), f"Next: lh describe wf-run {arguments.wf_run}")
+    notes = [f"Next: lh describe wf-run {arguments.wf_run}"]
+    if arguments.output != "json":
+        notes[:0] = if_permitted(lambda: _work_of_children(connection, reply.id), otherwise=list[str]())
+    return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), "\n".join(notes))
+
+
+def _work_of_children(connection: Connection, wf_run_id: WfRunId) -> list[str]:
+    """Returns a sentence for each cancelled run below this one of which a worker still has a task."""
+    search = SearchWfRunRequest(parent_wf_run_id=wf_run_id, show_full_tree=True, limit=EXAMINED_CHILDREN_MAX + 1)
+    children = connection.call("SearchWfRun", search).results
+    sentences = []
+    for id in children[:EXAMINED_CHILDREN_MAX]:
+        child = find_run(connection.call, id)
+        if child is None or cancellation_of(child) is None:
+            continue
+        if tasks := tasks_with_workers(describe_run(fetch_current_steps(connection.call, child))):
+            sentences.append(f"A worker still has {', '.join(tasks)} of child run {run_name(id)}")
+    if len(children) > EXAMINED_CHILDREN_MAX:
+        sentences.append(
+            f"Only {EXAMINED_CHILDREN_MAX} child runs were examined: workers may still have tasks of others"
+        )
+    return sentences
 
 
 def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls RescueThreadRun.
 
     A first thread that failed because of another one would fail again at once, so the original failure is rescued.
+    `--skip` skips the step of the given thread.
     """
     wf_run_id, thread = parse_wf_run_id(arguments.wf_run), arguments.thread
-    if thread == 0 and not arguments.skip:
-        target = wf_run_id, thread
-        wf_run_id, thread = if_permitted(lambda: rescue_target(connection.call, wf_run_id), otherwise=target)
+    note = f"Next: lh describe wf-run {arguments.wf_run}"
+    if thread == 0:
+        given = wf_run_id, thread
+        origin = if_permitted(lambda: rescue_target(connection.call, wf_run_id), otherwise=given)
+        if not arguments.skip:
+            wf_run_id, thread = origin
+        elif origin != given:
+            where = f"thread {origin[1]}" if origin[0] == wf_run_id else f"child run {run_name(origin[0])}"
+            note = f"It has skipped the step of thread 0. The failure began in {where}, which remains failed\n{note}"
     request = RescueThreadRunRequest(
         wf_run_id=wf_run_id,
         thread_run_number=thread,
@@ -137,7 +173,7 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     reply: WfRun = connection.call("RescueThreadRun", request)
     if wf_run_id != parse_wf_run_id(arguments.wf_run):
         reply = connection.call("GetWfRun", parse_wf_run_id(arguments.wf_run))
-    return CommandResult(reply, show.wf_run(reply), f"Next: lh describe wf-run {arguments.wf_run}")
+    return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), note)
 
 
 def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

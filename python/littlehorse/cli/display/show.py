@@ -47,13 +47,15 @@ def wf_run(run: WfRun, reason: str = "") -> list[Table | FieldList]:
                 thread.error_message,
             ]
         )
+    # A failed run keeps its end while its rescue waits for a limit.
+    has_ended = run.HasField("end_time") and run.status != LHStatus.STARTING
     facts = [
         ("WfRun", run_name(run.id)),
         ("WfSpec", wf_spec_id(run.wf_spec_id)),
         ("Status", LHStatus.Name(run.status)),
         ("Started", time_text(run.start_time)),
-        ("Ended", end_text(run.start_time, run.end_time if run.HasField("end_time") else None)),
-        ("Reason" if run.HasField("end_time") else "Now", reason),
+        ("Ended", end_text(run.start_time, run.end_time if has_ended else None)),
+        ("Reason" if has_ended else "Now", reason),
     ]
     return [FieldList(facts), threads]
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import argparse
+
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.input.values import time_text
-from littlehorse.model import WfRun
+from littlehorse.cli.lookup import if_permitted
+from littlehorse.model import COMPLETED, RUNNING, WfRun
 from littlehorse.story import Story, describe_run, fetch_current_steps, wait_reasons
 
 # Maximum number of reasons that are shown. A run may wait in thousands of threads.
@@ -21,3 +24,10 @@ def reasons(story: Story) -> str:
 def current_reasons(connection: Connection, run: WfRun) -> str:
     """Like `reasons`, for a WfRun whose steps have not been fetched yet."""
     return reasons(describe_run(fetch_current_steps(connection.call, run)))
+
+
+def obstacle(connection: Connection, run: WfRun, arguments: argparse.Namespace) -> str:
+    """Returns why a run does not continue after a command that should let it; empty if it does, and for JSON."""
+    if run.status in (RUNNING, COMPLETED) or arguments.output == "json":
+        return ""
+    return if_permitted(lambda: current_reasons(connection, run), otherwise="")

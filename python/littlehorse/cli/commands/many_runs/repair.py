@@ -25,7 +25,7 @@ from littlehorse.cli.input.timestamps import earliest, latest
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import whole_number
-from littlehorse.model import SearchWfRunRequest, SearchWfSpecRequest, VariableMatch
+from littlehorse.model import STARTING, SearchWfRunRequest, SearchWfSpecRequest, VariableMatch
 from littlehorse.story.error_causes import node_title
 
 # Maximum time that a command waits for the trial. A task may take longer.
@@ -184,7 +184,21 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         for text in arguments.set:
             name, value = parse_assignment(text, wf_spec, connection.struct_def, option="--set")
             request.variables[name].CopyFrom(value)
-    return create_and_try(connection, request)
+    frees_places = request.does == "cancel" and arguments.status in ("RUNNING", "HALTED")
+    starts_others = frees_places and _has_waiting_runs(connection, request.wf_spec)
+    result = create_and_try(connection, request)
+    if starts_others:
+        warning = (
+            f"Runs of {request.wf_spec} wait for a limit, and begin in the place of cancelled ones. If they should "
+            f"end too, cancel them first: lh repair cancel {request.wf_spec} --status STARTING, with the same filters"
+        )
+        return replace(result, note=f"{warning}\n{result.note}")
+    return result
+
+
+def _has_waiting_runs(connection: Connection, wf_spec: str) -> bool:
+    search = SearchWfRunRequest(wf_spec_name=wf_spec, status=STARTING, limit=1)
+    return bool(if_permitted(lambda: connection.call("SearchWfRun", search).results, otherwise=[]))
 
 
 def create_and_try(connection: Connection, request: CreateRepairRequest) -> CommandResult:

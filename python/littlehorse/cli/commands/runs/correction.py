@@ -3,26 +3,34 @@
 from __future__ import annotations
 
 import argparse
+from itertools import islice
 
 from littlehorse.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.wait_reasons import obstacle
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_value, parse_wf_run_id
+from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import (
     ERROR,
     HALTED,
+    RUNNING,
     Variable,
     VariableDef,
     VariableValue,
     WfRun,
 )
 from littlehorse.run_ids import run_name
+from littlehorse.story.copies import open_copies
 from littlehorse.story.corrections import describe_tasks, latest_correction
 from littlehorse.story.declared_variables import declared_variables
 from littlehorse.story.find_step import find_step
+
+# Maximum number of copies of a variable that are named. A run may have thousands of child runs.
+COPIES_MAX = 5
 
 
 def add_set_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -74,7 +82,13 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
             raise CliError(f"--var {text} has no value: write --var {name}=VALUE.", exit_code=2)
         request.variables[name].CopyFrom(_parse(connection, declared, name, value))
     wf_run: WfRun = connection.call_admin("RerunWfRun", request)
-    return CommandResult(wf_run, show.wf_run(wf_run), f"Next: lh describe wf-run {run_name(wf_run.id)}")
+    note = f"Next: lh describe wf-run {run_name(wf_run.id)}"
+    if if_permitted(lambda: connection.call("GetWfRun", wf_run_id).status, otherwise=None) in (RUNNING, HALTED):
+        note = (
+            f"WfRun {arguments.wf_run} has not ended, so both runs can execute the same steps. "
+            f"To end it: lh cancel {arguments.wf_run}\n{note}"
+        )
+    return CommandResult(wf_run, show.wf_run(wf_run, obstacle(connection, wf_run, arguments)), note)
 
 
 def set_variable(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -89,7 +103,22 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
     elif wf_run.status == HALTED:
         note = f"Next: lh resume {arguments.wf_run}"
     tasks = describe_tasks(latest_correction(connection.call, wf_run.id, arguments.name, arguments.thread))
-    return CommandResult(variable, show.variable(variable), "\n".join([*tasks, note]))
+    copies = if_permitted(lambda: _copies(connection, wf_run, arguments.name), otherwise=list[str]())
+    return CommandResult(variable, show.variable(variable), "\n".join([*tasks, *copies, note]))
+
+
+def _copies(connection: Connection, wf_run: WfRun, name: str) -> list[str]:
+    """Returns a sentence for each child run or thread that keeps a value from before the correction."""
+    copies = list(islice(open_copies(connection.call, wf_run, name), COPIES_MAX + 1))
+    sentences = []
+    for copy in copies[:COPIES_MAX]:
+        id = run_name(copy.wf_run_id)
+        holder, flag = (f"Thread {copy.thread}", f" --thread {copy.thread}") if copy.thread else (f"Child run {id}", "")
+        sentences.append(
+            f"{holder} got its {copy.name} from {name} at its start, and keeps it. "
+            f"To correct it: lh set variable {id} {copy.name} VALUE{flag}"
+        )
+    return sentences + (["Further copies are not listed"] if len(copies) > COPIES_MAX else [])
 
 
 def _value(connection: Connection, wf_run: WfRun, arguments: argparse.Namespace) -> VariableValue:
