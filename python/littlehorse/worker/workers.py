@@ -41,6 +41,8 @@ class _RetryingWorker(LHTaskWorker):
         require_name(name)
         if processes is not None:
             check_for_process(function, hooks)
+            # The timeout of a task runs while it waits for a process, and no other worker can take it.
+            concurrency = concurrency or min(config.num_worker_threads, processes.size)
         super().__init__(function, name, config)
         self._request = put_task_def_request(function, name)
         self._registers = registers
@@ -116,8 +118,9 @@ class Workers:
     With `registers`, TaskDefs are registered or extended. `drain_seconds` is the time for running tasks to finish;
     containers are usually killed 10 seconds after the request to stop. `concurrency` is the maximum number of
     concurrent tasks, for all functions or by name; functions without one have LHW_NUM_WORKER_THREADS, which is 8 by
-    default. In a cluster, it applies to each server that has tasks for this program. Each of `hooks` takes a TaskInfo
-    and returns a context manager, which surrounds the function in its thread or process; the first is the outermost.
+    default, and in processes at most the number of processors. In a cluster, it applies to each server that has tasks
+    for this program. Each of `hooks` takes a TaskInfo and returns a context manager, which surrounds the function in
+    its thread or process; the first is the outermost.
     Raises ValueError for a function that cannot be a task, and for a name that no TaskDef can have.
     """
 

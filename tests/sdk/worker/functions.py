@@ -13,6 +13,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from littlehorse.exceptions import LHTaskException
+from littlehorse.model import VariableValue
 from littlehorse.worker import TaskInfo
 
 SECONDS = 60
@@ -49,6 +51,19 @@ def fork(how: str) -> str:
         child.terminate()
     child.join(SECONDS / 2)
     return str(child.exitcode)
+
+
+class OutOfStock(LHTaskException):
+    """A business exception with a constructor of its own, and an attribute that cannot be pickled."""
+
+    def __init__(self, left: int) -> None:
+        super().__init__("out-of-stock", f"only {left} left", VariableValue(int=left))
+        self.lock = threading.Lock()
+
+
+def reserve(left: str) -> str:
+    """Raises a business exception."""
+    raise OutOfStock(int(left))
 
 
 def place() -> str:

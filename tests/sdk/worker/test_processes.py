@@ -51,7 +51,8 @@ def test_a_waiting_task_does_not_begin_after_a_stop(tmp_path: Path, monkeypatch:
     release(second)
 
     async def scenario() -> None:
-        async with Workers({"job": functions.hold}, in_processes=["job"]) as workers, AsyncClient() as client:
+        workers = Workers({"job": functions.hold}, in_processes=["job"], concurrency=2)
+        async with workers, AsyncClient() as client:
             await workers.ready()
             running = await start(client, first)
             await until(lambda: process_ids(first), "the process is busy")
@@ -80,5 +81,40 @@ def test_a_timeout_kills_the_process_and_its_programs(lh_server: Server, tmp_pat
             [program] = await until(lambda: process_ids(path), "the program runs")
             await lh_server.async_skip(hours=1, patience=0.1)
             await until(lambda: has_ended(program), "the program was killed")
+
+    asyncio.run(scenario())
+
+
+def test_a_worker_takes_no_more_tasks_than_it_has_processes(
+    lh_server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """09/PY-38a: the others wait in the server, where their timeouts do not run."""
+    monkeypatch.setattr(os, "cpu_count", lambda: 1)
+    first, second = tmp_path / "first", tmp_path / "second"
+    release(second)
+
+    async def scenario() -> None:
+        async with Workers({"job": functions.hold}, in_processes=["job"]) as workers, AsyncClient() as client:
+            await workers.ready()
+            await start(client, first)
+            await until(lambda: process_ids(first), "the process is busy")
+            waiting = await start(client, second, timeout=60)
+            await lh_server.async_skip(minutes=2, patience=0.1)
+            release(first)
+            assert await waiting.result(str, timeout=SECONDS) == "done"
+
+    asyncio.run(scenario())
+
+
+def test_a_subclass_of_the_business_exception_stays_one() -> None:
+    """09/PY-34: as a technical error, it would be retried and miss its handler."""
+
+    async def scenario() -> None:
+        async with Workers({"job": functions.reserve}, in_processes=["job"]) as workers, AsyncClient() as client:
+            await workers.ready()
+            run = await start(client, 3)
+            assert await run.wait(SECONDS) == "EXCEPTION"
+            thrown = attempts(run)[0].exception
+            assert (thrown.name, thrown.message, thrown.content.int) == ("out-of-stock", "only 3 left", 3)
 
     asyncio.run(scenario())

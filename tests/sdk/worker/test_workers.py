@@ -162,7 +162,8 @@ def test_functions_in_processes() -> None:
             assert os.getpid() not in (first.output.int, last.output.int)
             assert (refused.exception.name, refused.exception.content.int) == ("no-stock", 5)
             assert crashed.status == hanging.status == TaskStatus.TASK_FAILED
-            assert "RuntimeError: Odd: odd" in odd.error.message
+            assert odd.error.message.endswith("Odd: odd\n")
+            assert "RuntimeError" not in odd.error.message
             assert "BrokenProcessPool" in crashed.error.message
             with pytest.raises(ProcessLookupError):
                 while True:

@@ -21,6 +21,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
+from littlehorse.exceptions import LHTaskException
 from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
@@ -105,12 +106,12 @@ def _pack_error(error: BaseException) -> bytes:
         frames = frames.tb_next
     text = "".join(traceback.format_exception(type(error), error, frames))
     try:
+        if isinstance(error, LHTaskException):  # a subclass may have another constructor
+            error = LHTaskException(error.exception_name, error.message, error.content)
         packed = pickle.dumps((None, error, text))
         pickle.loads(packed)
     except Exception:  # exception classes can define their own pickling
-        replacement = RuntimeError(f"{type(error).__name__}: {error}")
-        replacement.__cause__ = error
-        return _pack_error(replacement)
+        return pickle.dumps((None, RuntimeError(type(error).__name__), text))  # the report has only the text
     return packed
 
 

@@ -27,7 +27,7 @@ from littlehorse.worker.calling import pool_process
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.task_function import is_coroutine_function
 from littlehorse.worker.context import WorkerContext
-from littlehorse.worker.task_definition import resolved_signature
+from littlehorse.worker.task_definition import function_name, resolved_signature
 
 _CHECK_SECONDS = 0.02
 """Interval at which a waiting thread checks whether its attempt was cancelled; far below LEASE_MARGIN_SECONDS."""
@@ -40,9 +40,9 @@ class RemoteTraceback(Exception):
 def check_for_process(function: Callable[..., Any], hooks: Sequence[Hook]) -> None:
     """Raises ValueError for a function or a hook that cannot run in another process."""
     if is_coroutine_function(function):
-        raise ValueError(f"{function!r} is a coroutine function: those run in the event loop")
+        raise ValueError(f"{function_name(function)} is a coroutine function: it cannot run in another process")
     if any(each.annotation is WorkerContext for each in resolved_signature(function).parameters.values()):
-        raise ValueError(f"{function!r} takes a WorkerContext, which cannot be passed to another process")
+        raise ValueError(f"{function_name(function)} takes a WorkerContext, which cannot be passed to another process")
     for each in hooks:
         try:
             pickle.dumps(each)
@@ -109,7 +109,8 @@ class ProcessPool:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._free = os.cpu_count() or 1
+        self.size = os.cpu_count() or 1
+        self._free = self.size
         self._waiting: deque[threading.Event] = deque()
         self._idle: list[_Process] = []
         self._busy: set[_Process] = set()

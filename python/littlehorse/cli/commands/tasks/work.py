@@ -50,7 +50,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default=[],
         type=_concurrency,
         metavar="[TASKDEF=]N",
-        help="maximum number of concurrent tasks of each function, or of one (default: 8); repeatable",
+        help=(
+            "maximum number of concurrent tasks of each function, or of one (default: 8, with --in-processes at most "
+            "the number of processors); repeatable"
+        ),
     )
     parser.add_argument(
         "--drain",
