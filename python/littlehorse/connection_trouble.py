@@ -19,7 +19,7 @@ _MEANINGS = (
         "it does not accept your certificate: LHC_CLIENT_CERT and LHC_CLIENT_KEY must name one that has not expired "
         "and is signed by an authority that the server trusts",
     ),
-    (_CLOSED, "it may need TLS: set LHC_API_PROTOCOL to TLS"),
+    (_CLOSED, "it closed the connection. It may have stopped, or it may need TLS: set LHC_API_PROTOCOL to TLS"),
 )
 # Parts of gRPC's error messages if no connection exists. Servers send other texts with the same status code.
 _CONNECTION_FAILURES = (

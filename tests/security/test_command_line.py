@@ -75,7 +75,7 @@ def test_a_wrong_certificate_of_the_server(
             "is for another name than the one in LHC_API_HOST",
         ),
         (None, ours, "TLS", "it does not speak TLS there: set LHC_API_PROTOCOL to PLAINTEXT"),
-        (good, ours, "PLAINTEXT", "it may need TLS: set LHC_API_PROTOCOL to TLS"),
+        (good, ours, "PLAINTEXT", "It may have stopped, or it may need TLS: set LHC_API_PROTOCOL to TLS"),
     ):
         with Listener(certificate) as settings:
             files = {"LHC_CA_CERT": str(authority.certificate), "LHC_API_PROTOCOL": protocol}
