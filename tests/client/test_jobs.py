@@ -12,12 +12,13 @@ from typing import Annotated, Any
 import pytest
 from pydantic import BaseModel
 
-from littlehorse.client import AsyncClient, Client, Conflict, Limit, Run, RunFailed
+from littlehorse.client import AsyncClient, Client, Conflict, Limit, NotFound, Run, RunFailed
 from littlehorse.client.job_workflow import EXACT_BRANCHES_MAX
 from littlehorse.config import LHConfig
+from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import ListTaskRunsRequest, ScheduleWfRequest, SearchWfSpecRequest, TaskDefId, VariableValue
 from littlehorse.testing import Server, async_until
-from littlehorse.worker import LHType, Workers, task_definition
+from littlehorse.worker import LHType, WorkerContext, Workers, task_definition
 from littlehorse.workflow import Workflow
 from tests.client.loop import with_client
 from tests.sdk.random_types import is_same, sample
@@ -326,3 +327,42 @@ async def test_masked_values_of_a_job_are_not_shown(client: AsyncClient) -> None
         with LHConfig() as config:
             definition = config.stub().GetTaskDef(TaskDefId(name="issue"))
         assert "secret-" not in f"{await good.story()} {await bad.story()} {definition}"
+
+
+def test_a_function_has_its_name_in_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """09/PY-60a: in a program that has neither registered nor executed it. No worker would poll its own name."""
+    monkeypatch.setattr(task_definition, "_known_tasks", {})
+    with Client() as client:
+        monkeypatch.setitem(globals(), "TASKS", {"export-2": export, "export-3": export})
+        with pytest.raises(ValueError, match="several TaskDefs"):
+            client.run_task(export, "ada")
+        monkeypatch.setitem(globals(), "TASKS", {"export": print, "export-2": export})
+        assert "no worker polls export-2" in client.run_task(export, "ada").explain()
+
+
+@with_client
+async def test_a_task_is_scheduled_before_its_first_job(client: AsyncClient) -> None:
+    """09/PY-60b: its worker has registered the TaskDef only."""
+    async with Workers({"export": export}) as workers:
+        await workers.ready()
+        for _ in range(2):
+            await client.schedule("task-export", "0 9 * * *", key="daily", inputs={"customer": "ada"})
+        assert ([each.id async for each in client.schedules("task-export")], versions()) == (["daily"], 1)
+        with pytest.raises(NotFound, match="task-import"):
+            await client.schedule("task-import", "0 9 * * *")
+
+
+@with_client
+async def test_a_parameter_with_a_default_precedes_the_context(client: AsyncClient) -> None:
+    """09/PY-28a: the error for one behind the context shows a signature that works."""
+
+    async def wrong(to: str, context: WorkerContext, language: str = "en") -> None: ...
+
+    async def right(to: str, language: str = "en", *, context: WorkerContext) -> str:
+        return f"{to} {language} {context.attempt_number}"
+
+    async with Workers({"wrong": wrong}) as workers:
+        with pytest.raises(TaskSchemaMismatchException, match=r"\*, context: WorkerContext"):
+            await workers.ready()
+    async with Workers({"right": right}):
+        assert await (await client.run_task(right, "ada")).result(timeout=30) == "ada en 0"

@@ -16,7 +16,7 @@ from littlehorse.client.values import to_request_value
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
 from littlehorse.type_hints import value_writer
-from littlehorse.worker.task_definition import known_task, task_def_name, task_inputs
+from littlehorse.worker.task_definition import known_task, task_def_name, task_inputs, tasks_of_module
 
 Task = str | Callable[..., Any]
 """The name of a TaskDef, or the function that implements it."""
@@ -44,7 +44,7 @@ class JobCall:
     @property
     def name(self) -> str:
         """Name of the TaskDef."""
-        return self.task if isinstance(self.task, str) else task_def_name(self.task)
+        return self.task if isinstance(self.task, str) else task_def_name(self.task, tasks_of_module(self.task))
 
     @property
     def function(self) -> Callable[..., Any] | None:

@@ -22,6 +22,7 @@ from littlehorse.model import (
     PutWfSpecRequest,
     RunWfRequest,
     TaskDef,
+    TaskDefId,
     ThreadSpec,
     VariableDef,
     VariableValue,
@@ -159,6 +160,20 @@ def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobW
     return next(
         (workflow, request) for workflow in candidates if workflow and (request := workflow.request(job)) is not None
     )
+
+
+def register_if_missing(call: Call, workflow: str) -> None:
+    """Registers the workflow `task-NAME` of a task that has had no job yet (09/PY-60b). Raises grpc.RpcError.
+
+    Does nothing if there is no such task, or the caller may not read it: the start of the workflow reports that.
+    """
+    try:
+        task_def = call("GetTaskDef", TaskDefId(name=workflow.removeprefix("task-")))
+        if _find_latest(call, task_def, workflow) is None:
+            register_job_workflow(call, task_def, Job({}))
+    except grpc.RpcError as error:
+        if error.code() not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
+            raise
 
 
 def _find_latest(call: Call, task_def: TaskDef, name: str) -> JobWorkflow | None:

@@ -132,7 +132,10 @@ def _check_parameters(parameters: list[Parameter]) -> None:
     if len(contexts) > 1:
         refuse("Too many context arguments (expected 1)", contexts)
     if contexts and parameters[-1] is not contexts[0]:
-        raise TaskSchemaMismatchException("The WorkerContext should be the last parameter")
+        raise TaskSchemaMismatchException(
+            "The WorkerContext should be the last parameter. After parameters with defaults, write "
+            f"`*, {contexts[0].name}: WorkerContext`"
+        )
 
 
 def _check_inputs(task_def: TaskDef, inputs: list[Parameter]) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from inspect import Parameter, Signature
 from types import NoneType, SimpleNamespace
@@ -249,13 +249,20 @@ def remember_task(task_def_name: str, task: KnownTask | None) -> None:
         _known_tasks[task_def_name] = task
 
 
-def task_def_name(function: Callable[..., Any]) -> str:
-    """Returns the TaskDef of a function: the name under which it was registered, else its own name with `-` for `_`.
+def tasks_of_module(function: Callable[..., Any]) -> Mapping[str, Any]:
+    """Returns `TASKS` of the module that defines a function: the names for which `lh work` polls."""
+    tasks = _namespace(function).get("TASKS")
+    return tasks if isinstance(tasks, Mapping) else {}
+
+
+def task_def_name(function: Callable[..., Any], listed: Mapping[str, Any] | None = None) -> str:
+    """Returns the TaskDef of a function: its registered name, else that in `listed`, else its own with `-` for `_`.
 
     Raises ValueError for a function with several names, or without one.
     """
     plain = inspect.unwrap(function)  # the registered function may be a wrapper
     names = [name for name, known in _known_tasks.items() if inspect.unwrap(known.function) == plain]
+    names = names or [name for name, each in (listed or {}).items() if inspect.unwrap(each) == plain]
     own = getattr(function, "__name__", "").strip("_").replace("_", "-")
     if len(names) == 1 or own in names:
         return own if own in names else names[0]

@@ -194,3 +194,11 @@ def test_the_hooks_for_django_replace_broken_connections(
             after = client.run_task(task, "read")
             assert after.wait(SECONDS) == ("COMPLETED" if has_hooks else "ERROR")
             assert has_hooks or "closed database" in after.explain()
+
+
+def test_commands_start_a_task_before_its_first_job(tmp_path: Path) -> None:
+    """09/PY-60b: its worker has registered the TaskDef only."""
+    write(tmp_path, {"jobs.py": "def echo(text: str) -> str: return text\nTASKS = {'a': echo, 'b': echo}"})
+    with lh_work(tmp_path, "jobs.py"):
+        for words in (["schedule", "task-a", "0 9 * * *"], ["run", "task-b", "--wait"]):
+            subprocess.run([LH, *words, "--var=text=hello"], check=True, timeout=SECONDS)

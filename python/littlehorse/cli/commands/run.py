@@ -188,7 +188,14 @@ def get_wf_spec(connection: Connection, name: str, major: int | None, revision: 
 
 
 def declaring_inputs(connection: Connection, arguments: argparse.Namespace) -> WfSpec:
-    """Returns the WfSpec that declares the inputs. Without inputs, the caller needs no permission to read it."""
+    """Returns the WfSpec that declares the inputs. Without inputs, the caller needs no permission to read it.
+
+    Registers the WfSpec of a task that has had no job yet.
+    """
+    if arguments.wf_spec.startswith("task-") and arguments.major is None:
+        from littlehorse.client.job_workflow import register_if_missing  # slow to import
+
+        register_if_missing(connection.call, arguments.wf_spec)
 
     def read() -> WfSpec:
         return get_wf_spec(connection, arguments.wf_spec, arguments.major, arguments.revision)

@@ -18,6 +18,7 @@ from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
 from littlehorse.client.job_call import NOT_GIVEN, JobCall, Task
 from littlehorse.client.job_registry import JobRegistry
+from littlehorse.client.job_workflow import register_if_missing
 from littlehorse.client.keys import Key, id_of_key, key_text, new_id, user_task_id_of
 from littlehorse.client.values import (
     inputs_as_declared,
@@ -196,11 +197,14 @@ class AsyncClient:
         InvalidRequest for inputs that it does not take or an expression that never matches.
 
         Args:
-            workflow: Name of the workflow; each run uses the version that is the latest then.
+            workflow: Name of the workflow; each run uses the version that is the latest then. `task-NAME` starts
+                jobs of the task NAME.
             cron: Minute, hour, day of month, month and day of week, as in a crontab.
             key: A text, integer or UUID that identifies the schedule. None creates a new schedule each time.
             inputs: Values by the names of the workflow's variables.
         """
+        if workflow.startswith("task-"):
+            await self._connection.fetch_with(lambda call: register_if_missing(call, workflow))
         request = ScheduleWfRequest(
             wf_spec_name=workflow,
             cron_expression=cron,
