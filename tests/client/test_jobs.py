@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import pytest
 from pydantic import BaseModel
 
-from littlehorse.client import AsyncClient, Client, Conflict, Limit, NotFound, Run, RunFailed
+from littlehorse.client import AsyncClient, Client, Conflict, Limit, MaskedValue, NotFound, Run, RunFailed
 from littlehorse.client.job_workflow import EXACT_BRANCHES_MAX
 from littlehorse.config import LHConfig
 from littlehorse.exceptions import TaskSchemaMismatchException
@@ -322,7 +322,9 @@ async def test_masked_values_of_a_job_are_not_shown(client: AsyncClient) -> None
     async with Workers({"issue": issue}):
         good = await client.run_task(issue, Export(table="secret-3", rows=1), retries=1)
         bad = await client.run_task(issue, {"table": "a", "rows": "secret-4"})
-        assert (await good.result(timeout=30), await bad.wait(30)) == ("*****", "ERROR")
+        with pytest.raises(MaskedValue):
+            await good.result(timeout=30)
+        assert await bad.wait(30) == "ERROR"
         assert "The masked input card cannot be converted" in await bad.explain()
         with LHConfig() as config:
             definition = config.stub().GetTaskDef(TaskDefId(name="issue"))

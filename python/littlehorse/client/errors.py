@@ -7,6 +7,7 @@ ClientError
 ├─ NotAllowed      the client is not authenticated, or lacks the permission
 ├─ Unreachable     no server responds at the address
 ├─ TimedOut        the operation took longer than the caller wanted to wait
+├─ MaskedValue     the result or variable is masked, so only workers get it
 └─ RunFailed       the run ended with a failure
 """
 
@@ -51,6 +52,10 @@ class Unreachable(ClientError, ConnectionError):
 
 class TimedOut(ClientError, TimeoutError):
     """The operation took longer than the caller wanted to wait. The run itself continues."""
+
+
+class MaskedValue(ClientError):
+    """The result or variable is masked: the server gives it to tasks only."""
 
 
 class RunFailed(ClientError):

@@ -273,6 +273,12 @@ impl MachineVersion {
         self.0 >= 8
     }
 
+    /// Returns whether a correction or a rerun is refused if it gives a masked variable or field the mask as its value.
+    /// Before version 9, the mask replaced the value (01/MSK-6).
+    pub fn refuses_mask_as_value(self) -> bool {
+        self.0 >= 9
+    }
+
     /// Returns whether a migration preserves results, waits and the order of steps, or is refused. Before version 9,
     /// results were found by node name, and waits began again (02/M-20, M-22 to M-25).
     pub fn preserves_migrated_runs(self) -> bool {

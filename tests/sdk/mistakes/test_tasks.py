@@ -8,7 +8,7 @@ from typing import Annotated, Any
 import pytest
 
 from littlehorse import create_workflow_spec
-from littlehorse.client import AsyncClient, AsyncRun
+from littlehorse.client import AsyncClient, AsyncRun, MaskedValue
 from littlehorse.config import LHConfig
 from littlehorse.model import ListNodeRunsRequest
 from littlehorse.testing import Server
@@ -89,10 +89,12 @@ def test_masking_follows_a_variable_into_a_child_run(execute: Any) -> None:
         started = thread.run_wf("pays", {"card": card, "note": "tea"})
         thread.complete(thread.wait_for_child_wf(started))
 
-    async def shown(run: AsyncRun) -> tuple[Any, list[str]]:
+    async def shown(run: AsyncRun) -> list[str]:
+        with pytest.raises(MaskedValue):
+            await run.result()
         nodes = LHConfig().stub().ListNodeRuns(ListNodeRunsRequest(wf_run_id=run.wf_run_id)).results
         inputs = next(node.run_child_wf.inputs for node in nodes if node.HasField("run_child_wf"))
-        return await run.result(), [inputs[name].str for name in ("card", "note")]
+        return [inputs[name].str for name in ("card", "note")]
 
     create_workflow_spec(Workflow("pays", child), LHConfig())
-    assert execute(body, inputs={"card": "4111"}, read=shown) == ("*****", ["*****", "*****"])
+    assert execute(body, inputs={"card": "4111"}, read=shown) == ["*****", "*****"]

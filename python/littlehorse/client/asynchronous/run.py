@@ -12,7 +12,7 @@ from littlehorse.admin.admin_pb2 import CancelWfRunRequest, RerunWfRunRequest, S
 from littlehorse.client.asynchronous.follower import AsyncRunFollower
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
-from littlehorse.client.errors import Conflict, InvalidRequest, NotFound, TimedOut, Unreachable
+from littlehorse.client.errors import Conflict, InvalidRequest, MaskedValue, NotFound, TimedOut, Unreachable
 from littlehorse.client.events import Event, SentEvent
 from littlehorse.client.failures import failure_of, reasons
 from littlehorse.client.following import Progress, StepChange
@@ -62,6 +62,9 @@ from littlehorse.story.find_step import find_step
 from littlehorse.story.rescue_target import rescue_target
 
 T = TypeVar("T")
+
+_MASK = VariableValue(str="*****")
+_HOW_TO_READ = "Only tasks get its value: pass it to one that uses it, or that returns it without a mask"
 
 
 def _order(event: WorkflowEvent) -> tuple[int, int]:
@@ -136,8 +139,9 @@ class AsyncRun:
     async def result(self, annotation: Any = Any, *, variable: str | None = None, timeout: float | None = None) -> Any:
         """Waits for the end of the run, and returns its output: the value of `thread.complete(...)`, or a variable.
 
-        Returns None if the workflow has no output. Raises RunFailed if the run failed, TimedOut as `wait` does, and
-        NotFound for an unknown variable.
+        Returns None if the workflow has no output. Raises RunFailed if the run failed, TimedOut as `wait` does,
+        NotFound for an unknown variable, and MaskedValue if the output is masked.
+        Masked fields of a struct are `*****`.
 
         Args:
             annotation: Type of the result, such as a dataclass; without it, the result consists of plain Python values.
@@ -149,9 +153,12 @@ class AsyncRun:
             raise failure_of(await self._current_story(run))
         if variable is not None:
             return await self.variable(variable, annotation)
-        return read(
-            next((thread.output for thread in run.thread_runs if thread.number == 0), VariableValue()), annotation
-        )
+        output = next((thread.output for thread in run.thread_runs if thread.number == 0), VariableValue())
+        if output == _MASK:  # an output can also have this text
+            history = await self._connection.fetch_with(lambda call: call("GetWfRunHistory", self.wf_run_id))
+            if history.has_masked_output:
+                raise MaskedValue(f"Run {self.id} has completed, but its result is masked. {_HOW_TO_READ}")
+        return read(output, annotation)
 
     @overload
     async def variable(self, name: str, annotation: type[T]) -> T: ...
@@ -162,14 +169,18 @@ class AsyncRun:
     async def variable(self, name: str, annotation: Any = Any) -> Any:
         """Returns the current value of a variable of the workflow; None if it has no value yet.
 
-        Raises NotFound for an unknown variable.
+        Raises NotFound for an unknown variable, and MaskedValue for a masked one.
+        Masked fields of a struct are `*****`.
 
         Args:
             name: Name of the variable, as declared by the workflow.
             annotation: Type of the value, such as a dataclass; without it, the value consists of plain Python values.
         """
         id = VariableId(wf_run_id=self.wf_run_id, thread_run_number=0, name=name)
-        return read((await self._connection.call(self._connection.rpcs.GetVariable, id)).value, annotation)
+        variable = await self._connection.call(self._connection.rpcs.GetVariable, id)
+        if variable.masked:
+            raise MaskedValue(f"Variable {name} of run {self.id} is masked. {_HOW_TO_READ}")
+        return read(variable.value, annotation)
 
     async def send_event(self, name: str, content: Any = None, *, key: Key | None = None) -> SentEvent:
         """Sends an event to this run. The run takes it now, or when it reaches the step that waits for it.
@@ -347,8 +358,8 @@ class AsyncRun:
         again. Returns the names of the tasks that workers already execute with the old value.
 
         A failed run continues after `rescue`. The change appears in the history of the run, with the caller's name.
-        Raises Conflict if the run has ended otherwise, and InvalidRequest if there is no such variable or the value has
-        another type.
+        Raises Conflict if the run has ended otherwise, and InvalidRequest if there is no such variable, if the value
+        has another type, or if it is `*****` in place of a masked value.
         """
         declared = await self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
         typed = to_request_value(value, name, declared[name].type_def if name in declared else TypeDefinition())
@@ -388,7 +399,7 @@ class AsyncRun:
 
         Steps with the same purpose correspond. A run moves later if it is stopped, in a task, or at a step without a
         counterpart. `lh migrate` moves many runs. Raises Conflict if the run has ended, if a migration is already in
-        progress, or if the run would repeat a step, skip one or lack a result; ValueError if a pair is unclear.
+        progress, or if the run would repeat a step, skip one or lack a value; ValueError if a pair is unclear.
 
         Args:
             renamed: Names of steps in the run's version and in the latest one, if they differ.

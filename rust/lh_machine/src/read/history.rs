@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     State, admin,
-    internal::{CorrectedTask, RunHistory, VariableChange},
+    internal::{CorrectedTask, RunHistory, ThreadState, VariableChange},
     key, pb,
     run::{encoding::record, timestamp},
     value::mask,
@@ -24,7 +24,7 @@ pub(super) fn history(
     let run_key = key::run(tenant, id);
     let missing = || not_found("WfRun", &key::path(id).join("_"));
     if let Some(run) = state.run(&run_key) {
-        return Ok(public_history(&run.history, run.variables.values()).encode_to_vec());
+        return Ok(public_history(&run.history, run.variables.values(), run.threads.get(&0)).encode_to_vec());
     }
     if state.is_deleted(&run_key) || state.run_or_early_events(&run_key).is_some() {
         return Err(missing());
@@ -35,7 +35,8 @@ pub(super) fn history(
         Some(Some(value)) => {
             let record = record::decode(&value).map_err(corrupt)?;
             record.wf_run.as_ref().ok_or_else(missing)?;
-            Ok(public_history(&record.history.unwrap_or_default(), record.variables.iter()).encode_to_vec())
+            let entrypoint = record.threads.iter().find(|thread| thread.number == 0);
+            Ok(public_history(&record.history.unwrap_or_default(), record.variables.iter(), entrypoint).encode_to_vec())
         }
     }
 }
@@ -43,6 +44,7 @@ pub(super) fn history(
 fn public_history<'a>(
     history: &RunHistory,
     variables: impl Iterator<Item = &'a pb::Variable> + Clone,
+    entrypoint: Option<&ThreadState>,
 ) -> admin::WfRunHistory {
     let is_masked = |change: &VariableChange| {
         let mut variables = variables.clone();
@@ -77,7 +79,12 @@ fn public_history<'a>(
         position: origin.position,
         node_name: origin.node_name.clone(),
     });
-    admin::WfRunHistory { corrections: corrections.collect(), origin, reruns: history.reruns.clone() }
+    admin::WfRunHistory {
+        corrections: corrections.collect(),
+        origin,
+        reruns: history.reruns.clone(),
+        has_masked_output: entrypoint.is_some_and(|thread| thread.has_masked_output),
+    }
 }
 
 fn public_task(task: CorrectedTask) -> admin::CorrectedTask {

@@ -45,7 +45,11 @@ const SECRETS_MAX: usize = 256;
 
 /// The texts and numbers inside masked values, which are masked in what a worker reports (MSK-5).
 #[derive(Debug, Default)]
-pub struct Secrets(Vec<String>);
+pub struct Secrets {
+    texts: Vec<String>,
+    /// The pieces of texts between the characters that languages escape when they quote a text.
+    pieces: Vec<String>,
+}
 
 impl Secrets {
     /// Adds all parts of a masked value, or the masked fields of another one.
@@ -80,20 +84,44 @@ impl Secrets {
     }
 
     fn add_text(&mut self, text: &str) {
-        if text.len() >= SECRET_BYTES_MIN && self.0.len() < SECRETS_MAX {
-            // The longest come first: one secret may be a part of another.
-            let at = self.0.partition_point(|other| other.len() >= text.len());
-            self.0.insert(at, text.to_owned());
+        insert_secret(&mut self.texts, text);
+        let pieces = text.split(|it: char| it.is_control() || matches!(it, '"' | '\'' | '\\'));
+        for piece in pieces.take(SECRETS_MAX).filter(|piece| piece.len() < text.len()) {
+            insert_secret(&mut self.pieces, piece.trim());
         }
     }
 
     /// Masks each secret in a text.
     pub fn mask_in(&self, text: &mut String) {
-        for secret in &self.0 {
+        for secret in self.texts.iter().chain(&self.pieces) {
             if text.contains(secret.as_str()) {
                 *text = text.replace(secret.as_str(), MASK);
             }
         }
+    }
+}
+
+fn insert_secret(secrets: &mut Vec<String>, text: &str) {
+    if text.len() >= SECRET_BYTES_MIN && secrets.len() < SECRETS_MAX {
+        // The longest come first: one secret may be a part of another.
+        let at = secrets.partition_point(|other| other.len() >= text.len());
+        secrets.insert(at, text.to_owned());
+    }
+}
+
+/// Returns whether a masked value, or a masked field of another one, is the mask itself, as in the response to a read.
+pub fn contains_mask(value: &VariableValue, is_masked: bool) -> bool {
+    match &value.value {
+        Some(Value::Str(text)) => is_masked && text == MASK,
+        Some(Value::Struct(structure)) => {
+            let mut fields = structure.r#struct.iter().flat_map(|inline| inline.fields.values());
+            fields.any(|field| field.value.as_ref().is_some_and(|inner| contains_mask(inner, field.masked)))
+        }
+        Some(Value::Array(array)) => array.items.iter().any(|item| contains_mask(item, false)),
+        Some(Value::Map(map)) => {
+            map.entries.iter().filter_map(|entry| entry.value.as_ref()).any(|inner| contains_mask(inner, false))
+        }
+        _ => false,
     }
 }
 

@@ -57,7 +57,8 @@ impl CommandBehavior for internal::RerunWfRun {
             return Err(Rejection::new(RejectionCode::AlreadyExists, text));
         }
         let (step, moment) = restore(state, old, self)?;
-        let values = accept_variables(self, state, tenant, old, (step.thread, &moment))?;
+        let values =
+            accept_variables(self, state, tenant, old, (step.thread, &moment), MachineVersion::from_stamp(stamp))?;
         let damaged = |text: String| Rejection::new(RejectionCode::Internal, text);
         let record =
             rename(&moment.record, id, &new_id).ok_or_else(|| damaged("The run cannot be copied.".to_owned()))?;
@@ -100,6 +101,7 @@ fn accept_variables(
     tenant: &str,
     old: &Run,
     (thread, moment): (i32, &Moment),
+    version: MachineVersion,
 ) -> Result<BTreeMap<VariableRef, pb::VariableValue>, Rejection> {
     let unknown = moment.unknown_variables.iter().filter(|name| !command.variables.contains_key(*name));
     let unknown: Vec<&str> = unknown.map(String::as_str).collect();
@@ -110,7 +112,7 @@ fn accept_variables(
     let definitions = state.definitions.of(tenant);
     let accepted = command.variables.iter().map(|(name, value)| {
         let thread = declaring_thread(old, thread, name);
-        Ok((VariableRef::new(thread, name), accept(old, thread, name, value.clone(), &definitions)?))
+        Ok((VariableRef::new(thread, name), accept(old, thread, name, value.clone(), &definitions, version)?))
     });
     accepted.collect()
 }

@@ -14,7 +14,10 @@ use crate::{
         history::VariableWriter,
     },
     state::DefinitionsOf,
-    value,
+    value::{
+        self,
+        mask::{self, MASK},
+    },
 };
 
 impl CommandBehavior for internal::SetVariable {
@@ -38,7 +41,9 @@ impl CommandBehavior for internal::SetVariable {
         // `take` rejects a run or thread that does not exist.
         let is_there = |run: &&Run| !run.is_being_deleted() && run.thread(self.thread_run_number).is_some();
         let definitions = state.definitions.of(tenant);
-        let value = state.run(&run_key).filter(is_there).map(|run| check(run, self, &definitions)).transpose()?;
+        let version = MachineVersion::from_stamp(stamp);
+        let value =
+            state.run(&run_key).filter(is_there).map(|run| check(run, self, &definitions, version)).transpose()?;
         let mut run = stop_wf_run::take(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
         let id = run.id();
         let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
@@ -49,7 +54,7 @@ impl CommandBehavior for internal::SetVariable {
         let run = advance::advance(run, &mut context);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
-        if MachineVersion::from_stamp(stamp).corrects_inputs() {
+        if version.corrects_inputs() {
             corrected_inputs::correct_tree(state, stamp, (tenant, &id), (self.thread_run_number, &self.name), effects);
         }
         Ok(Reply::Done)
@@ -61,6 +66,7 @@ fn check(
     run: &Run,
     request: &internal::SetVariable,
     definitions: &DefinitionsOf<'_>,
+    version: MachineVersion,
 ) -> Result<pb::VariableValue, Rejection> {
     cancellation::require_not_cancelled(run)?;
     let status = run.wf_run.status();
@@ -73,33 +79,39 @@ fn check(
         return Err(Rejection::new(RejectionCode::FailedPrecondition, text));
     }
     let value = request.value.clone().unwrap_or_default();
-    accept(run, request.thread_run_number, &request.name, value, definitions)
+    accept(run, request.thread_run_number, &request.name, value, definitions, version)
 }
 
 /// Checks a value for a variable that this thread of the run has declared, and returns it in its stored form.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT` if there is no such variable, which names those that exist, or if the value has another type;
-/// `RESOURCE_EXHAUSTED` for a value that is too large.
+/// `INVALID_ARGUMENT` if there is no such variable, which names those that exist, if the value has another type, or
+/// if the mask would replace a masked value; `RESOURCE_EXHAUSTED` for a value that is too large.
 pub(super) fn accept(
     run: &Run,
     thread: i32,
     name: &str,
     value: pb::VariableValue,
     definitions: &DefinitionsOf<'_>,
+    version: MachineVersion,
 ) -> Result<pb::VariableValue, Rejection> {
-    if !run.variables.contains_key(&VariableRef::new(thread, name)) {
+    let Some(variable) = run.variables.get(&VariableRef::new(thread, name)) else {
         let names: Vec<&str> =
             run.variables.keys().filter(|known| known.thread == thread).map(|known| known.name.as_str()).collect();
         let known = if names.is_empty() { "no variables".to_owned() } else { names.join(", ") };
         return Err(Rejection::invalid(format!("Thread {thread} has no variable {name}. It has {known}.")));
-    }
+    };
     value::check_named(format!("Variable {name}"), &value)
         .map_err(|text| Rejection::new(RejectionCode::ResourceExhausted, text))?;
     let thread_spec = run.thread(thread).map_or("", |thread| thread.thread_spec_name.as_str());
-    match run.spec_of(thread).declared(thread_spec, name) {
+    let value = match run.spec_of(thread).declared(thread_spec, name) {
         Some(declared) => value::ingress::accept(declared, value, definitions)
-            .map_err(|error| Rejection::invalid(format!("Variable {name} invalid: {}", error.message))),
-        None => Ok(value),
+            .map_err(|error| Rejection::invalid(format!("Variable {name} invalid: {}", error.message)))?,
+        None => value,
+    };
+    if version.refuses_mask_as_value() && mask::contains_mask(&value, variable.masked) {
+        let text = format!("Variable {name} invalid: {MASK} is what reads show for a masked value. Give the real one.");
+        return Err(Rejection::invalid(text));
     }
+    Ok(value)
 }
