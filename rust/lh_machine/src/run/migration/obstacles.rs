@@ -12,6 +12,7 @@ use crate::{
     pb,
     run::{NodeRunRef, Run, VariableRef, is_terminal},
     spec::{self, UsedValues},
+    value::types,
 };
 
 /// Maximum number of steps that a reason names.
@@ -100,19 +101,27 @@ pub(super) fn obstacle<'a>(
     }
     let has_result = |old: &str| on_the_way.contains(old) || results::has_result(run, number, old);
     let given = run.wf_run.migration_variables.get(&plan_entry(run, number)?.1.new_thread_name);
-    let has_value = |name: &str| {
-        run.variables.contains_key(&VariableRef::new(number, name))
-            || given.is_some_and(|given| given.var_assignment_by_var_name.contains_key(name))
-    };
+    let is_given = |name: &str| given.is_some_and(|given| given.var_assignment_by_var_name.contains_key(name));
+    let has_value = |name: &str| run.variables.contains_key(&VariableRef::new(number, name)) || is_given(name);
+    let kept_value =
+        |name: &str| run.variables.get(&VariableRef::new(number, name))?.value.as_ref().filter(|_| !is_given(name));
     let parts = [
         ("repeat", repeated),
         ("skip", skipped),
         ("lack the result of", comparison.lacking_results(has_result)),
         ("lack a value for", comparison.lacking_variables(has_value)),
+        ("have a value of the old type in", comparison.retyped_variables(kept_value)),
     ];
     let parts: Vec<String> =
         parts.iter().filter(|(_, steps)| !steps.is_empty()).map(|(verb, it)| format!("{verb} {}", list(it))).collect();
     (!parts.is_empty()).then(|| format!("From step {source} on, it would {}.", parts.join(", and ")))
+}
+
+/// Returns whether a value of the type `kept` can stay in a variable of the type `wanted` without a conversion.
+fn is_usable_as(kept: &pb::TypeDefinition, wanted: &pb::TypeDefinition) -> bool {
+    // An assignment to a STR converts other primitives, but a comparison does not.
+    types::assignable(wanted, kept)
+        && (types::primitive_of(kept) == types::primitive_of(wanted) || types::is_numeric(wanted))
 }
 
 fn list(steps: &[&str]) -> String {
@@ -187,11 +196,15 @@ impl<'a> Comparison<'a, '_> {
         self.pairs.new.spec.nodes.keys().map(String::as_str).filter(is_lacking).collect()
     }
 
-    /// Returns the new variables that the thread may read, and that would be NULL because an edge behind it sets them.
+    /// Returns the new variables that the thread may read, and that would be NULL because they are required inputs or
+    /// an edge behind it sets them.
     fn lacking_variables(&self, has_value: impl Fn(&str) -> bool) -> Vec<&'a str> {
         let thread = self.pairs.new.spec;
         let sets = |edge: &pb::Edge, name: &str| {
             edge.variable_mutations.iter().any(|mutation| mutation.lhs_name == name && spec::replaces_value(mutation))
+        };
+        let is_required = |name: &str| {
+            thread.variable_defs.iter().any(|it| it.required && it.var_def.as_ref().is_some_and(|it| it.name == name))
         };
         let is_lacking = |name: &&'a str| {
             let writers = thread.nodes.iter().filter(|(_, node)| node.outgoing_edges.iter().any(|it| sets(it, name)));
@@ -202,7 +215,8 @@ impl<'a> Comparison<'a, '_> {
                     && self.new.place(writer) != Place::Ahead
                     && !self.is_in_other_branch(writer)
             };
-            writers.iter().any(is_passed) && self.references_until(|it| writers.contains(it)).variables.contains(*name)
+            (is_required(name) || writers.iter().any(is_passed))
+                && self.references_until(|it| writers.contains(it)).variables.contains(*name)
         };
         let own =
             thread.variable_defs.iter().filter(|it| it.access_level() != pb::WfRunVariableAccessLevel::InheritedVar);
@@ -211,6 +225,18 @@ impl<'a> Comparison<'a, '_> {
         let names =
             names.map(|it| it.name.as_str()).filter(|name| !has_value(name) && !thread.nodes.contains_key(*name));
         names.filter(is_lacking).collect()
+    }
+
+    /// Returns the variables whose type changes, and whose values do not have the new one. Other threads may read them.
+    fn retyped_variables<'v>(&self, kept_value: impl Fn(&str) -> Option<&'v pb::VariableValue>) -> Vec<&'a str> {
+        let is_retyped = |new: &&'a pb::VariableDef| {
+            let wanted = types::var_def_type(new);
+            let mut old = self.pairs.old.spec.variable_defs.iter().filter_map(|it| it.var_def.as_ref());
+            old.any(|old| old.name == new.name && !types::equal(&types::var_def_type(old), &wanted))
+                && kept_value(&new.name).and_then(types::of_value).is_some_and(|kept| !is_usable_as(&kept, &wanted))
+        };
+        let variables = self.pairs.new.spec.variable_defs.iter().filter_map(|it| it.var_def.as_ref());
+        variables.filter(is_retyped).map(|it| it.name.as_str()).collect()
     }
 
     /// Returns what the thread may read in the new version before it has finished one of these nodes.

@@ -2,9 +2,10 @@
 
 use lh_machine::{
     Read,
-    internal::{RerunWfRun, command::Kind},
+    internal::{RerunWfRun, SetVariable, command::Kind},
     key::MetaKind,
     pb::{self, LhStatus},
+    value::mask::mask_value,
 };
 
 use super::world::World;
@@ -160,4 +161,43 @@ fn a_migrated_run_is_rescued_and_runs_again() {
     world.run = "again".to_owned();
     world.work();
     world.assert_completed(1, &[3, 9000, 3, 3]);
+}
+
+/// 02/M-24: a task would get NULL for an input that every run of the new version has.
+#[test]
+fn a_run_that_lacks_a_required_input_is_refused() {
+    let mut world = waiting(": event go -> exit");
+    let refusal = world.migrate("x:INT! : event go -> task echo in=$x -> exit", "1>1");
+    assert_eq!(refusal, Err("From step 1-event on, it would lack a value for x.".to_owned()));
+    world.migrate("x:INT! : task echo in=$x -> event go -> exit", "1>2").unwrap();
+}
+
+/// 02/M-24: an INT can stay in a DOUBLE, and NULL in any variable.
+#[test]
+fn a_run_with_a_value_of_another_type_is_refused() {
+    for (old, new, is_refused) in [
+        ("x:STR=str:five", "x:INT", true),
+        ("x:INT=int:5", "x:STR", true),
+        ("x:INT=int:5", "x:BOOL", true),
+        ("x:INT=int:5", "x:DOUBLE", false),
+        ("x:INT=int:5", "x:INT*", false),
+        ("x:STR", "x:INT", false),
+    ] {
+        let mut world = waiting(&format!("{old} : event go -> exit"));
+        let refusal = world.migrate(&format!("{new} : event go -> exit"), "1>1").err();
+        let expected = is_refused.then_some("From step 1-event on, it would have a value of the old type in x.");
+        assert_eq!(refusal.as_deref(), expected, "{old} to {new}");
+    }
+}
+
+/// 01/MSK-6. Machine version 8 stored the mask.
+#[test]
+fn the_mask_does_not_replace_a_masked_value() {
+    for (machine_version, name, is_refused) in [(9, "card", true), (9, "stars", false), (8, "card", false)] {
+        let mut world = waiting("card:STR*=str:4111 stars:STR : event go -> exit");
+        world.replica.machine_version = machine_version;
+        let (wf_run_id, value) = (world.id(), Some(mask_value()));
+        let request = SetVariable { wf_run_id, name: name.to_owned(), value, ..Default::default() };
+        assert_eq!(world.apply(Kind::SetVariable(request)).reply.unwrap().is_err(), is_refused);
+    }
 }
