@@ -127,6 +127,11 @@ pub(crate) fn rescue(run: &Run, request: &RescuedThread, context: &mut Context<'
             rescued.node_run(node_ref).map(|node_run| node_run.node_name.clone()).unwrap_or_default()
         };
         advance::enter(&mut rescued, thread, &node, context).map_err(|failure| could_not(&failure.message))?;
+        // A thread below a halted one may have started threads on its arrival.
+        let is_halting = rescued.thread(thread).is_some_and(|thread| thread.status() == LhStatus::Halting);
+        if is_halting && context.machine_version.withdraws_attempts() {
+            halt::halt_children(&mut rescued, thread, |_| true);
+        }
     }
     if let Some(above) = above {
         context.related_runs.replace(above);

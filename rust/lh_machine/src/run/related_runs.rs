@@ -2,7 +2,8 @@
 //! runs that it starts.
 //!
 //! Each run reports its state to its parent ([`internal::ChildRun`]). A command therefore needs a run and its ancestors
-//! in memory, never its descendants, and its result does not depend on which other runs are cached (03/E-960).
+//! in memory, and its result does not depend on which other runs are cached (03/E-960). Only a cancellation, a
+//! replacement and a correction also need its descendants.
 
 use std::collections::{BTreeMap, BTreeSet};
 

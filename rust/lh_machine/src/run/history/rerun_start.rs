@@ -3,7 +3,7 @@
 use crate::{
     node,
     pb::{self, LhStatus, ThreadType, thread_halt_reason::Reason},
-    run::{NodeRunRef, Run, advance, failure, halt, is_terminal},
+    run::{NodeRunRef, Run, advance, failure, halt, is_terminal, timestamp},
     state::Context,
 };
 
@@ -20,6 +20,11 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
     open.iter().for_each(|number| set_running(run, *number));
     for at in &start.restarted {
         let node_ref = NodeRunRef::new(at.thread_run_number, at.position);
+        // A migration counts a changed duration from the arrival.
+        if let Some(node_run) = run.node_run_mut(node_ref).filter(|_| context.machine_version.preserves_migrated_runs())
+        {
+            node_run.arrival_time = Some(timestamp(context.now_ms));
+        }
         if let Err(failure) = node::arrive(run, node_ref, context) {
             failure::fail_node(run, node_ref, failure, context);
         }

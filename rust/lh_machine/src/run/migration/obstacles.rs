@@ -247,6 +247,10 @@ impl<'a> Comparison<'a, '_> {
             let Some(node) = thread.nodes.get(name) else { continue };
             if !is_last(name) {
                 spec::collect_edge_references(node, &mut found);
+                // A loop may lead back to the target.
+                if graph::successors(thread, name).any(|next| next == self.target) {
+                    spec::collect_input_references(&thread.nodes[self.target], &mut found);
+                }
             }
             if self.enters_target || name != self.target {
                 spec::collect_input_references(node, &mut found);

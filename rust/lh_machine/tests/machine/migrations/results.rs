@@ -201,3 +201,11 @@ fn the_mask_does_not_replace_a_masked_value() {
         assert_eq!(world.apply(Kind::SetVariable(request)).reply.unwrap().is_err(), is_refused);
     }
 }
+
+/// 02/M-24: the step at which the run moves has its inputs already, but needs them again in the next round.
+#[test]
+fn a_result_for_the_next_round_is_required() {
+    let mut world = World::new("n:INT=int:-2 : task below in=$n add=n:int:1 -> nop also=@1-task>1-task -> exit");
+    let new = "n:INT : task echo in=int:1 -> task below in=@1-task add=n:int:1 -> nop also=@2-task>2-task -> exit";
+    assert_eq!(world.migrate(new, "1>2"), Err("From step 1-task on, it would lack the result of 1-task.".to_owned()));
+}

@@ -2,7 +2,7 @@
 
 use lh_machine::{
     Read,
-    internal::command::Kind,
+    internal::{RerunWfRun, command::Kind},
     pb::{self, LhStatus},
 };
 
@@ -108,4 +108,21 @@ fn a_wait_for_threads_keeps_its_handlers() {
         .unwrap();
     world.post("go");
     world.assert_completed(1, &[1]);
+}
+
+/// 03/E-755: a rerun begins the waits of parallel threads again, so a changed duration counts from then.
+#[test]
+fn a_duration_of_a_rerun_counts_from_the_rerun() {
+    let spec =
+        |seconds| format!(": start child -> nop -> nop -> wait @1-start -> exit | child : sleep int:{seconds} -> exit");
+    let mut world = World::new(&spec(30));
+    world.wait(20);
+    let rerun = RerunWfRun { wf_run_id: world.id(), id: "again".to_owned(), position: 4, ..Default::default() };
+    world.accept(Kind::RerunWfRun(rerun));
+    world.run = "again".to_owned();
+    world.migrate(&spec(40), "1>1 4>4 | child 1>1").unwrap();
+    world.wait(39);
+    assert_eq!(world.status(), LhStatus::Running);
+    world.wait(1);
+    world.assert_completed(1, &[]);
 }
