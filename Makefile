@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel run test ready test-rust test-python test-wire verify fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
+.PHONY: help build release release-pgo wheel run test ready test-rust test-python test-wire verify fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -131,6 +131,10 @@ sim: $(STAMPS)/requirements ## replay a seed of the simulator (SEED=7), or run m
 
 sim-mutants: $(STAMPS)/requirements ## count the seeds in which the simulator finds each planted bug (SEEDS=100)
 	@cargo run --locked --profile sim --quiet -p lh_sim -- mutants --seeds $(or $(SEEDS),100)
+
+control-seeds: $(STAMPS)/requirements ## apply random operations to random runs, and check them against a model (SEEDS=10000 FIRST=0, or SEED=7)
+	@CONTROL_SEED=$(SEED) CONTROL_FIRST=$(FIRST) CONTROL_SEEDS=$(or $(SEEDS),10000) \
+		cargo test --locked --profile sim --quiet -p lh_machine --test machine control:: -- --nocapture
 
 status: build ## print which RPCs of the contract are built, from the route table
 	@$(PY) tools/status.py

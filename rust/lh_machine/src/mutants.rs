@@ -240,7 +240,7 @@ impl Mutant {
         Self::QueueLostByMove,
     ];
 
-    /// Mutants that the generator of operations on runs finds (`tests/control`). They are not in [`Self::ALL`].
+    /// Mutants that the generator of operations on runs finds (`tests/machine/control`). They are not in [`Self::ALL`].
     pub const OF_CONTROL: [Self; 19] = [
         Self::QueuedAttemptSurvivesStop,
         Self::RetrySurvivesStop,

@@ -3,6 +3,7 @@
 
 mod archived_parts;
 mod check;
+mod control;
 mod correlated;
 mod cron;
 mod feeds;

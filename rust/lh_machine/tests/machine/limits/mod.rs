@@ -6,7 +6,7 @@ mod permits;
 mod refusals;
 mod rescues;
 mod runs;
-mod shards;
+pub mod shards;
 mod stops;
 
 use lh_machine::{

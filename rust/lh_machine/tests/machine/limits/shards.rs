@@ -249,12 +249,15 @@ impl Shards {
 
     /// Returns a run; `None` = it does not exist.
     pub fn wf_run(&self, id: &str) -> Option<pb::WfRun> {
-        let shard = self.shard_of(id);
-        let id = run_id(id);
+        self.read(self.shard_of(id), &Read::WfRun(run_id(id)))
+    }
+
+    /// Returns the response to a read; `None` = it was rejected.
+    pub fn read<M: Message + Default>(&self, shard: usize, request: &Read) -> Option<M> {
         let mut fetched = FetchedRecords::new();
         loop {
-            match read(&self.states[shard], TENANT, &Read::WfRun(id.clone()), &fetched, self.now_ms) {
-                ReadOutcome::Done(found) => return Some(pb::WfRun::decode(&*found.ok()?).unwrap()),
+            match read(&self.states[shard], TENANT, request, &fetched, self.now_ms) {
+                ReadOutcome::Done(found) => return Some(M::decode(&*found.ok()?).unwrap()),
                 ReadOutcome::Fetch(keys) => {
                     fetched.extend(keys.into_iter().map(|key| (key.clone(), self.stores[shard].get(&key).cloned())));
                 }
