@@ -40,6 +40,7 @@ def test_a_masked_value_raises_and_five_stars_do_not(lh_server: Server) -> None:
     with Client() as client:
         public = client.start("review", inputs={"stars": "*****"})
         assert (public.result(timeout=30), public.variable("stars")) == ("*****", "*****")
+        assert public.variable("pin") == "*****", "released programs read a declared mask"
         with pytest.raises(MaskedValue, match=r"Variable pin of run .* is masked. Only tasks get its value"):
             public.variable("pin", int)
         private = client.start("review", inputs={"private": True})

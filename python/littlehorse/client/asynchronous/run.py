@@ -169,8 +169,9 @@ class AsyncRun:
     async def variable(self, name: str, annotation: Any = Any) -> Any:
         """Returns the current value of a variable of the workflow; None if it has no value yet.
 
-        Raises NotFound for an unknown variable, and MaskedValue for a masked one.
-        Masked fields of a struct are `*****`.
+        A variable that is declared as masked, and the masked fields of a struct, are `*****`. Raises MaskedValue if
+        `annotation` is no text then, or if the variable is masked only because its value comes from a masked one.
+        Raises NotFound for an unknown variable.
 
         Args:
             name: Name of the variable, as declared by the workflow.
@@ -178,9 +179,13 @@ class AsyncRun:
         """
         id = VariableId(wf_run_id=self.wf_run_id, thread_run_number=0, name=name)
         variable = await self._connection.call(self._connection.rpcs.GetVariable, id)
-        if variable.masked:
+        if variable.masked and not (annotation in (Any, str) and await self._is_declared_masked(name)):
             raise MaskedValue(f"Variable {name} of run {self.id} is masked. {_HOW_TO_READ}")
         return read(variable.value, annotation)
+
+    async def _is_declared_masked(self, name: str) -> bool:
+        declared = await self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
+        return name in declared and declared[name].type_def.masked
 
     async def send_event(self, name: str, content: Any = None, *, key: Key | None = None) -> SentEvent:
         """Sends an event to this run. The run takes it now, or when it reaches the step that waits for it.

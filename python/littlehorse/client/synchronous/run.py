@@ -170,8 +170,9 @@ class Run:
     def variable(self, name: str, annotation: Any = Any) -> Any:
         """Returns the current value of a variable of the workflow; None if it has no value yet.
 
-        Raises NotFound for an unknown variable, and MaskedValue for a masked one.
-        Masked fields of a struct are `*****`.
+        A variable that is declared as masked, and the masked fields of a struct, are `*****`. Raises MaskedValue if
+        `annotation` is no text then, or if the variable is masked only because its value comes from a masked one.
+        Raises NotFound for an unknown variable.
 
         Args:
             name: Name of the variable, as declared by the workflow.
@@ -179,9 +180,13 @@ class Run:
         """
         id = VariableId(wf_run_id=self.wf_run_id, thread_run_number=0, name=name)
         variable = self._connection.call(self._connection.rpcs.GetVariable, id)
-        if variable.masked:
+        if variable.masked and not (annotation in (Any, str) and self._is_declared_masked(name)):
             raise MaskedValue(f"Variable {name} of run {self.id} is masked. {_HOW_TO_READ}")
         return read(variable.value, annotation)
+
+    def _is_declared_masked(self, name: str) -> bool:
+        declared = self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
+        return name in declared and declared[name].type_def.masked
 
     def send_event(self, name: str, content: Any = None, *, key: Key | None = None) -> SentEvent:
         """Sends an event to this run. The run takes it now, or when it reaches the step that waits for it.
