@@ -138,7 +138,8 @@ def test_a_second_rerun_leaves_out_the_reruns_of_the_first(real_lh: Lh, client: 
             done(real_lh(f"repair continue {repair_id(output)} --wait"))
         return len(json.loads(done(real_lh(f"search wf-run {bank.workflow} --output json")))["results"])
 
-    assert [rerun(status) for status in ("ERROR", "COMPLETED", "COMPLETED")] == [3, 5, 7]
+    # The failed run is not repeated once its rerun has completed: it would pay twice.
+    assert [rerun(status) for status in ("ERROR", "ERROR", "COMPLETED", "COMPLETED")] == [3, 3, 5, 7]
 
 
 def test_a_bulk_job_deletes_finished_runs(real_lh: Lh, client: Client) -> None:

@@ -12,7 +12,7 @@ from littlehorse.admin.admin_pb2 import ListRepairsResponse, Repair, RepairResul
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views import repairs
 from littlehorse.model import ERROR, DeleteWfRunRequest, StopWfRunRequest, WfRunId
-from littlehorse.server.jobs.repairs import STATUS_BY_ACTION
+from littlehorse.server.jobs.repair_job import STATUS_BY_ACTION
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.wire.driver import Client, eventually

@@ -11,7 +11,7 @@ from urllib.parse import parse_qs
 import pytest
 
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, RUNNING, DeleteWfRunRequest
-from littlehorse.server.jobs.repairs import LATEST_RESULTS, RESULTS_MAX
+from littlehorse.server.jobs.repair_job import LATEST_RESULTS, RESULTS_MAX
 from tests.dashboard.conftest import Browser
 from tests.wire.driver import Client, eventually
 

@@ -11,38 +11,48 @@ import heapq
 import itertools
 import json
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from google.protobuf.json_format import ParseDict
-
 from littlehorse.model import (
-    COMPLETED,
     ERROR,
     EXCEPTION,
-    HALTED,
-    RUNNING,
-    STARTING,
     ApplyWorkflowMigrationPlanRequest,
     DeleteWfRunRequest,
     LHStatus,
     NodeRun,
     RescueThreadRunRequest,
     ResumeWfRunRequest,
-    SearchWfRunRequest,
     StopWfRunRequest,
     WfRun,
     WfRunId,
-    WfSpecId,
     WorkflowMigrationPlanId,
 )
 from littlehorse.run_ids import run_id_of, run_name
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command, ConditionalCommand
-from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failure_of, is_stopped, rescue_target
+from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, rescue_target
 from littlehorse.server.jobs.job_thread import JobRetries
-from littlehorse.server.jobs.migrations import MigrationRoute, refusal_of, result_of_migration
+from littlehorse.server.jobs.migrations import MigrationRoute, refusal_of
+from littlehorse.server.jobs.repair_job import (
+    ACTIVE,
+    AWAITING_DECISION,
+    CANCEL,
+    DELETE,
+    DONE,
+    FURTHER_STATUSES,
+    MIGRATE,
+    RERUN,
+    RESCUE,
+    RESUME,
+    STOP,
+    STOPPED,
+    TRIAL,
+    RepairJob,
+    result_of,
+    shorten,
+)
 from littlehorse.server.jobs.reruns import is_repetition, new_run_id, relatives_of, rerun_command, result_of_rerun
 from littlehorse.server.rpc.definitions.wf_spec import resolve
 from littlehorse.server.rpc.runs.search_wf_run import WfRunSearch
@@ -50,7 +60,6 @@ from littlehorse.server.search.run_index import RunIndex, decode, open_index
 from littlehorse.server.services import Call, Services
 from littlehorse.server.slots.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.shard.scan import Position
-from littlehorse.story.error_causes import has_cause, node_title
 
 # One step a second: it takes as many runs as the rate allows and checks the runs in progress.
 STEP_SECONDS = 1.0
@@ -59,186 +68,8 @@ STEP_TIMEOUT_MS = 60_000
 SCANNED_MAX = 1000
 # No further runs are taken while the results of this many are open.
 IN_PROGRESS_MAX = 100
-# Maximum number of results in the repair itself, all of which are written in each step. Beyond it, only the latest ones
-# stay there, and the others get an entry of their own.
-RESULTS_MAX = 100
-LATEST_RESULTS = 50
 # Maximum number of runs that the trial of a migration passes in one step because they are refused.
 REFUSALS_PER_STEP_MAX = 20
-# Maximum length of an error in a result.
-TEXT_LENGTH_MAX = 300
-
-TRIAL, AWAITING_DECISION, ACTIVE, PAUSED, STOPPED, DONE = "tries", "tried", "works", "paused", "stopped", "done"
-RESCUE, RESUME, STOP, DELETE, MIGRATE, RERUN = "rescue", "resume", "stop", "delete", "migrate", "rerun"
-CANCEL = "cancel"
-# Actions, and the status of the runs to which they apply; None = the filter names the status.
-STATUS_BY_ACTION: dict[str, LHStatus | None] = {
-    RESCUE: ERROR,
-    RESUME: HALTED,
-    STOP: RUNNING,
-    DELETE: None,
-    MIGRATE: RUNNING,
-    RERUN: None,
-    CANCEL: None,
-}
-# Further statuses of the runs that an action concerns. A stopped run is RUNNING until its task has ended, and a failed
-# one, which cannot migrate, may be rescued on its old version.
-FURTHER_STATUSES: dict[str, tuple[LHStatus, ...]] = {
-    RESUME: (RUNNING,),
-    STOP: (STARTING,),
-    MIGRATE: (STARTING, HALTED, ERROR),
-}
-ENDED = (COMPLETED, HALTED, ERROR, EXCEPTION)
-CANCELLABLE = (STARTING, RUNNING, HALTED, ERROR)
-
-
-@dataclass(slots=True)
-class RepairJob:
-    """Stored state of a repair: its filter, its progress, and the results."""
-
-    id: str
-    created_ms: int
-    wf_spec: str
-    does: str = RESCUE
-    # Further filters: a SearchWfRunRequest in protobuf's JSON form, with the name, the status and the latest start.
-    search: dict[str, Any] = field(default_factory=dict)
-    node: str = ""
-    failure: str = ""
-    cause: str = ""
-    # Runs that ended earlier, or have not ended, do not match.
-    ended_since_ms: int | None = None
-    skips: bool = False
-    rate: int = 5
-    state: str = TRIAL
-    # Start time and id of the last run that was taken.
-    last_ms: int = 0
-    last_id: str = ""
-    good: int = 0
-    same: int = 0
-    other: int = 0
-    refused: int = 0
-    watched: list[FailurePoint] = field(default_factory=list)
-    results: list[dict[str, Any]] = field(default_factory=list)
-    # Ids of runs that the repair lists, in place of a search; at most RESULTS_MAX.
-    runs: list[str] = field(default_factory=list)
-    # Name of the migration plan, for `migrate`.
-    plan: str = ""
-    # Number of entries with earlier results.
-    parts: int = 0
-    # For `rerun`: the first step to run again, other values from there on in protobuf's JSON form, and the creator.
-    step: str = ""
-    variables: dict[str, Any] = field(default_factory=dict)
-    principal: str = ""
-    # For `migrate`: the number of `good` runs that still had threads on the old version.
-    pending: int = 0
-    # An operator has ended it before it had examined all runs.
-    is_ended_early: bool = False
-
-    @classmethod
-    def from_json(cls, stored: StoredDefinition) -> RepairJob:
-        """Reads what `to_json` has written."""
-        content = json.loads(stored.value)
-        content["results"] = content.pop("told", [])
-        return cls(**(content | {"watched": [FailurePoint(**watched) for watched in content["watched"]]}))
-
-    def to_json(self) -> bytes:
-        """Returns the stored form. Empty fields that older releases do not know are left out."""
-        optional = (
-            "ended_since_ms",
-            "runs",
-            "plan",
-            "parts",
-            "step",
-            "variables",
-            "principal",
-            "pending",
-            "is_ended_early",
-        )
-        content = {name: value for name, value in self.as_dict().items() if name not in optional or value}
-        return json.dumps(content, sort_keys=True).encode()
-
-    def as_dict(self) -> dict[str, Any]:
-        """Returns the fields by their names in JSON, which stored repairs and clients use."""
-        fields = asdict(self)
-        fields["told"] = fields.pop("results")
-        return fields
-
-    def search_request(self) -> SearchWfRunRequest:
-        """Returns the search that finds the runs."""
-        request = ParseDict(self.search, SearchWfRunRequest())
-        request.wf_spec_name = self.wf_spec
-        status = STATUS_BY_ACTION[self.does]
-        if status is not None:
-            request.status = status
-        if not request.HasField("latest_start") or request.latest_start.ToMilliseconds() > self.created_ms:
-            # Runs that started after the repair was created are not part of it.
-            request.latest_start.FromMilliseconds(self.created_ms)
-        return request
-
-    def statuses(self) -> tuple[LHStatus, ...]:
-        """Returns the statuses of the runs that the repair examines."""
-        if self.runs and STATUS_BY_ACTION[self.does] is None:
-            return CANCELLABLE if self.does == CANCEL else ENDED
-        return self.search_request().status, *FURTHER_STATUSES.get(self.does, ())
-
-    def record_result(self, run: str, result: str, text: str = "") -> None:
-        """Records the result of a run: `good`, `same`, `other`, `refused`, or `pending`, which is a kind of `good`."""
-        entry: dict[str, Any] = {"run": run, "result": result, "text": _shorten(text)}
-        setattr(self, result, getattr(self, result) + 1)
-        if result == "pending":
-            entry |= {"result": "good", "is_pending": True}
-            self.good += 1
-        other_results = [earlier for earlier in self.results if earlier["run"] != run]
-        self.results = [*other_results, entry]
-
-    def take_earlier_results(self) -> list[dict[str, Any]]:
-        """Removes all but the latest results if there are too many; returns them, for an entry of their own."""
-        if len(self.results) <= RESULTS_MAX:
-            return []
-        earlier, self.results = self.results[:-LATEST_RESULTS], self.results[-LATEST_RESULTS:]
-        self.parts += 1
-        return earlier
-
-    def update_state(self, result: str) -> None:
-        """Updates the state of the repair after the result of a run."""
-        if result == "refused" and self.does == MIGRATE:
-            # The run is unchanged, and the next one may be at another step.
-            return
-        if self.state == TRIAL:
-            self.state = AWAITING_DECISION if result in ("good", "pending") else STOPPED
-            if result == "good" and self.same + self.other + self.refused and self.can_restart():
-                # The cause has been fixed, so the runs that failed before get another attempt.
-                self.restart()
-        elif self.state == ACTIVE and result == "same":
-            self.state = STOPPED
-
-    def can_restart(self) -> bool:
-        """Returns whether treated runs no longer match the filter. Those of `rerun` and `migrate` may still do."""
-        return self.does not in (RERUN, MIGRATE)
-
-    def restart(self) -> None:
-        """Starts again with the first run."""
-        self.same = self.other = self.refused = self.last_ms = 0
-        self.last_id = ""
-
-    def matching_failure(self, wf_run: WfRun, nodes: list[NodeRun]) -> FailurePoint | None:
-        """Returns where the run failed or is now, if the repair applies to it; else None."""
-        if self.runs and wf_run.status not in self.statuses():
-            return None
-        if self.does in (STOP, RESUME) and wf_run.status == RUNNING and _is_stopped(wf_run) != (self.does == RESUME):
-            return None
-        if self.ended_since_ms and wf_run.end_time.ToMilliseconds() < self.ended_since_ms:
-            return None
-        failure = failure_of(wf_run, nodes)
-        if failure is None:
-            is_eligible = self.does != RESCUE and not self.failure and not self.cause
-            has_node = not self.node or any(self._is_node(node.node_name) for node in nodes)
-            return FailurePoint(run_name(wf_run.id), 0, "", "") if is_eligible and has_node else None
-        has_failure = self.failure in ("", failure.failure) and (not self.cause or has_cause(failure.text, self.cause))
-        return failure if has_failure and (not self.node or self._is_node(failure.node)) else None
-
-    def _is_node(self, node: str) -> bool:
-        return self.node in (node, node_title(node))
 
 
 @dataclass(frozen=True, slots=True)
@@ -306,7 +137,7 @@ class RepairRunner:
                 new_id = new_run_id(self._services.keys, index.tenant, repair.id, before.run)
                 result = result_of_rerun(before, repair.step, new_id, self._row(index, run_id_of(new_id)))
             else:
-                result = _result_of(repair, before, self._row(index, run_id_of(before.run)))
+                result = result_of(repair, before, self._row(index, run_id_of(before.run)))
             if result is None:
                 repair.watched.append(before)
             else:
@@ -358,7 +189,8 @@ class RepairRunner:
         last = Position(repair.last_ms, repair.last_id.encode())
         for position, failure, row in self._search(index, repair, last):
             if position != last:
-                is_covered = failure is not None and repair.does == RERUN and self._is_covered(index, repair, position)
+                is_rerun = failure is not None and repair.does == RERUN
+                is_covered = is_rerun and self._is_covered(index, repair, position)
                 yield position, None if is_covered else failure, row
 
     def _search(
@@ -386,19 +218,30 @@ class RepairRunner:
             yield position, None if row is None else repair.matching_failure(*row), row
 
     def _is_covered(self, index: RunIndex, repair: RepairJob, position: Position) -> bool:
-        """Returns whether a run is a rerun, and the repair selects its original or an earlier rerun of that."""
+        """Returns whether another run stands for this one, so that it is not run again.
+
+        That is its original or an earlier rerun of that, if the repair selects it. For a run that has failed, it is
+        also any of its relatives that has started later and has not failed.
+        """
 
         def links(run: str) -> tuple[str | None, list[str]]:
             record = index.find_run_record(run_id_of(run))
             return (None, []) if record is None else self._services.keys.rerun_links(record)
 
-        for run in relatives_of(position.id.decode(), links):
+        name = position.id.decode()
+        selects_failed = repair.search_request().status in (ERROR, EXCEPTION)
+        own_rerun = new_run_id(self._services.keys, index.tenant, repair.id, name)
+        for run in relatives_of(name, links):
             row = self._row(index, run_id_of(run))
-            earlier = position if row is None else Position(row[0].start_time.ToMilliseconds(), run.encode())
-            if earlier < position:
-                found = next(self._search(index, repair, earlier), None)
-                if found is not None and found[0] == earlier and found[1] is not None:
+            if row is None or run == own_rerun:
+                continue
+            other = Position(row[0].start_time.ToMilliseconds(), run.encode())
+            if other < position:
+                found = next(self._search(index, repair, other), None)
+                if found is not None and found[0] == other and found[1] is not None:
                     return True
+            elif selects_failed and row[0].status not in (ERROR, EXCEPTION):
+                return True
         return False
 
     def _named_candidates(
@@ -506,48 +349,7 @@ def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: Run
     """Adds why a run cannot move, or what it omits. Without a route, the machine names what has been deleted."""
     if refusal := refusal_of(row[0]) or (route and route.dead_end(row)):
         return replace(action, refusal=refusal)
-    return replace(action, omitted=_shorten(", ".join(route.omitted_steps(row)))) if route else action
-
-
-def _result_of(repair: RepairJob, before: FailurePoint, row: RunWithNodes | None) -> tuple[str, str] | None:
-    """Returns the result with the run's present state; None while the result is open."""
-    if row is not None and row[0].start_time.ToMilliseconds() > repair.created_ms:
-        # The run was deleted, and a new one has its id.
-        row = None
-    if repair.does == DELETE:
-        return ("good", "deleted") if row is None else None
-    if row is None:
-        return "other", "deleted"
-    wf_run, nodes = row
-    status = LHStatus.Name(wf_run.status)
-    if repair.does == CANCEL:
-        return ("good", "cancelled") if wf_run.status == EXCEPTION else None
-    if repair.does == MIGRATE and wf_run.status not in (ERROR, EXCEPTION):
-        old = repair.search_request()
-        id = WfSpecId(name=repair.wf_spec, major_version=old.wf_spec_major_version, revision=old.wf_spec_revision)
-        return result_of_migration(row, id, before.text)
-    if repair.does == STOP and wf_run.status in (STARTING, RUNNING) and _is_stopped(wf_run):
-        return "good", "HALTING"
-    if repair.does != RESCUE and wf_run.status == STATUS_BY_ACTION[repair.does]:
-        return "same", status
-    if repair.does == STOP:
-        return {HALTED: "good", STARTING: "same"}.get(wf_run.status, "other"), status
-    if wf_run.status in (ERROR, EXCEPTION):
-        now = failure_of(wf_run, nodes)
-        text = status if now is None else now.describe
-        return "same" if now is not None and now.cause == before.cause else "other", text
-    if wf_run.status == COMPLETED or repair.does == RESUME:
-        return "good", status
-    is_unchanged = any(node.node_name == before.node and node.id.thread_run_number == before.thread for node in nodes)
-    return None if is_unchanged else ("good", status)
-
-
-def _is_stopped(wf_run: WfRun) -> bool:
-    return any(is_stopped(thread) for thread in wf_run.thread_runs[:1])
-
-
-def _shorten(text: str) -> str:
-    return text if len(text) <= TEXT_LENGTH_MAX else f"{text[: TEXT_LENGTH_MAX - 1]}…"
+    return replace(action, omitted=shorten(", ".join(route.omitted_steps(row)))) if route else action
 
 
 def _root(id: WfRunId) -> str:

@@ -31,7 +31,7 @@ def new_run_id(keys: KeyLayout, tenant: str, repair: str, run: str) -> str:
 
 
 def relatives_of(run: str, links: Callable[[str], tuple[str | None, list[str]]]) -> Iterator[str]:
-    """Yields the other runs that go back to the same original as a rerun, the original first; none for an original.
+    """Yields the other runs that go back to the same original, the original first.
 
     `links` returns the origin and the reruns of a run.
     """
@@ -40,13 +40,13 @@ def relatives_of(run: str, links: Callable[[str], tuple[str | None, list[str]]])
     while (origin := links(root)[0]) is not None and origin not in seen:
         root = origin
         seen.add(root)
-    pending, seen = deque([root] if root != run else []), {root}
+    pending, seen = deque([root]), {root}
     while pending:
         if (relative := pending.popleft()) != run:
             yield relative
-            reruns = [it for it in links(relative)[1] if it not in seen]
-            seen.update(reruns)
-            pending += reruns
+        reruns = [it for it in links(relative)[1] if it not in seen]
+        seen.update(reruns)
+        pending += reruns
 
 
 def rerun_command(id: WfRunId, new_id: str, step: str, variables: dict[str, Any], principal: str) -> RerunWfRun:

@@ -24,7 +24,7 @@ from littlehorse.model import DeleteWfRunRequest, LHStatus, SearchWfRunRequest, 
 from littlehorse.run_ids import is_run_name
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
-from littlehorse.server.jobs.repairs import (
+from littlehorse.server.jobs.repair_job import (
     ACTIVE,
     CANCEL,
     CANCELLABLE,

@@ -10,7 +10,7 @@ from urllib.parse import unquote_plus
 
 from littlehorse.admin.admin_pb2 import SavedView
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
-from littlehorse.server.jobs.repairs import DONE
+from littlehorse.server.jobs.repair_job import DONE
 from littlehorse.server.rpc.runs.erasure.matching import MASK, Subject
 from littlehorse.server.services import Services
 
