@@ -103,15 +103,15 @@ class OAuthCredentialsProvider(grpc.AuthMetadataPlugin):
         from authlib.common.errors import AuthlibBaseError
         from authlib.integrations.requests_client import OAuth2Session
 
-        # RFC 6749, 2.3.1: both are form-encoded before they are used as user name and password.
-        session = OAuth2Session(
-            client_id=quote_plus(self.client_id or ""), client_secret=quote_plus(self.client_secret or "")
-        )
+        # RFC 6749, 2.3.1: both are form-encoded before they are used as user name and password. They bypass Authlib,
+        # of which only some versions do that.
+        credentials = quote_plus(self.client_id or ""), quote_plus(self.client_secret or "")
         endpoint = f"{self.token_endpoint_url}, which LHC_OAUTH_ACCESS_TOKEN_URL names,"
         try:
             response = dict(
-                session.fetch_token(
+                OAuth2Session().fetch_token(
                     self.token_endpoint_url,
+                    auth=credentials,
                     grant_type="client_credentials",
                     timeout=TOKEN_REQUEST_TIMEOUT_SECONDS,
                     proxies=request_proxies(self.token_endpoint_url or ""),

@@ -1,6 +1,7 @@
 """Access tokens, and retries that an overloaded server requests (spec 09 section 4)."""
 
 import asyncio
+import base64
 import json
 import threading
 import time
@@ -78,6 +79,14 @@ def test_tokens_expire_in_the_repeated_hour() -> None:
         assert str(provider.access_token()) == "t1"
 
 
+@pytest.mark.usefixtures("insecure_transport")
+def test_credentials_are_form_encoded_once() -> None:
+    """RFC 6749, 2.3.1. Authlib encodes them itself from version 1.10 on, and did not before."""
+    with TokenEndpoint(expires_in=3600).serving() as endpoint:
+        OAuthCredentialsProvider("my:id", "a+b %c/ä", endpoint.url).access_token()
+    assert endpoint.authorizations == [f"Basic {base64.b64encode(b'my%3Aid:a%2Bb+%25c%2F%C3%A4').decode()}"]
+
+
 @pytest.mark.parametrize(
     ("arguments", "key"),
     [
@@ -97,11 +106,13 @@ class TokenEndpoint:
 
     def __init__(self, expires_in: int) -> None:
         self.requests: list[str] = []
+        self.authorizations: list[str] = []
         endpoint = self
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
                 endpoint.requests.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
+                endpoint.authorizations.append(self.headers["Authorization"])
                 answer = {
                     "access_token": f"t{len(endpoint.requests)}",
                     "expires_in": expires_in,
