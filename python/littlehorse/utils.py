@@ -128,7 +128,9 @@ def _require_instant(value: datetime) -> None:
 
     Python interprets it as local time, published clients as UTC.
     """
-    if value.utcoffset() is None and datetime.min.year < value.year and value.astimezone().utcoffset():
+    # Python cannot convert the first and the last days to local time, and they are no real moments.
+    is_real = datetime.min.year < value.year < datetime.max.year
+    if value.utcoffset() is None and is_real and value.astimezone().utcoffset():
         raise SerdeException(
             f"{value} has no time zone, so it could be local time or UTC: write datetime.now(UTC), "
             "datetime(..., tzinfo=UTC) or value.astimezone()"
