@@ -10,7 +10,6 @@ import contextlib
 import errno
 import itertools
 import math
-import os
 import shutil
 import time
 from collections.abc import Callable, Iterator
@@ -36,6 +35,7 @@ from rocksdict import (
 )
 
 from littlehorse.shard.close_guard import CloseGuard
+from littlehorse.shard.durable import sync_file
 
 # A bloom filter of this size has about one per cent false positives.
 BLOOM_BITS_PER_KEY = 10
@@ -202,7 +202,7 @@ class TableBatch:
         # This fsync releases the GIL; that of rocksdict would hold it.
         try:
             with self.path.open("rb") as file:
-                os.fsync(file.fileno())
+                sync_file(file.fileno())
             self._writer.finish()
         except Exception as error:
             self._raise(error)

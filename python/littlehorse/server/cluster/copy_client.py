@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -16,8 +15,9 @@ from google.protobuf.message import Message
 from littlehorse.admin.admin_pb2 import CopyForMemberRequest, CopyForMemberResponse, PieceOfCopyRequest
 from littlehorse.admin.client import AdminClient
 from littlehorse.config import GRPC_RESOURCE_EXHAUSTED_RETRY, LHConfig
-from littlehorse.server.data_files.data_copy import FREE_SPACE_MIN_BYTES, sync
+from littlehorse.server.data_files.data_copy import FREE_SPACE_MIN_BYTES
 from littlehorse.server.errors import StartError
+from littlehorse.shard.durable import sync, sync_file
 
 RESPONSE_TIMEOUT = 120.0
 """Copying a long log takes some seconds, and a new server first has to become a member of every group."""
@@ -132,4 +132,4 @@ def _fetch_file(
             if not chunk:
                 raise StartError(f"{source.address} sent less of {name} than it announced: fetch it again.")
             file.write(chunk)
-        os.fsync(file.fileno())
+        sync_file(file.fileno())

@@ -3,10 +3,10 @@ member. Until the members answered, it would accept calls in vain."""
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 from littlehorse.server.errors import StartError
+from littlehorse.shard.durable import sync_file
 
 FILE = "EXPELLED"
 """File in the data directory with the reason."""
@@ -17,7 +17,7 @@ def record_expulsion(data_dir: Path, reason: str) -> None:
     with (data_dir / FILE).open("w") as file:
         file.write(reason + "\n")
         file.flush()
-        os.fsync(file.fileno())
+        sync_file(file.fileno())
 
 
 def require_no_expulsion(data_dir: Path) -> None:

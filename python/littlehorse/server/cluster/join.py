@@ -13,10 +13,10 @@ from pathlib import Path
 from littlehorse.admin.admin_pb2 import CopyForMemberRequest, JoinRequest, JoinResponse, RemoveServerRequest
 from littlehorse.server import engine
 from littlehorse.server.cluster.copy_client import CopySource, fetch
-from littlehorse.server.data_files.data_copy import sync
 from littlehorse.server.data_files.data_dir import JOINING
 from littlehorse.server.data_files.file_permissions import LOST_AND_FOUND
 from littlehorse.server.errors import StartError
+from littlehorse.shard.durable import sync
 
 logger = logging.getLogger(__name__)
 

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import os
 import socket
 from dataclasses import dataclass
 from pathlib import Path
 
 from littlehorse.loopback import is_loopback
-from littlehorse.server.data_files.data_copy import sync
 from littlehorse.server.errors import StartError
 from littlehorse.server.internal.engine_settings_pb2 import EngineSettings
 from littlehorse.server.settings.config import ServerConfig
+from littlehorse.shard.durable import sync, sync_file
 
 WILDCARDS = ("0.0.0.0", "[::]")
 
@@ -65,7 +64,7 @@ class PeerListenConfig:
             with unfinished.open("w") as file:
                 file.write(address + "\n")
                 file.flush()
-                os.fsync(file.fileno())
+                sync_file(file.fileno())
             unfinished.rename(self.file)
             sync(self.file.parent)
 

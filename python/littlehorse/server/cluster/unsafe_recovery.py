@@ -13,9 +13,10 @@ from pathlib import Path
 from littlehorse.server import engine
 from littlehorse.server.cluster.groups import shard_name
 from littlehorse.server.data_files import atomic_replace
-from littlehorse.server.data_files.data_copy import open_stores, set_owner_like, sync
+from littlehorse.server.data_files.data_copy import open_stores, set_owner_like
 from littlehorse.server.data_files.data_dir import DataDir
 from littlehorse.server.errors import CopyError
+from littlehorse.shard.durable import sync
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,12 +16,11 @@ from __future__ import annotations
 import contextlib
 import glob
 import json
-import os
 from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
-from littlehorse.server.data_files.data_copy import sync
+from littlehorse.shard.durable import sync, sync_file
 
 MANIFEST = "archive.json"
 
@@ -99,7 +98,7 @@ class ArchivePart:
         with unfinished.open("w", encoding="utf-8") as file:
             json.dump(asdict(self.manifest), file)
             file.flush()
-            os.fsync(file.fileno())
+            sync_file(file.fileno())
         unfinished.rename(self.path / MANIFEST)
         sync(self.path)
 

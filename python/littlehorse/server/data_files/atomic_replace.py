@@ -14,7 +14,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from littlehorse.server.data_files.data_copy import sync
+from littlehorse.shard.durable import sync
 
 UNFINISHED = "next.unfinished"
 READY = "next"

@@ -19,6 +19,7 @@ from littlehorse.server.data_files.data_dir import RESTORING, DataDir
 from littlehorse.server.data_files.doctor import examine, problems
 from littlehorse.server.data_files.file_permissions import LOST_AND_FOUND, ROOT, hide_directory, private_files
 from littlehorse.server.errors import CopyError
+from littlehorse.shard.durable import sync, sync_file
 from littlehorse.shard.store import Store, StoreMemory
 
 logger = logging.getLogger(__name__)
@@ -169,7 +170,7 @@ def _copy_file(source: Path, target: Path, check_cancelled: Callable[[], None]) 
     with source.open("rb") as original, target.open("xb", buffering=0) as copy:
         while chunk := original.read(CHUNK_BYTES):
             copy.write(chunk)
-            os.fsync(copy.fileno())
+            sync_file(copy.fileno())
             check_cancelled()
 
 
@@ -261,15 +262,6 @@ def size_of(directory: Path) -> int:
             with suppress(FileNotFoundError):
                 size += Path(folder, name).stat().st_size
     return size
-
-
-def sync(directory: Path) -> None:
-    """Makes changes of names in a directory durable."""
-    number = os.open(directory, os.O_RDONLY)
-    try:
-        os.fsync(number)
-    finally:
-        os.close(number)
 
 
 @contextmanager

@@ -32,11 +32,12 @@ from littlehorse.server.data_files.archive_files import (
     parts_of,
     segment_name,
 )
-from littlehorse.server.data_files.data_copy import CHUNK_BYTES, describe_error, size_of, sync
+from littlehorse.server.data_files.data_copy import CHUNK_BYTES, describe_error, size_of
 from littlehorse.server.data_files.data_dir import DataDir
 from littlehorse.server.engine import Identity
 from littlehorse.server.errors import CopyError, RpcError
 from littlehorse.server.monitoring.metric_samples import MetricSamples, Sample
+from littlehorse.shard.durable import sync, sync_file
 
 logger = logging.getLogger(__name__)
 
@@ -361,8 +362,8 @@ def _copy_bytes(source: Path, target: Path, start: int, end: int | None) -> None
             else:
                 if copy.write(chunk) != len(chunk):
                     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(target))
-                os.fdatasync(copy.fileno())
+                sync_file(copy.fileno(), is_data_only=True)
             start += len(chunk)
         if os.fstat(copy.fileno()).st_size != end:
             copy.truncate(end)
-            os.fdatasync(copy.fileno())
+            sync_file(copy.fileno(), is_data_only=True)

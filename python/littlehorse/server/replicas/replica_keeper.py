@@ -11,7 +11,6 @@ A start ignores a store beside which the file `.remote` exists.
 from __future__ import annotations
 
 import logging
-import os
 import random
 import shutil
 import threading
@@ -26,7 +25,7 @@ from typing import Protocol
 import zstandard
 
 from littlehorse.server.cluster.groups import GroupEngine, GroupStatus, parse_groups
-from littlehorse.server.data_files.data_copy import FREE_SPACE_MIN_BYTES, sync
+from littlehorse.server.data_files.data_copy import FREE_SPACE_MIN_BYTES
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.server_calls_pb2 import (
     FinishReplicaRequest,
@@ -43,6 +42,7 @@ from littlehorse.server.replicas.placement import PlannedReplicas
 from littlehorse.server.replicas.server_calls import CallingEngine, call
 from littlehorse.server.replicas.shard_stores import ShardStores
 from littlehorse.server.settings.setting import SHARDS_MAX
+from littlehorse.shard.durable import sync, sync_file
 
 logger = logging.getLogger(__name__)
 
@@ -339,4 +339,4 @@ class ReplicaKeeper:
                 file.write(chunk)
                 progress.copied_bytes += len(chunk)
                 self._stopping.wait(began + len(chunk) / COPY_BYTES_PER_SECOND - time.monotonic())
-            os.fsync(file.fileno())
+            sync_file(file.fileno())

@@ -5,10 +5,10 @@ from __future__ import annotations
 import logging
 
 from littlehorse.server import engine
-from littlehorse.server.data_files.data_copy import sync
 from littlehorse.server.internal.record_pb2 import AppliedRecord, SlotTable
 from littlehorse.server.replicas.shard_stores import ShardStores
 from littlehorse.server.slots.stored_state import conf_state, load_applied, write_applied
+from littlehorse.shard.durable import sync
 
 logger = logging.getLogger(__name__)
 
