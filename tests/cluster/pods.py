@@ -19,7 +19,7 @@ import yaml
 from tests.security.certificates import Authority
 from tests.wire.driver import DEADLINE_SECONDS, LH, ROOT, eventually
 
-SERVICE = ROOT / "tools" / "service"
+SERVICE = ROOT / "deploy"
 SERVERS_DOMAIN = "littlehorse-servers"
 PROBE = "import sys, urllib.request; urllib.request.urlopen(sys.argv[1], timeout=5)"
 

@@ -1,4 +1,4 @@
-"""Tests that the files in `tools/service` protect servers that other machines can reach."""
+"""Tests that the files in `deploy` protect servers that other machines can reach."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from tests.wire.driver import ROOT
 
-SERVICE = ROOT / "tools" / "service"
+SERVICE = ROOT / "deploy"
 FILES = ["littlehorse.service", "compose.yaml", "compose-three.yaml", "kubernetes.yaml", "kubernetes-three.yaml"]
 
 

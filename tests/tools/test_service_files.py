@@ -37,7 +37,7 @@ SAMPLES = {
 @pytest.fixture
 def folder(repository: Path) -> Path:
     """The folder of the service files."""
-    return repository / "tools" / "service"
+    return repository / "deploy"
 
 
 def serves(variables: dict[str, str]) -> set[int]:
@@ -173,7 +173,7 @@ def test_every_metric_of_the_grafana_dashboard_exists(folder: Path) -> None:
 def test_variables_in_all_files_are_settings(folder: Path) -> None:
     """Including comments."""
     known = {name for setting in SETTINGS for name in (setting.variable, *setting.existing)}
-    for path in folder.iterdir():
+    for path in filter(Path.is_file, folder.rglob("*")):
         assert set(re.findall(r"\bLHS_[A-Z_]+\b", path.read_text())) <= known, path.name
 
 
@@ -222,11 +222,11 @@ def test_the_manifest_is_the_chart_with_its_default_values(repository: Path) -> 
     assert spec.loader is not None
     chart = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(chart)
-    assert (repository / "tools/service/kubernetes-three.yaml").read_text() == chart.render()
-    values = yaml.safe_load((repository / "tools/helm/values.yaml").read_text())
-    template = (repository / "tools/helm/templates/servers.yaml").read_text()
+    assert (repository / "deploy/kubernetes-three.yaml").read_text() == chart.render()
+    values = yaml.safe_load((repository / "deploy/helm/values.yaml").read_text())
+    template = (repository / "deploy/helm/templates/servers.yaml").read_text()
     assert set(re.findall(r"\{\{ \.Values\.(\w+) \}\}", template)) == values.keys()
-    schema = json.loads((repository / "tools/helm/values.schema.json").read_text())
+    schema = json.loads((repository / "deploy/helm/values.schema.json").read_text())
     assert schema["properties"].keys() - {"global"} == values.keys()
     assert template.count("{{") == len(re.findall(r"\{\{ \.Values\.\w+ \}\}", template))
 
@@ -239,7 +239,7 @@ def helm(repository: Path) -> Callable[..., str]:
         pytest.skip("helm is not here: go install helm.sh/helm/v4/cmd/helm@v4.3.2")
 
     def run(command: str, *words: str) -> str:
-        done = subprocess.run([program, command, *words, repository / "tools/helm"], capture_output=True, text=True)
+        done = subprocess.run([program, command, *words, repository / "deploy/helm"], capture_output=True, text=True)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
@@ -249,7 +249,7 @@ def helm(repository: Path) -> Callable[..., str]:
 def test_helm_renders_the_manifest(repository: Path, helm: Callable[..., str]) -> None:
     """`tools/render_chart.py` and Helm agree, and other values arrive where they belong."""
     assert "[WARNING]" not in helm("lint", "--strict")
-    manifest = yaml.safe_load_all((repository / "tools/service/kubernetes-three.yaml").read_text())
+    manifest = yaml.safe_load_all((repository / "deploy/kubernetes-three.yaml").read_text())
     by_name = {(it["kind"], it["metadata"]["name"]): it for it in manifest}
     rendered = {(it["kind"], it["metadata"]["name"]): it for it in yaml.safe_load_all(helm("template", "any-release"))}
     assert rendered == by_name

@@ -1,4 +1,4 @@
-# Three servers on this machine, of which one may fail: docker compose -f tools/service/compose-three.yaml up --detach
+# Three servers on this machine, of which one may fail: docker compose -f deploy/compose-three.yaml up --detach
 # Clients may use any of them, at ports 2023 to 2025. On three machines: docs/operating/cluster.md.
 x-server: &server
   image: littlehorse-engine
@@ -15,8 +15,8 @@ services:
     <<: *server
     # Builds the image for all three.
     build:
-      context: ../..
-      dockerfile: tools/service/Containerfile
+      context: ..
+      dockerfile: deploy/Containerfile
     environment:
       LHS_LISTEN: 127.0.0.1:2023
       LHS_REQUIRE_AUTHENTICATION: "on"

@@ -1,4 +1,4 @@
-# One server in a cluster: kubectl apply -f tools/service/kubernetes.yaml
+# One server in a cluster: kubectl apply -f deploy/kubernetes.yaml
 # First: kubectl create secret generic littlehorse-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
 # tls.crt must be valid for the name littlehorse. Clients need a certificate of that authority (LHC_API_PROTOCOL=TLS,
 # LHC_CA_CERT, LHC_CLIENT_CERT, LHC_CLIENT_KEY). All of them have all permissions until you restrict them: see SECURITY.md.

@@ -1,10 +1,10 @@
-# One server on this machine: docker compose -f tools/service/compose.yaml up --detach
+# One server on this machine: docker compose -f deploy/compose.yaml up --detach
 services:
   littlehorse:
     image: littlehorse-engine
     build:
-      context: ../..
-      dockerfile: tools/service/Containerfile
+      context: ..
+      dockerfile: deploy/Containerfile
     # With the host's network the dashboard is at http://127.0.0.1:8080/, and nothing is reachable from outside.
     network_mode: host
     environment:
@@ -13,7 +13,7 @@ services:
       LHS_REQUIRE_AUTHENTICATION: "on"
     volumes:
       - data:/data/lh
-      # docker compose -f tools/service/compose.yaml exec littlehorse lh backup /backups/NAME
+      # docker compose -f deploy/compose.yaml exec littlehorse lh backup /backups/NAME
       - backups:/backups
     # Also after a restart of the machine.
     restart: unless-stopped

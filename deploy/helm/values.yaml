@@ -1,8 +1,8 @@
-# Settings of `helm install NAME tools/helm`. docs/operating/kubernetes.md describes the installation.
+# Settings of `helm install NAME deploy/helm`. docs/operating/kubernetes.md describes the installation.
 
 # Prefix of all objects, and name of the service for clients.
 name: littlehorse
-# Built from tools/service/Containerfile.
+# Built from deploy/Containerfile.
 image: littlehorse-engine
 # At least 3, because a new cluster waits for its first three servers. An odd number: a fourth server
 # tolerates no further failure.

@@ -1,11 +1,11 @@
-# Three servers, of which one may fail: kubectl apply -f tools/service/kubernetes-three.yaml
+# Three servers, of which one may fail: kubectl apply -f deploy/kubernetes-three.yaml
 # First: kubectl create secret generic littlehorse-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
 # tls.crt must be valid for littlehorse, littlehorse-0.littlehorse-servers, littlehorse-1.littlehorse-servers and
 # littlehorse-2.littlehorse-servers, for servers and for clients: docs/operating/kubernetes.md has an example. The
 # servers also use it as clients when they join, so the principal of its common name must stay an admin.
 # Clients need a certificate of that authority (LHC_API_PROTOCOL=TLS, LHC_CA_CERT, LHC_CLIENT_CERT, LHC_CLIENT_KEY).
 # All of them have all permissions until you restrict them: see SECURITY.md.
-# Generated from tools/helm by tools/render_chart.py.
+# Generated from deploy/helm by tools/render_chart.py.
 apiVersion: v1
 kind: Service
 metadata:
