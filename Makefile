@@ -41,8 +41,9 @@ TARGET ?= machine
 SECONDS ?= 60
 
 help: ## list these targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^##@ / { printf "\n%s:\n", substr($$0, 5) } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
+##@ Build and run
 build: $(STAMPS)/$(EXTENSION) ## build everything, quickly; leaves .venv/bin/lh
 
 release: $(STAMPS)/release ## build everything fully optimised, for real loads and measurements
@@ -58,6 +59,7 @@ wheel: $(PROFILE) ## build a wheel in dist/, optimised by a profile
 run: build ## run the quickstart process on its own server, step by step
 	@$(PY) examples/quickstart/run.py
 
+##@ Check
 test: ## run all tests (machine, server, SDK, the published client) and show how long each part took
 	@MAKE="$(MAKE)" tools/parts.sh ready 'test-rust&' $(ALSO) test-python test-wire
 
@@ -77,6 +79,7 @@ fix: build ## format code and fix simple problems automatically
 	cargo fmt --all
 	$(PY) tests/tidy/rules.py --write
 
+##@ Measure
 # `make build` builds another revision in a worktree of its own.
 bench: export EXTENSION = release
 bench: release $(STAMPS)/load $(WIRE)/stamp ## measure all quick cases (BENCH_ARGS="--only chain10", COMPARE=REV)
@@ -88,6 +91,10 @@ bench-suites: release $(STAMPS)/load ## pytest-benchmark suites: latency of sing
 load: release $(STAMPS)/load ## put a steady load on a new server (LOAD_ARGS="--seconds 30")
 	$(PY) -m bench.steady $(LOAD_ARGS)
 
+load-web: release $(LOCUST)/stamp ## Locust with its web page, on a new server (LOCUST_ARGS="--profile steady")
+	$(LOCUST)/bin/python -m loadtest $(LOCUST_ARGS)
+
+##@ Inject faults into real servers
 kill-walk: build ## inject a fault into every disk call, with strace (WALK_ARGS="--surface log --step 5")
 	$(PY) -m tests.faults.walk $(WALK_ARGS)
 
@@ -112,9 +119,7 @@ growth-soak: build ## split shards, move replicas, kill, add and remove servers 
 backups: build ## back up a server under load, restore and start each backup (BACKUP_ARGS="--backups 100")
 	$(PY) -m tests.faults.backups $(BACKUP_ARGS)
 
-load-web: release $(LOCUST)/stamp ## Locust with its web page, on a new server (LOCUST_ARGS="--profile steady")
-	$(LOCUST)/bin/python -m loadtest $(LOCUST_ARGS)
-
+##@ Search for bugs with generated inputs
 fuzz: $(STAMPS)/requirements ## search for inputs that break a property (TARGET=machine SECONDS=60); needs cargo-fuzz
 	@cargo fuzz --version >/dev/null 2>&1 || { echo "cargo-fuzz is missing: cargo install --locked cargo-fuzz"; exit 1; }
 	@mkdir -p rust/fuzz/corpus/$(TARGET)
@@ -136,6 +141,7 @@ control-seeds: $(STAMPS)/requirements ## apply random operations to random runs,
 	@CONTROL_SEED=$(SEED) CONTROL_FIRST=$(FIRST) CONTROL_SEEDS=$(or $(SEEDS),10000) \
 		cargo test --locked --profile sim --quiet -p lh_machine --test machine control:: -- --nocapture
 
+##@ Other
 status: build ## print which RPCs of the contract are built, from the route table
 	@$(PY) tools/status.py
 

@@ -24,9 +24,11 @@ TARGETS = {
 
 
 def test_help_names_every_target(repository: Path) -> None:
-    """`make` alone lists the targets, one line each, and builds nothing."""
+    """`make` alone lists the targets in groups, one line each, and builds nothing."""
     done = subprocess.run(["make", "--no-print-directory"], cwd=repository, capture_output=True, text=True, check=True)
-    rows = [line.split(maxsplit=2) for line in done.stdout.splitlines()]
+    lines = [line for line in done.stdout.splitlines() if line]
+    assert [line for line in lines if not line.startswith(" ")][:2] == ["Build and run:", "Check:"]
+    rows = [line.split(maxsplit=2) for line in lines if line.startswith(" ")]
     assert {name for _, name, _ in rows} >= TARGETS
     assert all(made == "make" and explained for made, _, explained in rows)
 
