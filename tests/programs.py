@@ -2,7 +2,7 @@
 
 import subprocess
 
-from tests.wire.driver import ROOT
+from tests.support.driver import ROOT
 
 
 def build(program: str) -> None:

@@ -33,7 +33,7 @@ from littlehorse.model import (
 )
 from littlehorse.workflow import WorkflowThread
 from tests.security.test_every_rpc import WATCH_RPCS
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 TYPED, STRUCT = "/lhadmin.Admin/", "/littlehorse.admin.Admin/"
 

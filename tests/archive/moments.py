@@ -19,7 +19,7 @@ from tests.faults.backups import all_runs, run_lh
 from tests.faults.load_client import LoadClient
 from tests.faults.test_kill import STEPS, deploy
 from tests.faults.tracing import SMALL_SEGMENTS
-from tests.wire.driver import ServerProcess, eventually
+from tests.support.driver import ServerProcess, eventually
 
 RUNS_IN_FLIGHT = 20
 POLLERS = 4

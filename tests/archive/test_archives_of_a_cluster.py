@@ -14,7 +14,7 @@ from littlehorse.server.data_files.archive_files import ArchivePart, parts_of
 from littlehorse.server.errors import CopyError
 from tests.cluster.servers import JOIN_SECONDS, cluster
 from tests.faults.soak import specs
-from tests.wire.driver import ServerProcess, eventually
+from tests.support.driver import ServerProcess, eventually
 
 RUNS = 10
 # On a busy machine, each server may be this much behind.

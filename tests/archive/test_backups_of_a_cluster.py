@@ -27,7 +27,7 @@ from littlehorse.workflow import WorkflowThread
 from tests.cluster.links import Links
 from tests.cluster.servers import cluster
 from tests.faults.soak import specs
-from tests.wire.driver import DEADLINE_SECONDS, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
 EVENT = "paid"
 DELAY_SECONDS = 0.4

@@ -12,7 +12,7 @@ from littlehorse.config import LHConfig
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.archive.moments import archived_until
 from tests.faults.backups import lh, run_lh
-from tests.wire.driver import ServerProcess, eventually
+from tests.support.driver import ServerProcess, eventually
 
 
 async def pack(tins: int) -> None:

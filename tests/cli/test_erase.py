@@ -20,7 +20,7 @@ from littlehorse.run_ids import run_name
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
 from tests.cli.conftest import Result
-from tests.wire.driver import Client, EventLoopThread, eventually
+from tests.support.driver import Client, EventLoopThread, eventually
 from tests.wire.queries.test_changes import receiver
 
 Lh = Callable[[str], Result]

@@ -23,7 +23,7 @@ from littlehorse.worker import WorkerContext
 from littlehorse.workflow import WorkflowThread
 from tests.security.readable_data import Call, caller_on, readable_data, rpcs_with
 from tests.server.notifications.receiver import receiver
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 # Random letters: LZ4 cannot shorten their first occurrence in a block of a table. Causes of failures omit digits.
 ANN = "".join(random.Random(1).choices(string.ascii_lowercase[6:], k=32))

@@ -28,7 +28,7 @@ from littlehorse.model import (
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import SpawnedThreads, WorkflowThread
 from tests.cli.conftest import Result
-from tests.wire.driver import Client, EventLoopThread, eventually
+from tests.support.driver import Client, EventLoopThread, eventually
 
 pytest.importorskip("littlehorse._core", reason="the extension is not built")
 

@@ -11,7 +11,7 @@ import pytest
 from littlehorse.model import COMPLETED, ERROR, WfRun
 from littlehorse.workflow import WorkflowThread
 from tests.cli.test_life_of_a_run import Lh, check_refused, done
-from tests.wire.driver import Client, EventLoopThread, eventually
+from tests.support.driver import Client, EventLoopThread, eventually
 
 pytest.importorskip("littlehorse._core", reason="the extension is not built")
 

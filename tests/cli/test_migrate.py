@@ -16,7 +16,7 @@ from littlehorse.config import LHConfig
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.cli.conftest import Result
 from tests.cli.test_many_runs import repair_id
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 pytest.importorskip("littlehorse._core", reason="the extension is not built")
 

@@ -21,7 +21,7 @@ from littlehorse.worker import LEASE_MARGIN_SECONDS, WorkerContext, Workers, att
 from littlehorse.worker.failover import first_response
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.client.loop import with_client
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 SECONDS = 30

@@ -15,7 +15,7 @@ from littlehorse.client import AsyncClient, Client, NotFound, Unreachable
 from littlehorse.proxies import proxy_of
 from littlehorse.testing import Server, until
 from tests.client.workflows import deploy
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 
 def lead_to(address: str, monkeypatch: pytest.MonkeyPatch) -> None:

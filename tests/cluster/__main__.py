@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.cluster.faults import FAULTS
 from tests.cluster.trial import Trial
 from tests.faults.soak.run import Plan
-from tests.wire.driver import ROOT
+from tests.support.driver import ROOT
 
 
 def main() -> int:

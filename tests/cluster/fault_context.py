@@ -13,7 +13,7 @@ from tests.cluster.links import Links
 from tests.cluster.probe import Probe
 from tests.cluster.servers import Cluster
 from tests.faults.soak.history import Recorder
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 
 @dataclass

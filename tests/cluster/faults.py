@@ -18,7 +18,7 @@ from tests.cluster.planned import drain, restart, transfer
 from tests.cluster.servers import JOIN_SECONDS, is_running
 from tests.faults.disks import MIB, fill, mount, unmount
 from tests.faults.tracing import SURFACES, Fault
-from tests.wire.driver import ServerProcess, eventually
+from tests.support.driver import ServerProcess, eventually
 
 # More than a server writes until the test fills its disk.
 ROOM_BYTES = 512 * MIB

@@ -26,7 +26,7 @@ from littlehorse.workflow import WorkflowThread
 from tests.cluster.servers import Cluster, cluster
 from tests.cluster.worker import Named
 from tests.faults.soak.calls import CHANNEL_OPTIONS
-from tests.wire.driver import EventLoopThread, eventually
+from tests.support.driver import EventLoopThread, eventually
 
 STEPS = 50
 # Runs in flight.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from tests.cluster.fault_context import FaultContext
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 TRANSFERS = 10
 

@@ -17,7 +17,7 @@ from typing import Any
 import yaml
 
 from tests.security.certificates import Authority
-from tests.wire.driver import DEADLINE_SECONDS, LH, ROOT, eventually
+from tests.support.driver import DEADLINE_SECONDS, LH, ROOT, eventually
 
 SERVICE = ROOT / "deploy"
 SERVERS_DOMAIN = "littlehorse-servers"

@@ -15,7 +15,7 @@ from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.server.engine import keys
 from littlehorse.server.rpc.identity import DEFAULT_TENANT
 from tests.faults.soak.calls import CHANNEL_OPTIONS
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 CALL_SECONDS = 15.0
 # Interval between two starts at one server, shorter than any interruption that is measured.

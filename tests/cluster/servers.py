@@ -22,7 +22,7 @@ from tests.cluster.links import Links
 from tests.cluster.probe import ALONE
 from tests.faults.soak.operator import free_port
 from tests.faults.tracing import TracedServer
-from tests.wire.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
 
 JOIN_SECONDS = 240.0
 # Time for a status where another server can answer instead: a paused one never does.

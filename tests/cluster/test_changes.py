@@ -15,7 +15,7 @@ from littlehorse.utils import to_variable_value
 from tests.cluster.servers import ALONE, JOIN_SECONDS, Cluster, cluster
 from tests.faults.data_dirs import files_with
 from tests.faults.soak import specs
-from tests.wire.driver import DEADLINE_SECONDS, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
 RUNS = 20
 

@@ -12,7 +12,7 @@ from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.cluster.servers import cluster
 from tests.faults.soak import specs
 from tests.faults.wrong_clock import WrongClock
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 HOUR_S = 3600
 

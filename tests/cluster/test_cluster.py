@@ -24,7 +24,7 @@ from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS
 from tests.faults.soak.run import Plan
 from tests.faults.tracing import missing
-from tests.wire.driver import DEADLINE_SECONDS, ROOT, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, ROOT, ServerProcess, eventually
 
 CHECKER = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug/lh_sim"
 PLAN = Plan(seed=11, kills=4, operations=0, load_processes=1, runs=15, workers=10, shards=1)

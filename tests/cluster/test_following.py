@@ -34,7 +34,7 @@ from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
 from tests.cluster.servers import ALONE, JOIN_SECONDS, cluster
 from tests.faults.soak import specs
-from tests.wire.driver import DEADLINE_SECONDS, eventually
+from tests.support.driver import DEADLINE_SECONDS, eventually
 
 RUN = WfRunId(id="followed")
 

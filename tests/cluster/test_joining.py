@@ -16,7 +16,7 @@ from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.server.cluster import join
 from littlehorse.server.errors import StartError
 from tests.released.copies import archive, stored_formats, unpack
-from tests.wire.driver import DEADLINE_SECONDS, LH, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess
 
 QUIET = ("--dashboard", "off", "--health", "off")
 EXIT_CONFIG = 78

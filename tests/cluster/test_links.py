@@ -8,7 +8,7 @@ import pytest
 
 from littlehorse.server.internal.peers_pb2 import Hello
 from tests.cluster.links import HEADER_BYTES, MAGIC, Links
-from tests.wire.driver import DEADLINE_SECONDS
+from tests.support.driver import DEADLINE_SECONDS
 
 Ends = tuple[socket.socket, socket.socket]
 

@@ -16,7 +16,7 @@ from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.cluster.servers import JOIN_SECONDS, Cluster, fetch_probe, is_running
 from tests.faults.soak.operator import free_port
 from tests.faults.tracing import TracedServer
-from tests.wire.driver import DEADLINE_SECONDS, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
 EXIT_CONFIG = 78
 

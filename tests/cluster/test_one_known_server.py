@@ -27,7 +27,7 @@ from littlehorse.workflow import WorkflowThread
 from tests.cluster.servers import ALONE, Cluster, cluster
 from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS
-from tests.wire.driver import DEADLINE_SECONDS, eventually
+from tests.support.driver import DEADLINE_SECONDS, eventually
 
 SHARDS = 3
 RUNS = 30

@@ -12,7 +12,7 @@ from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.cluster.probe import Probe
 from tests.cluster.servers import Cluster, cluster, wait_expelled
 from tests.faults.soak import specs
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 METADATA = "metadata"
 PROBED = "nothing"

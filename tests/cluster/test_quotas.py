@@ -14,7 +14,7 @@ from google.protobuf.empty_pb2 import Empty
 from littlehorse.model import DeleteWfRunRequest, PutQuotaRequest, PutTenantRequest, TenantId, WfRunId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.cluster.servers import ALONE, Cluster, cluster
-from tests.wire.driver import DEADLINE_SECONDS, eventually
+from tests.support.driver import DEADLINE_SECONDS, eventually
 
 RATE = 20
 # Interval between calls, whatever retry delay the server returns: shorter than the whole quota would permit.

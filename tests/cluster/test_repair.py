@@ -15,7 +15,7 @@ from littlehorse.server.data_files import atomic_replace
 from tests.cluster.servers import Cluster, cluster, is_running
 from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS
-from tests.wire.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
 
 # Together more than `LOG_CACHE_BYTES`. The texts are random, so compression does not make them smaller.
 LONG_TEXTS = 120

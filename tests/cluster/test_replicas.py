@@ -34,7 +34,7 @@ from tests.cluster.test_changes import completed_runs, read
 from tests.cluster.worker import STEPS
 from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS
-from tests.wire.driver import DEADLINE_SECONDS, ROOT, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, ROOT, ServerProcess, eventually
 from tests.wire.queries.test_changes import receiver
 
 SHARDS = 4

@@ -16,7 +16,7 @@ from littlehorse.workflow import WorkflowThread
 from tests.cluster.servers import Cluster, cluster
 from tests.cluster.worker import Named
 from tests.faults.soak.calls import CHANNEL_OPTIONS
-from tests.wire.driver import DEADLINE_SECONDS, LH, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, LH, EventLoopThread, ServerProcess, eventually
 
 OLD: dict[str, str] = {}
 NEW = {"LH_TEST_MORE_RULES": "1"}

@@ -7,7 +7,7 @@ Imports only what tests/wire does, so that the published client can run it.
 import sys
 
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, EventLoopThread
+from tests.support.driver import Client, EventLoopThread
 
 STEPS = 2
 

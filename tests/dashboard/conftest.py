@@ -20,7 +20,7 @@ from littlehorse.dashboard.views import VIEWS
 from littlehorse.model import SearchWfRunRequest
 from tests.dashboard.chromium import chromium
 from tests.dashboard.shop import open_shop
-from tests.wire.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
 
 
 @dataclass(frozen=True)

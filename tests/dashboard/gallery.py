@@ -27,7 +27,7 @@ from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard import report, shop
 from tests.dashboard.chromium import chromium
 from tests.dashboard.conftest import client_of, wait_until_loaded
-from tests.wire.driver import Client, EventLoopThread, ServerProcess
+from tests.support.driver import Client, EventLoopThread, ServerProcess
 
 LONG = "onboarding-of-business-customers-with-a-check-of-their-identity-and-credit-history"
 LONG_TASK = "request-the-credit-history-of-a-business-customer-from-all-agencies"

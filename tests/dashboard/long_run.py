@@ -22,7 +22,7 @@ from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard.chromium import chromium
 from tests.dashboard.conftest import client_of
 from tests.dashboard.gallery import count
-from tests.wire.driver import Client, EventLoopThread, ServerProcess
+from tests.support.driver import Client, EventLoopThread, ServerProcess
 
 # A round of the loop and a thread have three steps each: the task, and the nodes before and after it.
 STEPS_PER_TASK = 3

@@ -18,7 +18,7 @@ from tests.conftest import ROOT
 from tests.dashboard import report, shop
 from tests.dashboard.chromium import chromium
 from tests.dashboard.conftest import client_of, wait_until_loaded
-from tests.wire.driver import Client, EventLoopThread, ServerProcess
+from tests.support.driver import Client, EventLoopThread, ServerProcess
 
 # Completed orders in each ten minutes before the new version, which is deployed before the cards are declined.
 ORDERS = (3, 4, 4, 6, 5, 7, 9, 8, 8, 11, 10, 12, 14, 12, 13, 15, 14, 16, 13, 15, 14, 12, 13, 14)

@@ -18,7 +18,7 @@ from littlehorse.model import (
 )
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 USUAL, LAST = ("report-12-22", "report-12-23"), "report-12-24"
 BRANCHES = 24

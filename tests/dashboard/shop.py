@@ -23,7 +23,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 STOCK = {"coffee": 10, "tea": 0, "cocoa": 3}
 DECLINED = ("order-4713", "order-4719", "order-4722")

@@ -9,7 +9,7 @@ import pytest
 
 from littlehorse.model import PutTenantRequest
 from tests.dashboard.conftest import wait_until_loaded
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 EMPTY = "newcomers"
 """A tenant in which nothing has run."""

@@ -12,7 +12,7 @@ import pytest
 from littlehorse.dashboard.listener import serve
 from littlehorse.model import DeleteWfRunRequest, WfRun
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, ServerProcess
+from tests.support.driver import Client, ServerProcess
 
 ORDINARY = "👩‍💻 می‌خواهم 🏳️‍🌈 क्‍ष"
 

@@ -26,7 +26,7 @@ from littlehorse.model import (
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser, Response
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 
 @lh_struct_def(name="address-of-a-form")

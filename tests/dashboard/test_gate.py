@@ -11,7 +11,7 @@ from littlehorse.dashboard.listener import Dashboard
 from littlehorse.dashboard.request_checks import BODY_BYTES_MAX
 from littlehorse.model import WfRunId
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 RUN = {"wfSpecName": "order", "id": "never-started", "variables": {}}
 

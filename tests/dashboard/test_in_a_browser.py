@@ -33,7 +33,7 @@ from littlehorse.worker import WorkerContext
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.dashboard.shop import post
-from tests.wire.driver import Client, ServerProcess, eventually
+from tests.support.driver import Client, ServerProcess, eventually
 
 
 def test_a_failed_run_is_shown_after_one_click_and_repaired_after_two(

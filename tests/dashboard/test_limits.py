@@ -12,7 +12,7 @@ from littlehorse.admin.admin_pb2 import DeleteLimitRequest, Limit
 from littlehorse.admin.client import AdminClient
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 
 async def print_label(customer: str) -> str:

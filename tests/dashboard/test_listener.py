@@ -15,7 +15,7 @@ from littlehorse import http_server
 from littlehorse.dashboard import ServerTarget, listener, serving
 from littlehorse.dashboard.listener import serve
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import ServerProcess, eventually
+from tests.support.driver import ServerProcess, eventually
 
 
 def test_a_used_port_is_replaced(unused_address: str, caplog: pytest.LogCaptureFixture) -> None:

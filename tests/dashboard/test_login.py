@@ -24,7 +24,7 @@ from tests.dashboard.conftest import Browser, Response, wait_until_loaded
 from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
 from tests.security.certificates import Authority
 from tests.security.openid import CLIENT, OpenIdProvider
-from tests.wire.driver import DEADLINE_SECONDS, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
 READ_WORKFLOWS = acls(("ACL_WORKFLOW", "READ"))
 

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 
 def test_long_json_is_folded_and_searched(open_page: Callable[..., Any], shop: Client) -> None:

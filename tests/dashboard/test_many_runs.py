@@ -17,7 +17,7 @@ from littlehorse.model import PrincipalId, PutQuotaRequest, PutTenantRequest, Te
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.dashboard.shop import DECLINED, INSPECTION
-from tests.wire.driver import Client, ServerProcess, eventually
+from tests.support.driver import Client, ServerProcess, eventually
 
 
 def test_a_workflow_says_where_its_runs_get_stuck(browser: Browser) -> None:

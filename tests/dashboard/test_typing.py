@@ -23,7 +23,7 @@ from littlehorse.model import (
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard.shop import INSPECTION, post
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 # A hundred characters: first the letters and signs that are shortcuts outside of forms, then ordinary text.
 SHORTCUTS = "g a n r x j k / ? . "

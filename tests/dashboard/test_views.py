@@ -22,7 +22,7 @@ from littlehorse.utils import to_variable_value
 from littlehorse.workflow import SpawnedThreads, WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.dashboard.shop import DECLINED, INSPECTION, post
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 
 def ids(rows: list[dict[str, Any]]) -> list[str]:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.wire.driver import DEADLINE_SECONDS, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 
 # A code block with the paragraph above it.
 _BLOCK = re.compile(r"((?:[^\n]+\n)*)\n```(\w+)\n(.*?)\n```", re.DOTALL)

@@ -5,7 +5,7 @@ from pathlib import Path
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
 from tests.docs.pages import Reader, blocks
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 
 def client_of(reader: Reader) -> Client:

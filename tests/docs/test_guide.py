@@ -7,7 +7,7 @@ import pytest
 from littlehorse.config import LHConfig
 from littlehorse.model import LHStatus, WfRunId
 from tests.docs.pages import Reader, blocks
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 # Final status of the runs that the page starts by name. `stuck` waits for an event that is never sent.
 ENDS = {

@@ -18,7 +18,7 @@ from littlehorse.worker import LHTaskWorker
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.docs.pages import blocks
 from tests.security.certificates import Authority
-from tests.wire.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
 
 PRINCIPALS = ("ann", "worker", "charger", "shop", "auditor", "other")
 

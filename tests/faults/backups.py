@@ -31,7 +31,7 @@ from littlehorse.model import (
 from tests.faults.load_client import LoadClient
 from tests.faults.test_kill import STEPS, deploy
 from tests.faults.tracing import SMALL_SEGMENTS
-from tests.wire.driver import LH, ServerProcess
+from tests.support.driver import LH, ServerProcess
 
 RUNS_IN_FLIGHT = 50
 STARTERS = 1

@@ -9,10 +9,10 @@ import pytest
 
 from tests.faults.data_dirs import DataDirs, create_data_dirs
 from tests.faults.wrong_clock import WrongClock
+from tests.support.driver import ServerProcess
 from tests.wire.conftest import fresh_server as fresh_server
 from tests.wire.conftest import loop_thread as loop_thread
 from tests.wire.conftest import no_client_settings as no_client_settings
-from tests.wire.driver import ServerProcess
 
 
 @pytest.fixture(scope="session")

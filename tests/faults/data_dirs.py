@@ -9,7 +9,7 @@ from pathlib import Path
 from littlehorse.model import LHStatus
 from tests.faults.script import LAST_RUN, Script
 from tests.faults.tracing import SMALL_SEGMENTS
-from tests.wire.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
 
 DataDirs = dict[str, Path]
 # Before each record in the list of a store's tables: a checksum, the length from LENGTH_AT on, the record type.

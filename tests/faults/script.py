@@ -40,7 +40,7 @@ from littlehorse.model import (
 )
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 T = TypeVar("T")
 STEPS = 2

@@ -25,7 +25,7 @@ from littlehorse.model import (
 )
 from littlehorse.workflow import WorkflowThread
 from tests import programs
-from tests.wire.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
 
 MIB = 1 << 20
 MEMORY_LIMIT = "64MiB"

@@ -15,7 +15,7 @@ from littlehorse.workflow import Workflow, WorkflowThread
 from tests.faults.backups import lh, make_backups, run_lh
 from tests.faults.data_dirs import doctor, flip, make_older, segments, server_on, tables
 from tests.faults.script import Script, attempt_key, success_report
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 BACKUPS = 2
 

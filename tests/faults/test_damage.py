@@ -24,7 +24,7 @@ from tests.faults.data_dirs import (
     tables,
 )
 from tests.faults.script import LAST_RUN, SPECS, Script
-from tests.wire.driver import LH
+from tests.support.driver import LH
 
 
 def replace(data_dir: Path, part: str, other: Path) -> None:

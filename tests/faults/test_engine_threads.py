@@ -7,7 +7,7 @@ import pytest
 from littlehorse.model import LHStatus
 from tests.faults.load_client import LoadClient
 from tests.faults.test_kill import RECOVERY_SECONDS, STEPS, TIMEOUT_SECONDS, deploy
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 RUNS_IN_FLIGHT = 100
 REPORTS_BETWEEN = 100

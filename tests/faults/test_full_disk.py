@@ -21,7 +21,7 @@ from littlehorse.shard.store import Store, StoreMemory
 from tests.faults.data_dirs import doctor
 from tests.faults.disks import MIB, fill, free_bytes, mount, unmount
 from tests.faults.script import Script, success_report
-from tests.wire.driver import ServerProcess, eventually
+from tests.support.driver import ServerProcess, eventually
 
 DISK_BYTES = 192 * MIB
 # Free bytes below which new runs are rejected, and below which all writes are (limits.rs: RESERVE_BYTES, FULL_BYTES).

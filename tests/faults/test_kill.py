@@ -19,7 +19,7 @@ from littlehorse.model import (
 )
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.faults.load_client import LoadClient
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 RUNS_IN_FLIGHT = 500
 KILLS = 10

@@ -12,7 +12,7 @@ from bench.process import resident_peak_bytes
 from littlehorse.server.slots.stored_state import read_applied, write_applied
 from littlehorse.shard.store import Store, StoreMemory
 from tests import programs
-from tests.wire.driver import DEADLINE_SECONDS, LH, Client, EventLoopThread, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, LH, Client, EventLoopThread, ServerProcess
 
 MIB = 1 << 20
 LIMIT_MIB = 256

@@ -24,7 +24,7 @@ from littlehorse.model import (
     WfRun,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import DEADLINE_SECONDS, LH, Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, LH, Client, EventLoopThread, ServerProcess, eventually
 
 
 def connect(server: ServerProcess, loop_thread: EventLoopThread) -> Client:

@@ -15,7 +15,7 @@ from littlehorse.workflow import WorkflowThread
 from tests.faults.backups import all_runs, lh, run_lh
 from tests.faults.data_dirs import DataDirs, doctor, flip, forget_tables, server_on, table_list, tables
 from tests.faults.script import Script
-from tests.wire.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
 
 
 def test_a_running_server_detects_damage(data_dirs: DataDirs, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from littlehorse.model import DeleteScheduledWfRunRequest, ScheduleWfRequest, SearchWfRunRequest, VariableValue, WfRunId
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 MINUTE_S = 60
 # More minutes than a server makes up for after a pause without a restart (`MISSED_STARTS_MAX`).

@@ -11,7 +11,7 @@ import pytest
 
 from tests import programs
 from tests.faults.soak.run import Outcome, Plan, Soak
-from tests.wire.driver import ROOT
+from tests.support.driver import ROOT
 
 CHECKER = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug/lh_sim"
 PLAN = Plan(seed=7, kills=6, operations=2_000, load_processes=2, runs=30, workers=16, doctor_every=3, serve_seconds=0.8)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from littlehorse.model import ScheduleWfRequest, SearchWfRunRequest
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 HOURS_S = 3 * 60 * 60
 MINUTE_S = 60

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.wire.driver import DEADLINE_SECONDS, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 
 # Small segments, so that a script of a few seconds fills many and the log is compacted.
 SEGMENT_BYTES = 64 << 10

@@ -31,7 +31,7 @@ from tests.faults.test_full_disk import (
     start_padded,
 )
 from tests.faults.wrong_clock import WrongClock
-from tests.wire.driver import ServerProcess, eventually
+from tests.support.driver import ServerProcess, eventually
 
 HOURS_S = 3 * 60 * 60
 # Size of the disk while it has a backup and the restored data, too; both leave 256 MiB free.

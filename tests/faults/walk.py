@@ -17,7 +17,7 @@ if __name__ == "__main__":
 
 from tests.faults.script import Script, ServerGone
 from tests.faults.tracing import SMALL_SEGMENTS, SURFACES, Fault, Surface, TracedServer, missing
-from tests.wire.driver import DEADLINE_SECONDS, LH, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess
 
 # Errors that a disk may return for a call; a kill has the same effect for all.
 WRITES = ("write", "pwrite64", "ftruncate")

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 
 class WrongClock:

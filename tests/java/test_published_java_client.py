@@ -21,7 +21,7 @@ from littlehorse.config import LHConfig
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.security.certificates import Authority
 from tests.security.provider import Provider
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 SHOP = Path(__file__).with_name("Shop.java")
 LIMITED_WORKER = SHOP.with_name("LimitedWorker.java")

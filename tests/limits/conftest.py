@@ -9,7 +9,7 @@ import pytest
 from littlehorse.testing import Server
 from littlehorse.testing.plugin import lh_server, lh_server_of_session
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, EventLoopThread
+from tests.support.driver import Client, EventLoopThread
 
 __all__ = ["lh_server", "lh_server_of_session"]
 

@@ -11,7 +11,7 @@ import pytest
 
 from littlehorse.client import Client, Limit
 from tests.cli.conftest import Result, lh
-from tests.wire.driver import Client as WireClient
+from tests.support.driver import Client as WireClient
 
 __all__ = ["lh"]
 

@@ -19,8 +19,8 @@ from littlehorse.workflow import WorkflowThread
 from tests.cluster.servers import JOIN_SECONDS, cluster
 from tests.limits.test_runs import ANN, BOB, report
 from tests.server.fakes import TENANT, FakeServer
-from tests.wire.driver import DEADLINE_SECONDS, EventLoopThread, eventually
-from tests.wire.driver import Client as WireClient
+from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
+from tests.support.driver import Client as WireClient
 
 
 def uses(address: str, limit: str) -> dict[str, tuple[int, int]]:

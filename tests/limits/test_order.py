@@ -12,7 +12,7 @@ from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.client import Client, InvalidRequest, Limit, NotFound
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.limits.conftest import charge
-from tests.wire.driver import Client as WireClient
+from tests.support.driver import Client as WireClient
 
 URGENCY = Limit("urgency", task="charge", priority="urgency", fair_by="customer")
 

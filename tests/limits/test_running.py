@@ -12,7 +12,7 @@ from littlehorse.model import ListTaskRunsRequest
 from littlehorse.testing import Server
 from tests.limits.conftest import charge
 from tests.limits.soak.counts import most_in_a_period
-from tests.wire.driver import Client as WireClient
+from tests.support.driver import Client as WireClient
 
 CUSTOMERS = ("a", "b", "c")
 

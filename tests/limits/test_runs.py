@@ -30,8 +30,8 @@ from littlehorse.model import (
 from littlehorse.testing import Server
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.limits.conftest import charge, order
-from tests.wire.driver import Client as WireClient
-from tests.wire.driver import eventually
+from tests.support.driver import Client as WireClient
+from tests.support.driver import eventually
 
 ANN = {"customer": "ann", "urgency": 0}
 BOB = {"customer": "bob", "urgency": 0}

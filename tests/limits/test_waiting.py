@@ -13,8 +13,8 @@ from tests.cli.conftest import lh
 from tests.limits.conftest import charge
 from tests.limits.test_commands import Lh, server_settings
 from tests.limits.test_runs import ANN, report
-from tests.wire.driver import Client as WireClient
-from tests.wire.driver import eventually
+from tests.support.driver import Client as WireClient
+from tests.support.driver import eventually
 
 __all__ = ["lh", "server_settings"]
 

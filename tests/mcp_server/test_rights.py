@@ -19,7 +19,7 @@ from tests.client.workflows import deploy
 from tests.mcp_server.test_command import serving
 from tests.mcp_server.test_tools import GENERAL_TOOLS, call, error_of, with_assistant
 from tests.security.certificates import Authority
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 __all__ = ["canned"]
 

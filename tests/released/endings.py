@@ -27,7 +27,7 @@ from littlehorse.model import (
     WfRunId,
 )
 from tests.released.records import line, new_query
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 ENDED = (LHStatus.COMPLETED, LHStatus.ERROR, LHStatus.EXCEPTION)
 VALUES = {

@@ -18,7 +18,7 @@ from tests.released import copies, scenes
 from tests.released.endings import RunFinisher, end
 from tests.released.queries import all_queries
 from tests.released.records import END, Record, execute
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 # After that time nothing is due any more: silent workers are removed after 90 s, tasks time out after 60 s.
 DUE_AFTER_SECONDS = 95

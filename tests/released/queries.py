@@ -5,7 +5,7 @@ from typing import Any
 
 from littlehorse.model import LHStatus, TaskStatus, UserTaskRunStatus, WfRun, WfRunId
 from tests.released.records import GET_OF_LIST, Query, new_query, pages
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 # Each search for definitions with the RPC that reads one.
 GET_OF_DEFINITION = {

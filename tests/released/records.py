@@ -17,7 +17,7 @@ from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.model import WfRunId, service_pb2
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 SERVICE = service_pb2.DESCRIPTOR.services_by_name["LittleHorse"]
 # Every List RPC with the RPC that reads one object of the list.

@@ -48,7 +48,7 @@ from littlehorse.model import (
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import Workflow
 from tests.released import specs
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 # Larger than a log entry may be while other commands are waiting.
 LARGE_TEXT = "large " * 20_000

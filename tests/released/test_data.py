@@ -13,7 +13,7 @@ from littlehorse.model import SearchWfRunRequest
 from tests.released import copies
 from tests.released.endings import end
 from tests.released.records import END, Record
-from tests.wire.driver import DEADLINE_SECONDS, LH, Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, LH, Client, EventLoopThread, ServerProcess, eventually
 
 # Number of characters that are shown before and after the first difference of two results.
 CONTEXT = 100

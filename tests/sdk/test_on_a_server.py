@@ -14,7 +14,7 @@ import littlehorse
 from littlehorse.utils import extract_value
 from littlehorse.worker import task_definition
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.wire.driver import Client, EventLoopThread, ServerProcess
+from tests.support.driver import Client, EventLoopThread, ServerProcess
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.security.provider import Provider
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 
 @pytest.fixture(autouse=True)

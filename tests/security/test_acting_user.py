@@ -20,7 +20,7 @@ from littlehorse.model import (
 from tests.security.callers import ADMIN, Callers, acls
 from tests.security.provider import Provider
 from tests.security.runs import deploy, start
-from tests.wire.driver import ServerProcess, eventually
+from tests.support.driver import ServerProcess, eventually
 
 
 @pytest.fixture

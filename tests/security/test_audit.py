@@ -29,8 +29,8 @@ from littlehorse.model import (
 from tests.security.callers import ADMIN, Callers, acls
 from tests.security.certificates import Authority
 from tests.security.provider import Provider
+from tests.support.driver import ServerProcess, eventually
 from tests.wire.calls.test_tls import refused, settings
-from tests.wire.driver import ServerProcess, eventually
 
 Line = dict[str, Any]
 

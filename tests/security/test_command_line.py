@@ -13,7 +13,7 @@ from littlehorse.client import Client, ClientError
 from littlehorse.worker.connection import describe
 from tests.security.certificates import Authority
 from tests.security.provider import Provider
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from littlehorse.server.rpc.table import ADMIN_TABLE
 from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls, principal_with
 from tests.security.provider import Provider
 from tests.security.table import ALTERNATIVES, grants
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 REFUSED = "PERMISSION_DENIED"
 CALLS_AT_ONCE = 16

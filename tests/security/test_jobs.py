@@ -7,7 +7,7 @@ from littlehorse.config import LHConfig
 from littlehorse.model import WfRunId
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 
 async def export(customer: str) -> None:

@@ -19,7 +19,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.main import main
 from tests.security.certificates import Authority
 from tests.security.openid import CLIENT, OpenIdProvider
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 Lh = Callable[[str], str]
 

@@ -36,7 +36,7 @@ from littlehorse.workflow import Workflow, WorkflowThread
 from tests.security.callers import ADMIN, Callers, acls
 from tests.security.certificates import Authority
 from tests.security.provider import SERVER_SECRET, Provider
-from tests.wire.driver import ServerProcess, eventually
+from tests.support.driver import ServerProcess, eventually
 
 RUN = WfRunId(id="order-1")
 PIN, TOKEN, KEY = "canary-of-pin", "canary-of-token", "canary-of-key"

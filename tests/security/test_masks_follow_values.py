@@ -29,7 +29,7 @@ from littlehorse.worker import LHType
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.security.callers import ADMIN, Callers, acls
 from tests.security.readable_data import Call, caller_on, readable_data, rpcs_with
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 SECRET = "voucher-7391"
 # Threads, of which some wait in the queue and some are archived.

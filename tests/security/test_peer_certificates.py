@@ -11,7 +11,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from tests.cluster.servers import JOIN_SECONDS, MEMORY
 from tests.security.certificates import Authority
-from tests.wire.driver import DEADLINE_SECONDS, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 

@@ -19,7 +19,7 @@ from littlehorse.story import fetch_run_data
 from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
 from tests.security.provider import HOUR, Provider
 from tests.security.runs import PollStream, completed, deploy_task, start
-from tests.wire.driver import ServerProcess, eventually
+from tests.support.driver import ServerProcess, eventually
 
 REFUSED = "PERMISSION_DENIED"
 

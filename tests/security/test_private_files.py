@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.faults.backups import run_lh
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 
 @pytest.fixture(autouse=True)

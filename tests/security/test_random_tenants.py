@@ -41,7 +41,7 @@ from littlehorse.model import (
     WfRunId,
 )
 from tests.security.test_tenants import Tenant
-from tests.wire.driver import DEADLINE_SECONDS, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 
 Action: TypeAlias = Callable[[Tenant], Any]
 ACTIONS = 60

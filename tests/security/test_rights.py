@@ -29,8 +29,8 @@ from littlehorse.model import (
 from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
 from tests.security.certificates import Authority
 from tests.security.provider import SERVER_SECRET, Provider
+from tests.support.driver import ServerProcess
 from tests.wire.calls.test_tls import settings
-from tests.wire.driver import ServerProcess
 
 REFUSED = "PERMISSION_DENIED"
 

@@ -65,7 +65,7 @@ from littlehorse.model import (
     WorkflowEventId,
 )
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.wire.driver import DEADLINE_SECONDS, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
 TENANTS = ("acme", "other")
 RUN = WfRunId(id="order-1")

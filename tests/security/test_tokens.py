@@ -15,7 +15,7 @@ from littlehorse.server.errors import RpcError
 from littlehorse.server.introspection import Introspection, principal_of
 from tests.security.callers import Callers
 from tests.security.provider import HOUR, Provider
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 CLAIMS = {"active": True, "scope": "lh", "client_id": "web", "exp": 60}
 

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, ObjectIdentifier
 
 from tests.security.certificates import Authority
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 
 def test_keys_of_an_unsupported_curve(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from tests.server.fakes import FakeServer
 from tests.server.processes import Start
-from tests.wire.driver import LH
+from tests.support.driver import LH
 
 
 @pytest.fixture

@@ -35,7 +35,7 @@ from littlehorse.server.monitoring.problem_log import ProblemLog
 from littlehorse.server.monitoring.server_status import ServerLifecycle
 from littlehorse.server.settings.config import from_arguments
 from tests.server.processes import Start, address_of, ended
-from tests.wire.driver import DEADLINE_SECONDS, eventually
+from tests.support.driver import DEADLINE_SECONDS, eventually
 
 pytest.importorskip("littlehorse._core", reason="the extension is not built")
 app = pytest.importorskip("littlehorse.server.app")

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.wire.driver import ROOT
+from tests.support.driver import ROOT
 
 SERVICE = ROOT / "deploy"
 FILES = ["littlehorse.service", "compose.yaml", "compose-three.yaml", "kubernetes.yaml", "kubernetes-three.yaml"]

@@ -13,7 +13,7 @@ import pytest
 from littlehorse.shard import scrubber
 from littlehorse.shard.scrubber import PAUSE_SECONDS, SLICE_BYTES, StoreScrubber
 from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 
 class FailingStore:

@@ -15,7 +15,7 @@ from rocksdict import Options, Rdict
 
 from littlehorse.shard.store import BUFFER_BYTES_MIN, NEXT_TABLE, SCAN_BYTES, Store, StoreMemory
 from tests.faults.data_dirs import files_with
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 MEMORY = StoreMemory.share(64 << 20, 2)
 

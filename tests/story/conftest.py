@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.wire.driver import Client, EventLoopThread, ServerProcess
+from tests.support.driver import Client, EventLoopThread, ServerProcess
 
 
 @pytest.fixture(scope="session")

@@ -29,7 +29,7 @@ from littlehorse.model import (
 )
 from littlehorse.story import WaitReason, describe_run, fetch_current_steps, fetch_run_data, wait_reasons
 from littlehorse.workflow import SpawnedThreads, WorkflowThread
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 pytest.importorskip("littlehorse._core", reason="the extension is not built")
 

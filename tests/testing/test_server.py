@@ -17,7 +17,7 @@ from littlehorse.model.external_event_pb2 import CorrelatedEventConfig
 from littlehorse.testing import Server
 from littlehorse.testing.plugin import set_environment
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 
 async def brew(drink: str) -> str:

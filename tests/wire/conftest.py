@@ -1,4 +1,4 @@
-"""Starts a server process per session and creates a client per test, see driver.py. Imports no part of the server."""
+"""Starts a server per session and a client per test, see tests/support/driver.py. Imports no part of the server."""
 
 import os
 from collections.abc import Iterator
@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.wire.driver import Client, EventLoopThread, ServerProcess
+from tests.support.driver import Client, EventLoopThread, ServerProcess
 
 
 @pytest.fixture(autouse=True)

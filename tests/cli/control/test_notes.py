@@ -10,7 +10,7 @@ from littlehorse.model import LHStatus, WfRun
 from littlehorse.run_ids import run_name
 from littlehorse.workflow import SpawnedThreads, WorkflowThread
 from tests.cli.test_life_of_a_run import Lh, check_refused, done
-from tests.wire.driver import Client, EventLoopThread
+from tests.support.driver import Client, EventLoopThread
 
 pytest.importorskip("littlehorse._core", reason="the extension is not built")
 

@@ -18,7 +18,7 @@ from littlehorse.admin.cluster_view import ClusterView
 from tests.cluster.growth.calls import Caller
 from tests.cluster.growth.servers import COPIES, ChangingCluster, status_at
 from tests.cluster.servers import is_running
-from tests.wire.driver import ServerProcess
+from tests.support.driver import ServerProcess
 
 POLL_SECONDS = 1.0
 STUCK_SECONDS = 600.0

@@ -38,7 +38,7 @@ from littlehorse.worker import WorkerContext
 from littlehorse.workflow import WorkflowThread
 from tests.cluster.growth.calls import Caller
 from tests.faults.soak import specs
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 STEPS = 50
 LEDGERS = 60

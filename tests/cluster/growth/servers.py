@@ -16,7 +16,7 @@ from littlehorse.admin.client import rpc_on
 from littlehorse.admin.cluster_view import ClusterView
 from tests.cluster.probe import ALONE
 from tests.cluster.servers import EXIT_CONFIG, JOIN_SECONDS, MEMORY, is_running
-from tests.wire.driver import DEADLINE_SECONDS, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 
 COPIES = 3
 BUG_IN_LOG = re.compile(r"Traceback|panicked|must be restarted")

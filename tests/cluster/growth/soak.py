@@ -19,7 +19,7 @@ from tests.cluster.growth.changes import KILL, MOVE, POLL_SECONDS, SPLIT, Change
 from tests.cluster.growth.load import Load
 from tests.cluster.growth.servers import ChangingCluster
 from tests.cluster.worker import Named
-from tests.wire.driver import EventLoopThread
+from tests.support.driver import EventLoopThread
 
 PROGRESS_SECONDS = 30.0
 WRITES = ("RunWf", "PutExternalEvent", "PutCorrelatedEvent")

@@ -9,7 +9,7 @@ from typing import Any
 from littlehorse.model import ERROR
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 
 def test_two_runs_part_where_a_condition_differs(browser: Browser, open_page: Callable[..., Any]) -> None:

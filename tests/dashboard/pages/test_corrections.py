@@ -15,7 +15,7 @@ from littlehorse.model import ERROR, DeleteWfRunRequest, StopWfRunRequest, WfRun
 from littlehorse.server.jobs.repair_job import STATUS_BY_ACTION
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 PROMPT = "Write a letter to the customer. " * 20
 

@@ -15,7 +15,7 @@ from littlehorse.model import (
     ServerACLs,
 )
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 
 def test_events_list_their_waiting_runs(browser: Browser) -> None:

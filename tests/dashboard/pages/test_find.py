@@ -13,7 +13,7 @@ from littlehorse.dashboard.search import recent_runs
 from littlehorse.model import VariableType
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import Client, ServerProcess, eventually
+from tests.support.driver import Client, ServerProcess, eventually
 
 
 def pages(browser: Browser, text: str) -> list[dict[str, str]]:

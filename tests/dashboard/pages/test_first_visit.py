@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from littlehorse.model import PutTenantRequest
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 
 def see_since_when_payments_fail(page: Any) -> None:

@@ -11,7 +11,7 @@ import pytest
 from littlehorse.dashboard.views import history
 from littlehorse.model import ERROR
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 
 def deploy_failing_version(shop: Client, workflow: str) -> tuple[str, str]:

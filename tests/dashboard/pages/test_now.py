@@ -8,7 +8,7 @@ from typing import Any
 from littlehorse.model import ERROR, EXCEPTION, DeleteWfRunRequest, RescueThreadRunRequest
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 
 def causes(browser: Browser, workflow: str, kind: str = "failures") -> dict[str, Any]:

@@ -13,7 +13,7 @@ import pytest
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, RUNNING, DeleteWfRunRequest
 from littlehorse.server.jobs.repair_job import LATEST_RESULTS, RESULTS_MAX
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 # Their ids ascend, because runs that start in the same millisecond are ordered by id.
 RUNS = 4

@@ -14,7 +14,7 @@ import pytest
 from littlehorse.dashboard.downloads import run_table
 from littlehorse.dashboard.downloads.csv_table import Cell, csv_table
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 
 @pytest.mark.parametrize(

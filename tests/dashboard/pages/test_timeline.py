@@ -17,7 +17,7 @@ from littlehorse.dashboard.views import run as run_page
 from littlehorse.model import Edge, Node, ThreadSpec, WfRun, WfSpec
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 # An outer loop from node 1 to 5, and within it a loop from 2 to 3.
 EDGES = {"0-a": ["1-b"], "1-b": ["2-c"], "2-c": ["3-d"], "3-d": ["2-c", "4-e"], "4-e": ["5-f"], "5-f": ["1-b", "6-g"]}

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.faults.soak.operator import SERVE_SECONDS
 from tests.faults.soak.run import Plan, Soak
-from tests.wire.driver import ROOT
+from tests.support.driver import ROOT
 
 
 def main() -> int:

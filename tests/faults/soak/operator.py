@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from tests.faults.soak.history import Recorder
-from tests.wire.driver import ANY_PORTS, LH
+from tests.support.driver import ANY_PORTS, LH
 
 # Small segments, so that the log is compacted and its segments are recycled many times.
 SEGMENT_BYTES = 2 << 20

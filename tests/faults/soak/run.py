@@ -16,7 +16,7 @@ from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.faults.soak import specs
 from tests.faults.soak.history import Recorder, merge
 from tests.faults.soak.operator import SERVE_SECONDS, Operator, doctor, recounted_runs
-from tests.wire.driver import ROOT
+from tests.support.driver import ROOT
 
 SETTLE_SECONDS = 300.0
 # Longest time without an acknowledged write.

@@ -24,7 +24,7 @@ from littlehorse.limit import Limit
 from littlehorse.model import LHStatus, ListTaskRunsRequest, RunWfRequest, VariableValue, WfRunId
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.limits.soak.counts import Attempt, by_customer, most_at_once, most_in_a_period, runs_by_customer
-from tests.wire.driver import ROOT, ServerProcess, eventually
+from tests.support.driver import ROOT, ServerProcess, eventually
 
 CUSTOMERS = 5
 # An attempt whose worker was killed keeps its permit for this time.

@@ -12,7 +12,7 @@ from littlehorse.client import AsyncClient, AsyncRun
 from littlehorse.config import LHConfig
 from littlehorse.model import ListTaskRunsRequest, TaskAttempt
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 SECONDS = 60
 

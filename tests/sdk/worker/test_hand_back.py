@@ -18,7 +18,7 @@ from littlehorse.worker import Workers
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
 from tests.sdk.worker.runs import SECONDS, attempts, start, until
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 

@@ -15,7 +15,7 @@ import pytest
 from littlehorse.client import Client
 from tests.docs.pages import blocks
 from tests.sdk.worker.runs import SECONDS, has_ended, process_ids, release
-from tests.wire.driver import LH, ROOT, eventually
+from tests.support.driver import LH, ROOT, eventually
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 

@@ -15,7 +15,7 @@ from littlehorse.model import LHErrorType, PollTaskResponse, TaskStatus
 from littlehorse.worker import LHTaskWorker, WorkerContext
 from tests.sdk.fake_server import TIMEOUT_SECONDS, FakeServer, config_for, scheduled, serving
 from tests.sdk.working import TEXT, greet, task_def, text, working
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 pytestmark = pytest.mark.usefixtures("transport")
 

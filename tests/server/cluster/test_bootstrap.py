@@ -17,7 +17,7 @@ from littlehorse.server.cluster.discovery import Answer, EmptyServer, Member, No
 from littlehorse.server.cluster.waiting_listener import WaitingListener
 from littlehorse.server.settings.listeners import Listener
 from tests.faults.soak.operator import free_port
-from tests.wire.driver import DEADLINE_SECONDS
+from tests.support.driver import DEADLINE_SECONDS
 
 SERVERS = ["a:1", "b:1", "c:1"]
 SILENT = NoAnswer("connection refused")

@@ -20,7 +20,7 @@ from littlehorse.server.cluster.groups import METADATA_SHARD, Row
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.monitoring.metric_samples import Sample
 from littlehorse.server.replicas.placement import PlannedReplicas
-from tests.wire.driver import DEADLINE_SECONDS
+from tests.support.driver import DEADLINE_SECONDS
 
 
 class FakeEngine:

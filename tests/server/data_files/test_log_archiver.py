@@ -19,7 +19,7 @@ from littlehorse.server.data_files.log_archiver import (
 from littlehorse.server.engine import Identity
 from littlehorse.server.errors import CopyError
 from littlehorse.server.monitoring.metric_samples import Sample
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 SEGMENT = 100
 HOUR_MS = 3600 * 1000

@@ -9,7 +9,7 @@ import pytest
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.jobs import job_thread
 from littlehorse.server.jobs.job_thread import JobRetries, JobThread
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 
 def test_the_thread_survives_errors(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:

@@ -29,7 +29,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.monitoring.audit import AuditLog, as_json
 from littlehorse.server.ports import AuditRecord
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 RUN = WfRunId(id="child", parent_wf_run_id=WfRunId(id="order-1"))
 SECRET = "canary"

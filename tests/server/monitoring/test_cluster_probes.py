@@ -18,7 +18,7 @@ from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views.servers import fetch, urgent
 from tests.cluster.servers import JOIN_SECONDS, cluster, fetch_probe
 from tests.faults.soak.operator import free_port
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 CHUNK_BYTES = 1 << 16
 

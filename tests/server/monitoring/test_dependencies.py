@@ -21,7 +21,7 @@ from tests.cluster.servers import fetch_probe
 from tests.faults.backups import run_lh
 from tests.faults.soak.operator import free_port
 from tests.security.certificates import Authority
-from tests.wire.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
 
 
 def test_certificates_are_reported_before_they_expire(tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.server.monitoring.metrics import METRICS, Exposition, markdown
 from littlehorse.server.monitoring.server_status import ServerLifecycle, State
 from tests.server.processes import Start, address_of
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 parser = pytest.importorskip("prometheus_client.parser", reason="a metric is what Prometheus reads")
 

@@ -14,7 +14,7 @@ import pytest
 
 from littlehorse.server.monitoring.log_format import LineFormatter
 from tests.server.processes import Start, address_of, ended
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 pytest.importorskip("littlehorse._core", reason="the extension is not built")
 

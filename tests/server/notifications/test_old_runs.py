@@ -20,7 +20,7 @@ from littlehorse.model import ERROR, EXCEPTION, RUNNING
 from littlehorse.testing import Server
 from littlehorse.workflow import WorkflowThread
 from tests.server.notifications.receiver import receiver
-from tests.wire.driver import Client, EventLoopThread, eventually
+from tests.support.driver import Client, EventLoopThread, eventually
 
 DAY_SECONDS = 86_400
 

@@ -12,7 +12,7 @@ from littlehorse.model import ERROR, PutExternalEventDefRequest
 from littlehorse.testing import Server
 from littlehorse.workflow import WorkflowThread
 from tests.server.notifications.receiver import receiver
-from tests.wire.driver import Client, EventLoopThread, eventually
+from tests.support.driver import Client, EventLoopThread, eventually
 
 
 def hold_back_a_task(client: Client) -> None:

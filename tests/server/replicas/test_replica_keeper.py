@@ -19,7 +19,7 @@ from littlehorse.server.internal.server_calls_pb2 import (
 from littlehorse.server.replicas import replica_keeper
 from littlehorse.server.replicas.placement import PlannedReplicas
 from littlehorse.server.replicas.replica_keeper import FAILURES_REPORTED, CopyProgress, ReplicaKeeper
-from tests.wire.driver import DEADLINE_SECONDS
+from tests.support.driver import DEADLINE_SECONDS
 
 
 def test_only_lasting_failures_are_problems() -> None:

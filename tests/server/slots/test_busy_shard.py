@@ -15,7 +15,7 @@ from littlehorse.server.server import Server
 from littlehorse.server.settings.config import from_arguments
 from littlehorse.server.slots import shard_needs, slot_mover
 from littlehorse.server.slots.slot_plan import SLOTS, owners_of
-from tests.wire.driver import DEADLINE_SECONDS, eventually
+from tests.support.driver import DEADLINE_SECONDS, eventually
 
 # Each is a log entry, so that five of them are sampled.
 EVENTS = 65

@@ -13,7 +13,7 @@ from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.cluster.servers import JOIN_SECONDS, cluster
 from tests.cluster.test_upgrade import Notes
 from tests.faults.soak.calls import CHANNEL_OPTIONS
-from tests.wire.driver import DEADLINE_SECONDS, eventually
+from tests.support.driver import DEADLINE_SECONDS, eventually
 
 SHARDS = 3
 FILES_FOR_ONE_SHARD = 640

@@ -19,7 +19,7 @@ from littlehorse.server.slots.cluster_shards import ClusterShards
 from littlehorse.server.slots.shard_requests import split_shard
 from littlehorse.server.slots.stored_state import KEY, parse_applied
 from littlehorse.shard.store import Store, StoreMemory
-from tests.wire.driver import eventually
+from tests.support.driver import eventually
 
 TWO_SHARDS = AddShardsRequest(run_shards=2, first_voters=[1])
 

@@ -26,7 +26,7 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import DEADLINE_SECONDS, Client
+from tests.support.driver import DEADLINE_SECONDS, Client
 
 Status = grpc.StatusCode
 MEBIBYTE = 1024 * 1024

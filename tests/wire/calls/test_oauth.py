@@ -7,8 +7,8 @@ import pytest
 
 from tests.security.certificates import Authority
 from tests.security.provider import Provider
+from tests.support.driver import Client, EventLoopThread, ServerProcess
 from tests.wire.calls.test_tls import encrypted, settings, whoami
-from tests.wire.driver import Client, EventLoopThread, ServerProcess
 
 
 @pytest.fixture

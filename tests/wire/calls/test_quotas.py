@@ -26,7 +26,7 @@ from littlehorse.model import (
     TaskStatus,
     TenantId,
 )
-from tests.wire.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
 from tests.wire.queries.test_metrics import MINUTE_MS, code_of
 
 BURST = 4

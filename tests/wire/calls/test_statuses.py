@@ -23,7 +23,7 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 Status = grpc.StatusCode
 

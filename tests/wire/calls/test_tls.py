@@ -11,7 +11,7 @@ from littlehorse.config import LHConfig
 from littlehorse.model import Principal
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.security.certificates import Authority
-from tests.wire.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
 
 
 def settings(server: ServerProcess, authority: Authority, shown: "tuple[Path, Path] | None" = None) -> dict[str, str]:

@@ -9,8 +9,8 @@ import pytest
 from littlehorse.config import LHConfig
 from littlehorse.model import PutPrincipalRequest, RunWfRequest, ServerACL, ServerACLs
 from tests.security.certificates import Authority
+from tests.support.driver import Client, EventLoopThread, ServerProcess
 from tests.wire.calls.test_tls import encrypted, settings
-from tests.wire.driver import Client, EventLoopThread, ServerProcess
 
 
 def rights(**of_resources: "list[str]") -> ServerACLs:

@@ -22,7 +22,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 KEYS = 12
 

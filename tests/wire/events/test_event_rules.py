@@ -35,7 +35,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 MASK = "*****"
 # Exceeds the maximum size of a stored object.

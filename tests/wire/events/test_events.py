@@ -37,7 +37,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
 
 CALLERS = 10_000
 CALLERS_PER_CONNECTION = 500

@@ -45,7 +45,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.wire.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
 
 pytestmark = pytest.mark.once
 

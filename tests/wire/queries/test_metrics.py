@@ -28,8 +28,8 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.workflow import WorkflowThread
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 from tests.wire.calls.test_movable_clock import call as move
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
 
 MINUTE_MS = 60_000
 

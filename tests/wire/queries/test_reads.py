@@ -32,7 +32,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 
 def all_pages(search: Callable[[Any], Any], request: Any) -> tuple[list[Any], int]:

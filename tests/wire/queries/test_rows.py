@@ -42,7 +42,7 @@ from littlehorse.model import (
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import LHType
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 pytestmark = pytest.mark.once
 

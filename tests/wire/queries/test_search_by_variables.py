@@ -21,7 +21,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, EventLoopThread, ServerProcess
+from tests.support.driver import Client, EventLoopThread, ServerProcess
 
 pytestmark = pytest.mark.once
 

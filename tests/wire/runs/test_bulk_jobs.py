@@ -23,7 +23,7 @@ from littlehorse.model import (
     WfRun,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 
 def sleeps_if_asked(thread: WorkflowThread) -> None:

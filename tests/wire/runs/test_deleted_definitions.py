@@ -23,7 +23,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 
 def declare(client: Client, word: str) -> str:

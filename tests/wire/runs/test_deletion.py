@@ -40,7 +40,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 # More threads than a WfRun stores inline (03/E-910).
 INTERRUPTS = 70

@@ -8,7 +8,7 @@ from littlehorse.model import ExponentialBackoffRetryPolicy, LHStatus, TaskRun, 
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 
 def statuses(task_run: TaskRun) -> list[str]:

@@ -11,7 +11,7 @@ from littlehorse.model import (
     ThreadSpec,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 
 def node_names(client: Client, run: object) -> list[str]:

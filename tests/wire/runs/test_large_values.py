@@ -17,7 +17,7 @@ from littlehorse.model import (
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 BYTES = (3 << 20) - 100
 """Almost the largest value; the rest is for its own fields."""

@@ -10,7 +10,7 @@ import pytest
 
 from littlehorse.model import LHStatus, PollTaskRequest, SearchWfRunRequest, TaskDefId
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import DEADLINE_SECONDS, Client, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, Client, ServerProcess
 
 RUNS = 200
 POLLS = 10_000

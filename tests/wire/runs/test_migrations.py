@@ -32,7 +32,7 @@ from littlehorse.model import (
     WorkflowMigrationPlanId,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 ENTRYPOINT = "entrypoint"
 

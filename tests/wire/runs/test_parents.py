@@ -19,7 +19,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WfRunVariable, Workflow, WorkflowThread
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 
 def deploy_child(client: Client, parent: str, entrypoint: Callable[[WorkflowThread], None]) -> str:

@@ -8,7 +8,7 @@ from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.model import COMPLETED, ERROR
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 from tests.wire.queries.test_rows import ask
 
 pytestmark = pytest.mark.once

@@ -20,7 +20,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 YEARLY = "0 0 1 JAN *"
 

@@ -10,7 +10,7 @@ import pytest
 from littlehorse.model import CountTaskRunRequest, SearchTaskRunRequest, SearchVariableRequest, SearchWfRunRequest
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, EventLoopThread, ServerProcess, eventually
+from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
 
 pytestmark = pytest.mark.once
 

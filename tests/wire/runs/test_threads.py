@@ -17,7 +17,7 @@ from littlehorse.model import (
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import SpawnedThreads, WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 
 def test_child_threads_run_beside_each_other(client: Client) -> None:

@@ -25,7 +25,7 @@ from littlehorse.model import (
 from littlehorse.utils import to_type, to_variable_value
 from littlehorse.worker import LHType
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 MOMENT = datetime(2024, 2, 29, 12, 34, 56, 789012, tzinfo=UTC)
 VALUES = {

@@ -14,7 +14,7 @@ from littlehorse.model import (
 )
 from littlehorse.worker import CheckpointContext, WorkerContext
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 FlowControl = PutCheckpointResponse.FlowControlContinue
 

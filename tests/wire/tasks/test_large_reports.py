@@ -16,7 +16,7 @@ from littlehorse.model import (
     WfRun,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client
+from tests.support.driver import Client
 
 # Values may have 3 MiB, messages 4 MiB.
 LENGTHS = [3_500_000, 9_000_000]

@@ -6,7 +6,7 @@ import subprocess
 from collections import Counter
 
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import LH, Client
+from tests.support.driver import LH, Client
 
 CUSTOMERS = ("ann", "bob")
 

@@ -34,7 +34,7 @@ from littlehorse.model import (
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import Client, eventually
+from tests.support.driver import Client, eventually
 
 
 def form(client: Client) -> str:

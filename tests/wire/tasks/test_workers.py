@@ -18,7 +18,7 @@ from littlehorse.model import (
     VariableValue,
 )
 from littlehorse.workflow import WorkflowThread
-from tests.wire.driver import DEADLINE_SECONDS, Client
+from tests.support.driver import DEADLINE_SECONDS, Client
 
 
 class Poller:

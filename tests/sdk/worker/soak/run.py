@@ -37,7 +37,7 @@ from littlehorse.model import (
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.sdk.worker.soak import tasks
 from tests.sdk.worker.soak.records import read_calls, violations
-from tests.wire.driver import LH, ROOT, ServerProcess, eventually
+from tests.support.driver import LH, ROOT, ServerProcess, eventually
 
 TIMEOUT_SECONDS = 2
 RETRIES = 200

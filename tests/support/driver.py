@@ -1,4 +1,4 @@
-"""Runs servers, clients and workers for the wire tests.
+"""Runs servers, clients and workers for tests.
 
 Runs under the published client and under our own SDK: imports only `littlehorse`, `grpc` and the standard library.
 """
