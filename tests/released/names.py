@@ -25,6 +25,8 @@ RELEASED = Path(__file__).with_name("names.txt")
 ROOT = Path(__file__).resolve().parents[2]
 # Makefile targets that these pages mention are public.
 PAGES = ("README.md", "CONTRIBUTING.md")
+# Public modules that the published SDK lacks.
+OWN_MODULES = ("littlehorse.client", "littlehorse.testing", "littlehorse.pydantic_ai")
 _MAKE = re.compile(r"\bmake ([a-z][a-z-]+)")
 
 Names = dict[str, Any]
@@ -57,7 +59,7 @@ def make_targets() -> set[str]:
 def _of_python() -> Iterator[tuple[str, Any]]:
     """Yields the names of the SDK: importable names, and the signatures of functions, classes and methods."""
     public: dict[str, Any] = {}
-    for module in MODULES:
+    for module in (*MODULES, *OWN_MODULES):
         found = vars(importlib.import_module(module))
         for name in found.get("__all__", found):
             value = getattr(importlib.import_module(module), name)
@@ -68,7 +70,8 @@ def _of_python() -> Iterator[tuple[str, Any]]:
             if name[0] == "_" or name == "TYPE_CHECKING" or is_incidental or not (is_own or is_constant):
                 continue
             yield f"import {module}.{name}", None
-            if home.startswith(module) and module != "littlehorse.model" and callable(value):
+            is_defined = home.startswith(module) or (module in OWN_MODULES and home.startswith("littlehorse"))
+            if is_defined and module != "littlehorse.model" and callable(value):
                 public[f"{module}.{name}"] = value
     classes = {value for value in public.values() if inspect.isclass(value)}
     for path, value in public.items():

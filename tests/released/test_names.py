@@ -11,9 +11,10 @@ from tests.sdk.test_published_names import accepts
 ALSO_TAKES = {None: ("?", "+", "*"), "?": ("*",), "+": ("*",)}
 
 # Deliberate changes, each with its reason; cleared when a release renews `names.txt`.
+_MARKED_DEFAULTS = "the defaults mean the same, but show whether an option collides with a parameter of the task"
 DECIDED = {
-    "flag lh server start --drain-seconds": "containers are killed after ten seconds, so the whole stop takes less",
-    "flag lh server start --memory-limit": "a small machine or container gives less than the 1 GiB that it was",
+    "coroutine littlehorse.client.AsyncClient.run_task": _MARKED_DEFAULTS,
+    "function littlehorse.client.Client.run_task": _MARKED_DEFAULTS,
 }
 
 
