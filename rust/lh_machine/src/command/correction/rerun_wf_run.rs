@@ -65,6 +65,9 @@ impl CommandBehavior for internal::RerunWfRun {
         let mut run = Box::new(state.bind(&new_key, record, 0).map_err(|error| damaged(error.0))?);
         run.stored = StoreState::default();
         run.reported_status = None;
+        if MachineVersion::from_stamp(stamp).withdraws_attempts() {
+            history::rerun_start::withdraw_copied_attempts(&mut run);
+        }
         run.wf_run.start_time = Some(timestamp(stamp.now_ms));
         run.history.origin = Some(RerunOrigin {
             wf_run_id: Some(id.clone()),

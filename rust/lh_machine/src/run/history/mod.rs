@@ -7,7 +7,7 @@
 pub mod moment;
 mod open_nodes;
 pub mod rename;
-pub(super) mod rerun_start;
+pub(crate) mod rerun_start;
 
 use super::{NodeRunRef, Run, VariableRef, related_runs};
 use crate::{

@@ -2,8 +2,8 @@
 
 use crate::{
     node,
-    pb::{self, LhStatus, ThreadType, thread_halt_reason::Reason},
-    run::{NodeRunRef, Run, advance, failure, halt, is_terminal, timestamp},
+    pb::{self, LhStatus, TaskStatus, ThreadType, thread_halt_reason::Reason},
+    run::{NodeRunRef, Run, TaskRunRef, advance, failure, halt, is_terminal, task_run_ref::is_open, timestamp},
     state::Context,
 };
 
@@ -35,6 +35,19 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
         halt::halt(run, pending.interrupted_thread_id, pending_interrupt(pending.external_event_id));
     }
     true
+}
+
+/// Withdraws the attempts that a copy has of threads which stay halted, such as the losers of a race. They are queued or
+/// executed for the old run, so their threads would wait for them for ever.
+pub fn withdraw_copied_attempts(run: &mut Run) {
+    let tasks: Vec<_> = run.wf_run.thread_runs.iter().map(|it| TaskRunRef::node(NodeRunRef::current(it))).collect();
+    for at in tasks {
+        let Some((task_run, _)) = run.task_mut(at).filter(|(task_run, _)| is_open(task_run.status())) else { continue };
+        task_run.set_status(TaskStatus::TaskPending);
+        if let Some(attempt) = task_run.attempts.last_mut() {
+            *attempt = pb::TaskAttempt { status: TaskStatus::TaskPending as i32, ..Default::default() };
+        }
+    }
 }
 
 /// Removes the halts that a thread has got while the run waited.

@@ -390,6 +390,20 @@ fn a_step_can_be_named() {
     assert!(refused.message.ends_with("It has no step task."), "{refused:?}");
 }
 
+/// 03/E-755: the attempt of a race's loser is with a worker of the old run, and nothing would ever end it in the new one.
+#[test]
+fn a_rerun_does_not_wait_for_the_loser_of_a_race() {
+    let mut world = World::new(
+        "n:INT : start slow -> start quick -> wait @1-start @2-start strategy=FIRST -> exit \
+         | slow : task grow in=int:1 -> exit | quick : task is_small in=int:1 -> exit",
+    );
+    world.start("old");
+    let claim = internal::ClaimTask { task_def_name: "grow".to_owned(), poll_id: 1, ..Default::default() };
+    assert_eq!(world.apply(Kind::ClaimTask(claim)).tasks.len(), 1);
+    assert!(world.execute_task());
+    assert_eq!(world.rerun_by_name("old", "4-exit", "new").unwrap().status(), LhStatus::Completed);
+}
+
 /// 03/E-757: each step shows the values that its thread had on arrival, and where other threads were.
 #[test]
 fn a_run_can_be_seen_as_it_was() {

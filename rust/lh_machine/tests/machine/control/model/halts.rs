@@ -44,7 +44,10 @@ impl RunModel<'_> {
         let has = |status| wait.threads.iter().any(|entry| entry.waiting_status() == status);
         let is_decided = has(WaitingThreadStatus::ThreadCompletedOrFailureHandled) && *strategy != "ALL"
             || has(WaitingThreadStatus::ThreadUnsuccessful) && *strategy == "FIRST";
-        if is_decided {
+        // A client sees the present state of the threads, also at a wait that an interrupt has failed.
+        let is_interrupted =
+            visit.node_run.failures.first().is_some_and(|it| it.message.starts_with("Interrupt thread"));
+        if is_decided && !is_interrupted {
             let open = wait.threads.iter().filter(|it| it.waiting_status() == WaitingThreadStatus::ThreadInProgress);
             self.lost.extend(open.map(|entry| entry.thread_run_number));
         }
