@@ -134,6 +134,10 @@ class FakeKeys:
         found = [it for it in variables if (it.id.thread_run_number, it.id.name) == (thread, name)]
         return found[0].value.SerializeToString() if found else None
 
+    def is_masked_in(self, run_record: bytes, thread: int, name: str, /) -> bool:
+        variables = RunRecord.FromString(run_record.removeprefix(FORMAT)).variables
+        return any(it.masked for it in variables if (it.id.thread_run_number, it.id.name) == (thread, name))
+
     def wf_spec_prefixes(self, tenant: str, name: str, /) -> list[bytes]:
         return [b"D" + self.meta_prefix(Kind.WF_SPEC, tenant, name), b"D\xff"]
 
