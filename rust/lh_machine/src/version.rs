@@ -250,6 +250,12 @@ impl MachineVersion {
         self.0 >= 9
     }
 
+    /// Returns whether a rescue is refused if it would revive a parent thread whose failure is being handled. Before
+    /// version 9, only the named thread was checked (03/E-735).
+    pub fn checks_rescued_parents(self) -> bool {
+        self.0 >= 9
+    }
+
     /// Returns whether runs can be cancelled. Before version 9, the command for it was rejected (03/E-710).
     pub fn cancels_runs(self) -> bool {
         self.0 >= 9

@@ -112,8 +112,11 @@ fn is_handled_by(run: &Run, number: i32, waiting: &pb::ThreadRun) -> bool {
 pub(crate) fn rescue(run: &Run, request: &RescuedThread, context: &mut Context<'_>) -> Result<Box<Run>, Rejection> {
     let RescuedThread { thread_run_number: number, skip_current_node: skip, is_alone, .. } = *request;
     check(run, number)?;
-    let mut rescued = Box::new(run.clone());
     let failed_threads = failed_threads(run, number);
+    if context.machine_version.checks_rescued_parents() {
+        failed_threads[1..].iter().try_for_each(|parent| check(run, *parent))?;
+    }
+    let mut rescued = Box::new(run.clone());
     for number in &failed_threads {
         revive(&mut rescued, *number);
     }
