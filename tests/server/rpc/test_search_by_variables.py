@@ -27,6 +27,7 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.run_ids import run_name
+from littlehorse.server.rpc.identity import store_first_objects
 from littlehorse.server.rpc.runs import search_wf_run
 from littlehorse.server.rpc.runs.search_wf_run import newest_first
 from littlehorse.server.services import Call
@@ -305,6 +306,9 @@ def test_indexed_filters_read_no_record(server: FakeServer) -> None:
     """07/W-7, V-5: filters that the index covers need no records; for the others only candidates are read."""
     put_indexed(server)
     ids = add_runs(server, 50)
+    # 07/V-8: for a caller that may not search by masked values, each match is checked for a mask.
+    assert (find(server, order=VariableValue(str="o7")), records_read(server)) == ([ids[7]], 1)
+    store_first_objects(server.services)
     assert find(server, order=VariableValue(str="o7")) == [ids[7]]
     assert find(server, order=VariableValue(str="o7"), count=VariableValue(int=7)) == [ids[7]]
     assert find(server, order=VariableValue(str="o7"), count=VariableValue(int=8)) == []
@@ -316,6 +320,7 @@ def test_indexed_filters_read_no_record(server: FakeServer) -> None:
 
 def test_a_deleted_unindexed_version_disables_the_index(server: FakeServer) -> None:
     """07/W-7; 02/D-2: runs of a deleted version still belong to the name, and the index lacks them."""
+    store_first_objects(server.services)
     put_indexed(server, searchable=False)
     hidden = WfRunId(id="of-deleted")
     server.add_wf_run(hidden, SPEC, COMPLETED, 1)
