@@ -64,6 +64,7 @@ impl Model<'_> {
         let run = &mut self.runs[at];
         run.former_customers.push(std::mem::replace(&mut run.inputs.customer, customer));
         self.runs.iter_mut().filter(|run| run.is_open() && !run.is_active).for_each(|run| run.may_hold_permits = true);
+        self.limits.iter_mut().for_each(|limit| limit.newcomers.clear());
     }
 
     fn limits_of(&self, subject: &str) -> Vec<usize> {
