@@ -31,7 +31,7 @@ def test_the_list_reads_each_definition_once(monkeypatch: pytest.MonkeyPatch) ->
 
     monkeypatch.setattr(client, "call", call)
     monkeypatch.setattr(client, "call_admin", lambda _rpc, _request: ListSchedulesResponse())
-    monkeypatch.setattr(workflows, "run_counts", lambda _client, _days: [])
+    monkeypatch.setattr(workflows, "run_counts", lambda _client, _days, **_options: [])
     for _ in range(2):
         listed = workflows.view(client, Query({}))["workflows"]
         assert [row["created"] for row in listed] == list(range(WORKFLOWS))
