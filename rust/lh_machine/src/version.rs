@@ -250,8 +250,9 @@ impl MachineVersion {
         self.0 >= 9
     }
 
-    /// Returns whether a rescue is refused if it would revive a parent thread whose failure is being handled. Before
-    /// version 9, only the named thread was checked (03/E-735).
+    /// Returns whether a rescue is refused if it would revive a parent thread whose failure is being handled, and
+    /// whether a refused one leaves all ancestors as they were. Before version 9, only the named thread was checked, and
+    /// the runs above the parent were revived (03/E-733, E-735).
     pub fn checks_rescued_parents(self) -> bool {
         self.0 >= 9
     }

@@ -110,6 +110,22 @@ fn is_handled_by(run: &Run, number: i32, waiting: &pb::ThreadRun) -> bool {
 /// nodes. Parents enter their nodes first: only the arrival of the thread itself can queue tasks, so that
 /// a failure leaves no queue entries.
 pub(crate) fn rescue(run: &Run, request: &RescuedThread, context: &mut Context<'_>) -> Result<Box<Run>, Rejection> {
+    let mut ancestors = Vec::new();
+    let outcome = rescue_copy(run, request, &mut ancestors, context);
+    if outcome.is_ok() || !context.machine_version.checks_rescued_parents() {
+        ancestors.into_iter().for_each(|ancestor| context.related_runs.replace(ancestor));
+    }
+    outcome
+}
+
+/// Does the same, and appends the copies of rescued ancestors, which must not take effect if a run below them fails.
+#[allow(clippy::vec_box, reason = "runs are boxed wherever they are kept")]
+fn rescue_copy(
+    run: &Run,
+    request: &RescuedThread,
+    ancestors: &mut Vec<Box<Run>>,
+    context: &mut Context<'_>,
+) -> Result<Box<Run>, Rejection> {
     let RescuedThread { thread_run_number: number, skip_current_node: skip, is_alone, .. } = *request;
     check(run, number)?;
     let failed_threads = failed_threads(run, number);
@@ -120,7 +136,8 @@ pub(crate) fn rescue(run: &Run, request: &RescuedThread, context: &mut Context<'
     for number in &failed_threads {
         revive(&mut rescued, *number);
     }
-    let above = if failed_threads.contains(&0) && !is_alone { rescue_waiting_parent(run, context)? } else { None };
+    let above =
+        if failed_threads.contains(&0) && !is_alone { rescue_waiting_parent(run, ancestors, context)? } else { None };
     for thread in failed_threads.into_iter().rev() {
         let could_not = |message: &str| failed_precondition(format!("Could not rescue threadRun: {message}"));
         let Some(node_ref) = rescued.current_node_ref(thread) else { continue };
@@ -136,18 +153,21 @@ pub(crate) fn rescue(run: &Run, request: &RescuedThread, context: &mut Context<'
             halt::halt_children(&mut rescued, thread, |_| true);
         }
     }
-    if let Some(above) = above {
-        context.related_runs.replace(above);
-    }
+    ancestors.extend(above);
     Ok(rescued)
 }
 
 /// Rescues the thread of the parent WfRun that waits for this run, if there is one.
-fn rescue_waiting_parent(run: &Run, context: &mut Context<'_>) -> Result<Option<Box<Run>>, Rejection> {
+#[allow(clippy::vec_box, reason = "runs are boxed wherever they are kept")]
+fn rescue_waiting_parent(
+    run: &Run,
+    ancestors: &mut Vec<Box<Run>>,
+    context: &mut Context<'_>,
+) -> Result<Option<Box<Run>>, Rejection> {
     let Some((parent, thread_run_number)) = waiting_parent(run, &context.related_runs)? else { return Ok(None) };
     let parent_key = parent.key.clone();
     let Some(parent) = context.related_runs.take(&parent_key) else { return Ok(None) };
-    let outcome = rescue(&parent, &RescuedThread { thread_run_number, ..Default::default() }, context);
+    let outcome = rescue_copy(&parent, &RescuedThread { thread_run_number, ..Default::default() }, ancestors, context);
     context.related_runs.add_ancestor(parent);
     outcome.map(Some)
 }
