@@ -149,7 +149,9 @@ def test_a_run_is_refused_before_it_waits(wire: WireClient) -> None:
     with Client() as client:
         client.put_limit(Limit("customer", workflow="order", by="customer", running=1))
         client.put_limit(Limit("total", workflow="order", starts="2/1h", when_full="refuse"))
-        assert [wire.start("order", id, **ANN).status for id in ("first", "second")] == [RUNNING, STARTING]
+        # The permit of the limit that waits may arrive after the response.
+        wire.wait(wire.start("order", "first", **ANN), RUNNING)
+        assert wire.start("order", "second", **ANN).status == STARTING
 
         def start(_number: int) -> grpc.StatusCode:
             with pytest.raises(grpc.RpcError, match="total") as refused:
