@@ -61,7 +61,7 @@ class MigrationRoute:
         return f"no step of the plan follows {step}, so it ends on {_version(self.old.id)}"
 
     def omitted_steps(self, row: RunWithNodes) -> list[str]:
-        """Returns the new steps that a run does not execute, because they are behind the step at which it moves."""
+        """Returns the new steps that a run does not execute, because they precede the step at which it moves."""
         omitted: dict[str, None] = {}
         for node in _open_nodes(row, self.old.id):
             for step in self._migration_steps(node):
