@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from inspect import Parameter, Signature
@@ -38,6 +39,22 @@ class LHType:
     def __init__(self, name: str, masked: bool = False) -> None:
         self.name = name
         self.masked = masked
+
+
+class DeclaredTask(ABC):
+    """A function that has the name of its TaskDef and options: the result of the decorator `durable.task`."""
+
+    name: str
+
+    @property
+    @abstractmethod
+    def implementation(self) -> Callable[..., Any]:
+        """The function for workers and for the registration of the TaskDef."""
+
+
+def implementation_of(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Returns the function that a worker calls for a plain or a decorated one."""
+    return function.implementation if isinstance(function, DeclaredTask) else function
 
 
 # ---- signatures
@@ -186,14 +203,12 @@ def task_result(function: Callable[..., Any]) -> ReturnType | None:
         raise ValueError(f"{function_name(function)}, result: {error}") from error
 
 
-def require_name(name: str) -> None:
-    """Raises ValueError for a text that cannot be the name of a TaskDef (02/N-1)."""
+def require_name(name: str, kind: str = "TaskDef") -> None:
+    """Raises ValueError for a text that cannot be the name of a definition (02/N-1)."""
     if not _NAME.fullmatch(name):
         valid = re.sub(r"[^A-Za-z0-9]+", "-", name).strip("-")
         instead = f". Use {valid!r}" if valid else ""
-        raise ValueError(
-            f"{name!r} cannot be the name of a TaskDef: only letters, digits and '-' between them{instead}"
-        )
+        raise ValueError(f"{name!r} cannot be the name of a {kind}: only letters, digits and '-' between them{instead}")
 
 
 def put_task_def_request(function: Callable[..., Any], name: str) -> PutTaskDefRequest:
@@ -255,15 +270,22 @@ def tasks_of_module(function: Callable[..., Any]) -> Mapping[str, Any]:
     return tasks if isinstance(tasks, Mapping) else {}
 
 
+def default_name(function: Callable[..., Any]) -> str:
+    """Returns the name of a function with `-` for `_`; empty if it has none."""
+    return getattr(function, "__name__", "").strip("_").replace("_", "-")
+
+
 def task_def_name(function: Callable[..., Any], listed: Mapping[str, Any] | None = None) -> str:
     """Returns the TaskDef of a function: its registered name, else that in `listed`, else its own with `-` for `_`.
 
     Raises ValueError for a function with several names, or without one.
     """
+    if isinstance(function, DeclaredTask):
+        return function.name
     plain = inspect.unwrap(function)  # the registered function may be a wrapper
     names = [name for name, known in _known_tasks.items() if inspect.unwrap(known.function) == plain]
     names = names or [name for name, each in (listed or {}).items() if inspect.unwrap(each) == plain]
-    own = getattr(function, "__name__", "").strip("_").replace("_", "-")
+    own = default_name(function)
     if len(names) == 1 or own in names:
         return own if own in names else names[0]
     if names:

@@ -1,0 +1,45 @@
+"""Workflows as ordinary Python functions, which are compiled to a WfSpec when they are deployed.
+
+    @task(retries=5)
+    async def charge(order: Order) -> Receipt: ...
+
+    @workflow
+    async def checkout(order: Order) -> str:
+        receipt = await charge(order)
+        return receipt.number
+
+A run does what CPython does with the same function, or the deployment is refused.
+
+| File | Contents |
+|---|---|
+| `definitions.py`, `options.py` | the decorators, and the objects that they return |
+| `primitives.py` | what workflows use besides asyncio: events, conditions, forms |
+| `direct.py` | runs a workflow as plain Python, for unit tests |
+| `deployment.py` | registers a workflow with everything that it uses |
+| `compiler/` | translates a function to a WfSpec |
+"""
+
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition, external_task, task, workflow
+from littlehorse.durable.direct import CONTEXT, DirectRun
+from littlehorse.durable.options import Backoff
+from littlehorse.durable.primitives import UserTaskCancelled, ask, each, emit, on, receive, until
+from littlehorse.limit import Limit
+
+__all__ = [
+    "CONTEXT",
+    "Backoff",
+    "DirectRun",
+    "Limit",
+    "TaskDefinition",
+    "UserTaskCancelled",
+    "WorkflowDefinition",
+    "ask",
+    "each",
+    "emit",
+    "external_task",
+    "on",
+    "receive",
+    "task",
+    "until",
+    "workflow",
+]

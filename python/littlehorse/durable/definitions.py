@@ -1,0 +1,319 @@
+"""Defines the decorators `task`, `external_task` and `workflow`, and the objects that they return."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Callable, Coroutine, Iterable, Mapping
+from functools import cached_property, partial, update_wrapper
+from inspect import Signature
+from typing import (
+    TYPE_CHECKING,
+    Annotated,
+    Any,
+    Generic,
+    ParamSpec,
+    Protocol,
+    TypedDict,
+    TypeVar,
+    Unpack,
+    cast,
+    overload,
+)
+
+from littlehorse.durable.direct import with_direct_context
+from littlehorse.durable.options import (
+    RESULT,
+    Backoff,
+    Duration,
+    TaskOptions,
+    WorkflowOptions,
+    name_set,
+    own_limits,
+    whole_seconds,
+)
+from littlehorse.limit import Limit
+from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
+from littlehorse.model.object_id_pb2 import TaskDefId
+from littlehorse.worker.calling.task_function import is_coroutine_function
+from littlehorse.worker.context import WorkerContext
+from littlehorse.worker.task_definition import (
+    DeclaredTask,
+    LHType,
+    default_name,
+    function_name,
+    input_name,
+    require_name,
+    resolved_signature,
+)
+from littlehorse.workflow_release import checked_release
+
+P = ParamSpec("P")
+R = TypeVar("R", covariant=True)
+T = TypeVar("T")
+
+
+class _Definition:
+    """A decorated function with its name on the server."""
+
+    __name__: str
+    __qualname__: str
+    if TYPE_CHECKING:
+        # Distinguishes definitions from plain functions for type checkers: see `client.job_call.PlainFunction`.
+        __sizeof__: None  # type: ignore[assignment]
+
+    def __init__(self, function: Callable[..., Any], name: str | None, kind: str, masked: frozenset[str]) -> None:
+        if isinstance(function, _Definition) or not callable(function):
+            raise TypeError(f"@{kind} takes a function, not {function!r}. Options have names: @{kind}(name=...)")
+        update_wrapper(cast(Any, self), function, updated=())
+        self.function = function
+        """The function without the decorator."""
+        self.name: str = default_name(function) if name is None else name
+        """The name on the server."""
+        require_name(self.name, kind)
+        self._masked = masked
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.name}>"
+
+    def __reduce__(self) -> str:
+        """Supports pickling by name, like a function."""
+        return self.__qualname__
+
+    @cached_property
+    def __signature__(self) -> Signature:
+        """The resolved signature with its masks. It is computed late, since annotations may name later classes."""
+        signature = resolved_signature(self.function)
+        parameters = [
+            each.replace(annotation=_masked(each.annotation, input_name(each))) if each.name in self._masked else each
+            for each in signature.parameters.values()
+        ]
+        result = signature.return_annotation
+        result = _masked(result, RESULT) if RESULT in self._masked else result
+        return signature.replace(parameters=parameters, return_annotation=result)
+
+    @cached_property
+    def signature(self) -> Signature:
+        """The signature that callers see: without a WorkerContext, and with masks as `Annotated[..., LHType]`."""
+        parameters = self.__signature__.parameters.values()
+        return self.__signature__.replace(parameters=[p for p in parameters if p.annotation is not WorkerContext])
+
+
+def _masked(annotation: Any, name: str) -> Any:
+    if annotation in (Signature.empty, None, type(None)) or isinstance(annotation, str):
+        return annotation  # there is no value, or the registration reports the missing type
+    plain = annotation.__origin__ if hasattr(annotation, "__metadata__") else annotation
+    others = [each for each in getattr(annotation, "__metadata__", ()) if not isinstance(each, LHType)]
+    return Annotated[(plain, LHType(name, masked=True), *others)]
+
+
+class _Implementation(partial[Any]):
+    """The function of a task with the signature of its definition. Unlike a wrapper, it adds no frame to tracebacks."""
+
+    definition: TaskDefinition[..., Any]
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return getattr, (self.definition, "implementation")
+
+
+class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
+    """A function with the decorator `task` or `external_task`.
+
+    In a deployed workflow, awaiting a call is a step that a worker executes. Any other call runs the function as plain
+    Python, once and without a timeout; a function without `async` runs in a thread.
+    """
+
+    def __init__(self, function: Callable[..., Any], options: _TaskArguments, is_external: bool) -> None:
+        masked = name_set(options.get("masked", ()))
+        super().__init__(function, options.get("name"), "task", masked)
+        _require_known(options, _TaskArguments.__annotations__, "task")
+        if unknown := sorted(masked - {RESULT, *inspect.signature(function).parameters}):
+            raise ValueError(f"masked names {', '.join(unknown)}, but {function_name(function)} has no such parameter")
+        timeout = options.get("timeout")
+        self.options = TaskOptions(
+            retries=options.get("retries", 0),
+            backoff=options.get("backoff", Backoff()),
+            timeout_seconds=None if timeout is None else whole_seconds(timeout, "timeout"),
+            masked=masked,
+            limits=own_limits(options.get("limits", ()), "task", self.name),
+        )
+        self.is_external = is_external
+        """Whether the function only describes a task that another program executes."""
+
+    async def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        if self.is_external:
+            raise NotImplementedError(f"{self.name} is an external task: only a deployed workflow or a job can run it")
+        call = with_direct_context(partial(self.function, *args, **kwargs), self.__signature__, self.name)
+        result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
+        return await result if inspect.isawaitable(result) else result  # type: ignore[no-any-return]
+
+    @cached_property
+    def implementation(self) -> Callable[..., Any]:
+        """The function for workers and for the registration of the TaskDef."""
+        implementation = _Implementation(self.function)
+        update_wrapper(implementation, self.function, updated=())
+        vars(implementation).update(definition=self, __signature__=self.__signature__)
+        return implementation
+
+    def task_functions(self) -> Mapping[str, Callable[..., Any]]:
+        """Returns the function that a worker executes, by the name of its TaskDef; nothing for an external task."""
+        return {} if self.is_external else {self.name: self.implementation}
+
+    def node(self, arguments: Iterable[VariableAssignment]) -> TaskNode:
+        """Returns the node that executes the task with its options."""
+        return TaskNode(
+            task_def_id=TaskDefId(name=self.name),
+            variables=arguments,
+            retries=self.options.retries,
+            timeout_seconds=self.options.timeout_seconds,
+            exponential_backoff=self.options.backoff.to_message() if self.options.retries else None,
+        )
+
+
+class WorkflowDefinition(_Definition, Generic[P, R]):
+    """A function with the decorator `workflow`.
+
+    In a deployed workflow, awaiting a call starts a child run. Any other call runs the function as plain Python.
+    """
+
+    def __init__(self, function: Callable[..., Any], options: _WorkflowArguments) -> None:
+        masked = name_set(options.get("masked", ()))
+        super().__init__(function, options.get("name"), "workflow", masked)
+        _require_known(options, _WorkflowArguments.__annotations__, "workflow")
+        if not inspect.iscoroutinefunction(function):
+            raise TypeError(f"{function_name(function)} cannot be a workflow: write `async def`, without yield")
+        retention, release = options.get("retention"), options.get("release")
+        self.options = WorkflowOptions(
+            masked=masked,
+            searchable=name_set(options.get("searchable", ())),
+            retention_seconds=None if retention is None else whole_seconds(retention, "retention"),
+            limits=own_limits(options.get("limits", ()), "workflow", self.name),
+            release=None if release is None else checked_release(release, "release"),
+        )
+        code = inspect.unwrap(function).__code__
+        if unknown := sorted((masked - {RESULT} | self.options.searchable) - {*code.co_varnames, *code.co_cellvars}):
+            raise ValueError(f"{function_name(function)} has no parameter or variable {', '.join(unknown)}")
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
+        coroutine: Coroutine[Any, Any, R] = self.function(*args, **kwargs)
+        return coroutine
+
+
+def _require_known(options: Mapping[str, Any], known: Iterable[str], kind: str) -> None:
+    if unknown := sorted(options.keys() - set(known)):
+        raise TypeError(f"@{kind} has no option {', '.join(unknown)}; it has {', '.join(known)}")
+
+
+class _TaskArguments(TypedDict, total=False):
+    name: str
+    retries: int
+    backoff: Backoff
+    timeout: Duration | None
+    masked: str | Iterable[str]
+    limits: Limit | Iterable[Limit]
+
+
+class _WorkflowArguments(TypedDict, total=False):
+    name: str
+    masked: str | Iterable[str]
+    searchable: str | Iterable[str]
+    retention: Duration | None
+    limits: Limit | Iterable[Limit]
+    release: int | None
+
+
+class _TaskDecorator(Protocol):
+    @overload
+    def __call__(self, function: Callable[P, Coroutine[Any, Any, T]], /) -> TaskDefinition[P, T]: ...
+
+    @overload
+    def __call__(self, function: Callable[P, T], /) -> TaskDefinition[P, T]: ...
+
+
+@overload
+def task(function: Callable[P, Coroutine[Any, Any, T]], /) -> TaskDefinition[P, T]: ...
+
+
+@overload
+def task(function: Callable[P, T], /) -> TaskDefinition[P, T]: ...
+
+
+@overload
+def task(**options: Unpack[_TaskArguments]) -> _TaskDecorator: ...
+
+
+def task(function: Any = None, /, **options: Unpack[_TaskArguments]) -> Any:
+    """Makes a function a task, which workers execute for workflows and as a job. Workflows always await it.
+
+        @task(retries=5, timeout=30, masked="card")
+        async def charge(card: str, amount: Decimal) -> Receipt: ...
+
+    A last parameter `context: WorkerContext = CONTEXT` gets the context of the attempt. Raises TypeError or ValueError
+    for an invalid option.
+
+    Args:
+        name: Name of the TaskDef; by default that of the function, with hyphens for underscores.
+        retries: How often the server retries the task after a technical failure or a timeout; 0 by default.
+        backoff: The delay before a retry; by default a second at first, doubling up to ten minutes.
+        timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
+        masked: Parameters whose values only workers may read, and "return" for the result.
+        limits: Limits of this task, such as `Limit("bank", running=20)`. They are stored when it is deployed.
+    """
+    define = partial(TaskDefinition[..., Any], options=options, is_external=False)
+    return define if function is None else define(function)
+
+
+@overload
+def external_task(function: Callable[P, Coroutine[Any, Any, T]], /) -> TaskDefinition[P, T]: ...
+
+
+@overload
+def external_task(function: Callable[P, T], /) -> TaskDefinition[P, T]: ...
+
+
+@overload
+def external_task(**options: Unpack[_TaskArguments]) -> _TaskDecorator: ...
+
+
+def external_task(function: Any = None, /, **options: Unpack[_TaskArguments]) -> Any:
+    """Declares the signature of a task that another program executes, in any language. It has the options of `task`.
+
+        @external_task(name="send-invoice", retries=3)
+        async def send_invoice(customer: str, cents: int) -> str:
+            raise NotImplementedError
+
+    The body is never executed. A deployment checks the signature against the TaskDef of the other program.
+    """
+    define = partial(TaskDefinition[..., Any], options=options, is_external=True)
+    return define if function is None else define(function)
+
+
+@overload
+def workflow(function: Callable[P, Coroutine[Any, Any, T]], /) -> WorkflowDefinition[P, T]: ...
+
+
+@overload
+def workflow(
+    **options: Unpack[_WorkflowArguments],
+) -> Callable[[Callable[P, Coroutine[Any, Any, T]]], WorkflowDefinition[P, T]]: ...
+
+
+def workflow(function: Any = None, /, **options: Unpack[_WorkflowArguments]) -> Any:
+    """Makes an `async def` a workflow. Its parameters are the inputs of a run, and it returns the result.
+
+        @workflow(searchable="customer", retention=timedelta(days=90))
+        async def checkout(customer: str, order: Order) -> str: ...
+
+    Raises TypeError or ValueError for an invalid option.
+
+    Args:
+        name: Name of the WfSpec; by default that of the function, with hyphens for underscores.
+        masked: Parameters and variables whose values only workers may read, and "return" for the result.
+        searchable: Parameters and variables by whose values runs can be found.
+        retention: How long a run is kept after its end, in seconds or as a timedelta; for ever by default.
+        limits: Limits of its runs, such as `Limit("one-each", by="customer", running=1)`.
+        release: A number that grows with each release of the program, so that an older one cannot deploy its version
+            again; by default LHC_WORKFLOW_RELEASE, if it is set.
+    """
+    define = partial(WorkflowDefinition[..., Any], options=options)
+    return define if function is None else define(function)

@@ -1,0 +1,140 @@
+"""Defines what workflows use besides asyncio: events, conditions, forms and a bounded fan-out.
+
+The compiler translates calls of these functions. Their bodies run only in direct calls, and define their meaning.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+from collections.abc import Callable, Coroutine, Iterable
+from typing import Any, TypeVar, overload
+
+from littlehorse.durable.direct import Mailbox, current_mailbox
+
+T = TypeVar("T")
+Handler = TypeVar("Handler", bound=Callable[[], None] | Callable[[Any], None])
+
+_POLL_SECONDS = 0.01
+"""Interval at which a direct call checks a condition. Python does not report that a branch has changed a variable."""
+
+
+class UserTaskCancelled(Exception):
+    """The user task of `ask` was cancelled instead of completed."""
+
+
+def _mailbox(what: str) -> Mailbox:
+    mailbox = current_mailbox.get()
+    if mailbox is None:
+        raise RuntimeError(f"Nothing can send {what} to this call: deploy the workflow, or run it in a DirectRun")
+    return mailbox
+
+
+@overload
+async def receive(name: str, /, *, key: str | None = None) -> None: ...
+
+
+@overload
+async def receive(name: str, annotation: type[T], /, *, key: str | None = None) -> T: ...
+
+
+async def receive(name: str, annotation: Any = None, /, *, key: str | None = None) -> Any:
+    """Waits for an event, and returns its content. Events that arrived earlier count, the oldest first.
+
+        payment = await receive("paid", Payment)
+
+    Args:
+        name: Name of the event, as in `run.send_event(name, content)`.
+        annotation: Type of the content; without it, the content is ignored.
+        key: Waits for `client.send_event(name, key, content)` instead, whose sender needs no id of a run.
+    """
+    content = await _mailbox(f"the event {name}").take((name, key))
+    return None if annotation is None else content
+
+
+def on(name: str, /) -> Callable[[Handler], Handler]:
+    """Makes a function inside a workflow the handler of an event. Its parameter, if any, gets the content.
+
+        @on("upgrade")
+        def upgrade(new_price: float) -> None:
+            nonlocal price
+            price = new_price
+
+    The handler runs once for each event, in their order, while the workflow is at an `await`. It cannot await.
+    """
+
+    def register(handler: Any) -> Any:
+        if inspect.iscoroutinefunction(handler):
+            raise TypeError(f"The handler of {name} cannot be `async`: set a variable, and wait for it with until()")
+        mailbox = current_mailbox.get()
+        if mailbox is not None:
+            takes_content = bool(inspect.signature(handler).parameters)
+            handle = mailbox.handlers[name] = handler if takes_content else lambda content: handler()
+            for content in mailbox.take_all((name, None)):
+                handle(content)
+        return handler
+
+    return register
+
+
+async def until(condition: Callable[[], object], /) -> None:
+    """Waits until a condition on the workflow's variables is true: `await until(lambda: cancelled)`."""
+    mailbox = current_mailbox.get() or Mailbox()
+    while not condition():
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_POLL_SECONDS):
+                await mailbox.wait_for_change()
+
+
+async def ask(form: type[T], /, *, user: str | None = None, group: str | None = None, notes: str | None = None) -> T:
+    """Assigns a user task to a user or a group, and returns their answers.
+
+        approval = await ask(Approval, group="finance", notes=f"{order.total} for {order.customer}")
+
+    Raises UserTaskCancelled if the task is cancelled.
+
+    Args:
+        form: A dataclass whose fields are `str`, `int`, `float` or `bool`. Those with a default are optional.
+        user: Id of the user.
+        group: Id of the group, each of whose members can take the task.
+        notes: Text that is shown with the form.
+    """
+    if user is None and group is None:
+        raise ValueError("ask() needs a user or a group")
+    answer: T = await _mailbox(f"the form {form.__name__}").take(form)
+    return answer
+
+
+async def emit(name: str, content: object = None, /) -> None:
+    """Publishes an event of the run, which clients get with `run.event(name)` and `run.events()`."""
+    if (mailbox := current_mailbox.get()) is not None:
+        mailbox.emitted.append((name, content))
+
+
+async def each(calls: Iterable[Coroutine[Any, Any, T]], /, *, at_once: int) -> list[T]:
+    """Awaits calls in their order, at most `at_once` at a time, and returns their results in that order.
+
+        pages = await each((count_pages(document) for document in documents), at_once=10)
+
+    After the first exception, no further call begins. Those that have begun run to their end, and then that exception
+    is raised. Raises ValueError if `at_once` is less than 1.
+    """
+    if at_once < 1:
+        raise ValueError("at_once must be at least 1")
+    waiting, failures = enumerate(calls), list[Exception]()
+    results: dict[int, T] = {}
+
+    async def work() -> None:
+        try:
+            while not failures and (found := next(waiting, None)) is not None:
+                results[found[0]] = await found[1]
+        except Exception as error:
+            failures.append(error)
+
+    async with asyncio.TaskGroup() as group:
+        for _ in range(at_once):
+            group.create_task(work())
+    if failures:
+        raise failures[0]
+    return [results[index] for index in range(len(results))]
