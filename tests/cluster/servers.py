@@ -20,9 +20,9 @@ from google.protobuf.struct_pb2 import Struct
 from littlehorse.server.cluster.group_plan import METADATA_VOTERS
 from tests.cluster.links import Links
 from tests.cluster.probe import ALONE
-from tests.faults.soak.operator import free_port
 from tests.faults.tracing import TracedServer
 from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually
+from tests.support.ports import free_port
 
 JOIN_SECONDS = 240.0
 # Time for a status where another server can answer instead: a paused one never does.

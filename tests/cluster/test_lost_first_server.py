@@ -14,9 +14,9 @@ import pytest
 from littlehorse.model import PutTaskDefRequest, TaskDefId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.cluster.servers import JOIN_SECONDS, Cluster, fetch_probe, is_running
-from tests.faults.soak.operator import free_port
 from tests.faults.tracing import TracedServer
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
+from tests.support.ports import free_port
 
 EXIT_CONFIG = 78
 

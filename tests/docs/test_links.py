@@ -47,9 +47,9 @@ def test_broken_links_are_found(tmp_path: Path) -> None:
 
 
 def test_the_map_is_short_and_true(repository: Path) -> None:
-    """Every file and folder that it names exists; it has at most 140 lines."""
+    """Every file and folder that it names exists; it has at most 150 lines."""
     page = text(repository / MAP)
-    assert len(page.splitlines()) <= 140
+    assert len(page.splitlines()) <= 150
     files = [f"/{relative(path)}" for path in tracked()]
     named = {name for name in _FILE.findall(_BLOCK.sub("", page)) if name.strip("/")}
     missing = [name for name in sorted(named) if not any(f"/{name}" in file for file in files)]

@@ -4,7 +4,6 @@ import os
 import random
 import re
 import signal
-import socket
 import subprocess
 import threading
 import time
@@ -12,6 +11,7 @@ from pathlib import Path
 
 from tests.faults.soak.history import Recorder
 from tests.support.driver import ANY_PORTS, LH
+from tests.support.ports import free_port
 
 # Small segments, so that the log is compacted and its segments are recycled many times.
 SEGMENT_BYTES = 2 << 20
@@ -20,8 +20,6 @@ EARLY_PERCENT = 25
 # Longest time until a ready server is killed, and longest time for a start.
 SERVE_SECONDS = 3.0
 START_SECONDS = 60.0
-# Below the ephemeral ports: otherwise a client that connects while no server listens could connect to itself.
-PORTS = range(20_000, 30_000)
 
 
 class Operator:
@@ -118,19 +116,6 @@ class Operator:
     def log_tail(self) -> str:
         """Returns the last output of the servers to standard error."""
         return self.log.read_text(errors="replace")[-2_000:]
-
-
-def free_port() -> int:
-    """Returns an unused port. It does not depend on the seed, as two soaks with the same seed would collide."""
-    while True:
-        port = random.SystemRandom().choice(PORTS)
-        with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-        return port
 
 
 def doctor(data_dir: Path, whole_log: Path | None = None) -> str:

@@ -16,8 +16,8 @@ from littlehorse.server.cluster.bootstrap import ClusterSearch
 from littlehorse.server.cluster.discovery import Answer, EmptyServer, Member, NoAnswer, ask
 from littlehorse.server.cluster.waiting_listener import WaitingListener
 from littlehorse.server.settings.listeners import Listener
-from tests.faults.soak.operator import free_port
 from tests.support.driver import DEADLINE_SECONDS
+from tests.support.ports import free_port
 
 SERVERS = ["a:1", "b:1", "c:1"]
 SILENT = NoAnswer("connection refused")

@@ -17,8 +17,8 @@ from littlehorse.dashboard.address import ServerTarget
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views.servers import fetch, urgent
 from tests.cluster.servers import JOIN_SECONDS, cluster, fetch_probe
-from tests.faults.soak.operator import free_port
 from tests.support.driver import eventually
+from tests.support.ports import free_port
 
 CHUNK_BYTES = 1 << 16
 

@@ -19,9 +19,9 @@ from littlehorse.server.monitoring.dependencies import CertificateExpiry, Monito
 from littlehorse.testing import clock
 from tests.cluster.servers import fetch_probe
 from tests.faults.backups import run_lh
-from tests.faults.soak.operator import free_port
 from tests.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess, eventually
+from tests.support.ports import free_port
 
 
 def test_certificates_are_reported_before_they_expire(tmp_path: Path) -> None:
