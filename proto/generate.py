@@ -21,9 +21,7 @@ ROOT = Path(__file__).resolve().parent.parent
 MODEL_PROTOS = ROOT / "proto" / "littlehorse"
 ADMIN_PROTOS = ROOT / "proto" / "admin"
 INTERNAL_PROTOS = ROOT / "proto" / "internal"
-MODEL_OUT = ROOT / "python" / "littlehorse" / "model"
-ADMIN_OUT = ROOT / "python" / "littlehorse" / "admin"
-INTERNAL_OUT = ROOT / "python" / "littlehorse" / "server" / "internal"
+PACKAGE = ROOT / "python" / "littlehorse"
 WELL_KNOWN_PROTOS = Path(grpc_tools.__file__).parent / "_proto"
 
 # Programs import `Struct` and its relatives from here although they live in type_definition_pb2 (PY-5).
@@ -39,22 +37,21 @@ class GenerationError(RuntimeError):
     """protoc failed. Its own output has the reason."""
 
 
-def main() -> None:
-    """Generates both packages; raises GenerationError if protoc fails."""
+def main(package: Path = PACKAGE) -> None:
+    """Generates all modules in the folder of the package `littlehorse`; raises GenerationError if protoc fails."""
+    model, admin, internal = package / "model", package / "admin", package / "server" / "internal"
     package_of = {f"{path.stem}_pb2": "littlehorse.model" for path in MODEL_PROTOS.glob("*.proto")}
     package_of |= {f"{path.stem}_pb2": "littlehorse.server.internal" for path in INTERNAL_PROTOS.glob("*.proto")}
     with tempfile.TemporaryDirectory() as scratch:
         descriptors = run_protoc(MODEL_PROTOS, [MODEL_PROTOS], Path(scratch) / "model", with_service=True)
-        install(Path(scratch) / "model", MODEL_OUT, package_of)
+        install(Path(scratch) / "model", model, package_of)
         # Programs that import these messages may have an `admin.proto` of their own, and protoc registers file names.
         run_protoc(ADMIN_PROTOS, [MODEL_PROTOS], Path(scratch) / "admin", with_service=False, prefix="lhadmin/")
-        install(Path(scratch) / "admin", ADMIN_OUT, package_of)
+        install(Path(scratch) / "admin", admin, package_of)
         run_protoc(INTERNAL_PROTOS, [INTERNAL_PROTOS, MODEL_PROTOS], Path(scratch) / "internal", with_service=False)
-        install(Path(scratch) / "internal", INTERNAL_OUT, package_of)
-    write_if_changed(MODEL_OUT / "service_pb2_grpc.pyi", service_stub(descriptors))
-    write_if_changed(
-        INTERNAL_OUT / "__init__.py", '"""Generated messages of proto/internal; see proto/generate.py."""\n'
-    )
+        install(Path(scratch) / "internal", internal, package_of)
+    write_if_changed(model / "service_pb2_grpc.pyi", service_stub(descriptors))
+    write_if_changed(internal / "__init__.py", '"""Generated messages of proto/internal; see proto/generate.py."""\n')
 
 
 def run_protoc(

@@ -18,7 +18,16 @@ SHARED_FLAGS = ("--context", "--config-file", "--configFile", "--output", "-o")
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Runs one command; returns the exit code: 0 done, 1 failed, 2 wrong command line."""
-    given = _command_first(sys.argv[1:] if arguments is None else list(arguments))
+    try:
+        return _run(_command_first(sys.argv[1:] if arguments is None else list(arguments)))
+    except ImportError as error:
+        if error.name != "littlehorse.server":
+            raise
+        print(f"lh: {error}", file=sys.stderr)  # the package without the server says how to get it
+        return 1
+
+
+def _run(given: list[str]) -> int:
     if given[:1] == ["help"]:
         given = [*given[1:], "--help"]
     if given[:1] == ["server"]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import os
 import shutil
 import subprocess
@@ -28,10 +29,11 @@ def _data_parent() -> Path | None:
 class Server:
     """Runs a server during a `with` block. Tests get one from the fixture `lh_server`.
 
-    Raises RuntimeError, with the log of the server, if it does not start.
+    Raises ImportError if only the SDK is installed, and RuntimeError, with the log of the server, if it does not start.
     """
 
     def __init__(self) -> None:
+        importlib.import_module("littlehorse.server")  # the package without the server says how to get it
         self._folder = tempfile.TemporaryDirectory(prefix="lh-testing-", dir=_data_parent())
         self._process: subprocess.Popen[str] | None = None
         self.address = ""
