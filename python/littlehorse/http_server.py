@@ -26,6 +26,8 @@ class HttpServer(socketserver.ThreadingMixIn, HTTPServer):
     `name` is used in log lines. It listens at once and serves after `start`. Raises OSError if it cannot listen.
     """
 
+    # On Windows, this option would let a second server bind the same port without an error.
+    allow_reuse_address = sys.platform != "win32"
     daemon_threads = True
     block_on_close = False
     # A browser tab may send several requests at once, and tabs resume together.

@@ -52,7 +52,8 @@ def main(arguments: Sequence[str]) -> int:
     if dashboard is None:
         return 1
     print(f"dashboard {dashboard.url}", flush=True)
-    stop_requested.wait()
+    while not stop_requested.wait(1):  # on Windows, signal handlers run only between two waits
+        pass
     dashboard.close()
     return 0
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import secrets
 import sys
-import threading
+import time
 
 from google.protobuf.struct_pb2 import Struct
 
@@ -51,7 +51,8 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     )
     try:
         print(Screen.of(sys.stdout).finish(visible(text)), flush=True)
-        threading.Event().wait()
+        while True:
+            time.sleep(3600)  # on Windows, Ctrl-C interrupts a sleep, but no wait for a lock
     except KeyboardInterrupt:
         pass
     finally:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import inspect
+import os
 import logging
 from collections.abc import Callable
 from types import ModuleType
@@ -76,8 +77,9 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 def _load(source: str) -> tuple[ModuleType, list[Any]]:
     """Imports the source; returns the module and its workflows. Raises CliError if there are none."""
-    location, _, name = source.partition(":")
-    module = import_source(location)
+    drive, rest = os.path.splitdrive(source)  # a path on Windows may begin with `C:`
+    location, _, name = rest.partition(":")
+    module = import_source(drive + location)
     if name:
         return module, [_as_workflow(getattr(module, name, None), source, module)]
     found = workflows_in(module, source)

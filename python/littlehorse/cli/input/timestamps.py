@@ -136,7 +136,8 @@ def _local(instant: datetime) -> datetime:
     """Converts to local time; returns UTC if the local time cannot be represented."""
     try:
         local = instant.astimezone(_local_zone.get())
-    except OverflowError:  # the first or last day of the calendar, which programs use for "never"
+    # The first or last day of the calendar, which programs use for "never"; on Windows, all times before 1970.
+    except (OverflowError, OSError):
         return instant
     # Before standard time zones, offsets had seconds, which the format cannot represent.
     return instant if local.strftime("%z")[5:] else local

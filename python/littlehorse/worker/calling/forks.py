@@ -10,6 +10,7 @@ import concurrent.futures.thread
 import functools
 import os
 import signal
+import sys
 import threading
 
 from littlehorse.logs import current_task
@@ -32,18 +33,19 @@ def isolate_forks(*, always: bool = False) -> None:
 
 @functools.cache
 def _register() -> None:
-    if hasattr(os, "register_at_fork"):
+    if sys.platform != "win32":
         os.register_at_fork(before=_block_signals, after_in_parent=_restore_mask, after_in_child=_reset_child)
 
 
 def _block_signals() -> None:
     """Delays signals that reach the child before its handlers are reset."""
     applies = _applies_always or current_task.get() is not None
-    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS) if applies else None
+    if sys.platform != "win32":
+        _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS) if applies else None
 
 
 def _restore_mask() -> None:
-    if _forking.mask is not None:
+    if sys.platform != "win32" and _forking.mask is not None:
         signal.pthread_sigmask(signal.SIG_SETMASK, _forking.mask)
 
 

@@ -1,6 +1,7 @@
 """Restarts `lh work --reload` when the user's code changes.
 
-The process replaces itself, so it keeps its id and its terminal, and no supervisor has to forward signals.
+The process replaces itself, so it keeps its id and its terminal, and no supervisor has to forward signals. Windows
+cannot replace a process: there the first one stays, and starts all later ones.
 """
 
 from __future__ import annotations
@@ -10,7 +11,9 @@ import importlib.util
 import inspect
 import logging
 import os
+import signal
 import site
+import subprocess
 import sys
 import sysconfig
 import threading
@@ -23,6 +26,10 @@ import littlehorse
 
 POLL_SECONDS = 0.3
 """Interval of the checks for changed files."""
+
+_SUPERVISED = "LH_RELOAD_SUPERVISED"
+"""Variable in the environment of a process that its parent starts again when it exits with `_RESTART_CODE`."""
+_RESTART_CODE = 75
 
 _FileState = tuple[int, int]
 """Time of the last change in ns, which tools that copy or move files cannot preserve, and size."""
@@ -70,7 +77,15 @@ class Reloader:
         sys.stdout.flush()
         sys.stderr.flush()
         os.chdir(self._directory)
-        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], self._environment)
+        command = [sys.executable, *sys.orig_argv[1:]]
+        if sys.platform != "win32":
+            os.execve(sys.executable, command, self._environment)
+        code = _RESTART_CODE
+        if _SUPERVISED not in self._environment:
+            signal.signal(signal.SIGINT, lambda _number, _frame: None)  # the console sends Ctrl-C to the child as well
+            while code == _RESTART_CODE:
+                code = subprocess.call(command, env=self._environment | {_SUPERVISED: "1"})
+        os._exit(code)  # like `execve`, it waits for no thread
 
     def _add_file(self, file: object) -> None:
         if not isinstance(file, str) or not file.endswith(".py"):
@@ -102,5 +117,6 @@ def _file_states(folder: Path) -> dict[Path, _FileState]:
     for path in folder.glob("[!.]*.py"):
         with contextlib.suppress(OSError):  # it has just been removed
             status = path.stat()
-            states[path] = status.st_ctime_ns, status.st_size
+            # On Windows, `st_ctime` is the time of creation.
+            states[path] = status.st_mtime_ns if sys.platform == "win32" else status.st_ctime_ns, status.st_size
     return states

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import logging
 import signal
 import sys
@@ -187,11 +188,15 @@ def _handle_stop_signals() -> asyncio.Event:
 
     def restore_defaults() -> None:
         for number in STOP_SIGNALS:
-            loop.remove_signal_handler(number)
+            with contextlib.suppress(NotImplementedError):
+                loop.remove_signal_handler(number)
             signal.signal(number, signal.SIG_DFL)  # a KeyboardInterrupt would still wait for the threads of tasks
 
     for number in STOP_SIGNALS:
-        loop.add_signal_handler(number, on_signal)
+        try:
+            loop.add_signal_handler(number, on_signal)
+        except NotImplementedError:  # an event loop without signal support, as on Windows
+            signal.signal(number, lambda _number, _frame: loop.call_soon_threadsafe(on_signal))
     isolate_forks(always=True)
     return is_signalled
 
