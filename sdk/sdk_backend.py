@@ -22,7 +22,7 @@ PACKAGE = ROOT / "python" / "littlehorse"
 TAG = "py3-none-any"
 # What a checkout may contain besides the source.
 BUILT = ("*.pyc", "*.so", "*_pb2*.py*", ".*")
-# Generated code refuses to load with a runtime that is older than its generator: package -> file, and its version there.
+# Generated code refuses a runtime that is older than its generator: package -> a file, and the version in it.
 RUNTIMES = {
     "grpcio": ("littlehorse/model/service_pb2_grpc.py", rb"GRPC_GENERATED_VERSION = '([\d.]+)'"),
     "protobuf": ("littlehorse/model/service_pb2.py", rb"Protobuf Python Version: ([\d.]+)"),

@@ -2,7 +2,7 @@
 
 import json
 import re
-from datetime import datetime
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Annotated, Any, Union, get_args, get_origin
 
@@ -130,11 +130,18 @@ def _require_instant(value: datetime) -> None:
     """
     # Python cannot convert the first and the last days to local time, and they are no real moments.
     is_real = datetime.min.year < value.year < datetime.max.year
-    if value.utcoffset() is None and is_real and value.astimezone().utcoffset():
+    if value.utcoffset() is None and is_real and _local_offset(value):
         raise SerdeException(
             f"{value} has no time zone, so it could be local time or UTC: write datetime.now(UTC), "
             "datetime(..., tzinfo=UTC) or value.astimezone()"
         )
+
+
+def _local_offset(value: datetime) -> timedelta | None:
+    try:
+        return value.astimezone().utcoffset()
+    except OSError:  # Windows has no local time before 1970
+        return datetime.now().astimezone().utcoffset()
 
 
 def to_variable_value(value: Any) -> VariableValue:

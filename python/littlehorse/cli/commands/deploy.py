@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import argparse
 import inspect
-import os
 import logging
+import os
 from collections.abc import Callable
 from types import ModuleType
 from typing import Any

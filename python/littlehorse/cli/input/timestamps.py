@@ -266,7 +266,8 @@ def _utc(local: datetime, zone: tzinfo | None, fold: int) -> datetime:
     if zone is None:  # `astimezone` would use the wrong offset for a local time that clocks skip
         try:
             return _EPOCH + timedelta(seconds=round(local.replace(fold=fold).timestamp()))
-        except ValueError as error:  # the first day of the calendar, east of Greenwich
+        # The first day of the calendar, east of Greenwich; on Windows, all times before 1970.
+        except (ValueError, OSError) as error:
             raise OverflowError(local) from error
     return local.replace(tzinfo=zone, fold=fold).astimezone(UTC)
 
