@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, get_args
 from littlehorse.admin import admin_pb2 as admin
 
 if TYPE_CHECKING:
+    from littlehorse.durable import WorkflowDefinition
     from littlehorse.workflow import Workflow
 
 WhenFull = Literal["wait", "refuse", "replace"]
@@ -50,7 +51,7 @@ class Limit:
     name: str
     _: KW_ONLY
     task: str | Callable[..., Any] | None = None
-    workflow: str | Workflow | None = None
+    workflow: str | Workflow | WorkflowDefinition[..., Any] | None = None
     by: str | None = None
     running: int | None = None
     starts: str | None = None

@@ -11,7 +11,7 @@ and type checkers would then show neither the documentation nor the return type 
 from littlehorse.client.asynchronous.client import AsyncClient
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.schedule import AsyncSchedule
-from littlehorse.client.asynchronous.starts import AsyncJobStarter
+from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter
 from littlehorse.client.asynchronous.user_task import AsyncUserTask
 from littlehorse.client.errors import (
     ClientError,
@@ -31,7 +31,7 @@ from littlehorse.client.run_events import RunEvents
 from littlehorse.client.synchronous.client import Client
 from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.schedule import Schedule
-from littlehorse.client.synchronous.starts import JobStarter
+from littlehorse.client.synchronous.starts import JobStarter, WorkflowStarter
 from littlehorse.client.synchronous.user_task import UserTask
 from littlehorse.client.waiting import Status
 from littlehorse.limit import Limit
@@ -42,6 +42,7 @@ __all__ = [
     "AsyncRun",
     "AsyncSchedule",
     "AsyncUserTask",
+    "AsyncWorkflowStarter",
     "Client",
     "ClientError",
     "Conflict",
@@ -65,4 +66,5 @@ __all__ = [
     "Unreachable",
     "UserTask",
     "UserTaskStatus",
+    "WorkflowStarter",
 ]

@@ -2,24 +2,43 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from inspect import Parameter
-from typing import Any
+from typing import Any, Protocol
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.client.keys import Key
 from littlehorse.client.values import to_request_value
+from littlehorse.durable.definitions import TaskDefinition
+from littlehorse.durable.options import TaskOptions, whole_seconds
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
 from littlehorse.type_hints import value_writer
-from littlehorse.worker.task_definition import known_task, task_def_name, task_inputs, tasks_of_module
+from littlehorse.worker.task_definition import (
+    implementation_of,
+    known_task,
+    task_def_name,
+    task_inputs,
+    tasks_of_module,
+)
 
 Task = str | Callable[..., Any]
 """The name of a TaskDef, or the function that implements it."""
+
+
+class PlainFunction(Protocol):
+    """Any callable without a decorator of `littlehorse.durable`.
+
+    An overload that takes every callable would hide the mistakes in calls of decorated ones from type checkers. For
+    them, these therefore lack `__sizeof__`, which all other objects have.
+    """
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any: ...
+
+    def __sizeof__(self) -> int: ...
 
 
 class _NotGiven:
@@ -50,9 +69,14 @@ class JobCall:
     def function(self) -> Callable[..., Any] | None:
         """The function of the task, if this program has it."""
         if callable(self.task):
-            return self.task
+            return implementation_of(self.task)
         known = known_task(self.task)
         return None if known is None else known.function
+
+    @property
+    def result_type(self) -> Any:
+        """The annotation by which the result is read; plain Python values for a task without a decorator."""
+        return self.task.result_type if isinstance(self.task, TaskDefinition) else Any
 
     def exceeds(self, task_def: TaskDef) -> bool:
         """Returns whether the call has a value for a parameter that the function has, but the TaskDef does not."""
@@ -92,7 +116,7 @@ class JobCall:
             input.name: _to_value(values[keyword], annotations.get(keyword, Any), input)
             for keyword, input in zip(keywords, declared, strict=True)
         }
-        return _job(inputs, **options)
+        return _job(inputs, self.task.options if isinstance(self.task, TaskDefinition) else TaskOptions(), **options)
 
     def _parameters(self) -> list[Parameter]:
         function = self.function
@@ -117,27 +141,22 @@ class JobCall:
 
 def _job(
     inputs: dict[str, VariableValue],
+    own: TaskOptions,
     key: Key | None = None,
-    retries: int = 0,
+    retries: int | None = None,
     timeout: float | timedelta | None = None,
     delay: float | timedelta = 0,
 ) -> Job:
-    if not isinstance(retries, int):
-        raise TypeError(f"retries is {retries!r}: give a whole number")
-    timeout_seconds = TIMEOUT_SECONDS_DEFAULT if timeout is None else _seconds_of(timeout, "timeout")
-    return Job(inputs, key, int(retries), timeout_seconds, _seconds_of(delay, "delay"))
-
-
-def _seconds_of(duration: float | timedelta, option: str) -> int:
-    """Returns a duration in whole seconds, rounded up. Raises ValueError if it is negative or infinite."""
-    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
-    try:
-        is_valid = 0 <= seconds < math.inf
-    except TypeError:
-        raise TypeError(f"The {option} is {duration!r}: give a number of seconds or a timedelta") from None
-    if not is_valid:
-        raise ValueError(f"The {option} is {duration}: give a finite number of seconds that is not negative")
-    return math.ceil(seconds)
+    """Returns the job. The options of the call take precedence over those of the task's decorator."""
+    timeout_seconds = own.timeout_seconds or TIMEOUT_SECONDS_DEFAULT
+    return Job(
+        inputs,
+        key,
+        own.retries if retries is None else retries,
+        timeout_seconds if timeout is None else whole_seconds(timeout, "timeout"),
+        whole_seconds(delay, "delay"),
+        own.backoff,
+    )
 
 
 def _to_value(value: Any, annotation: Any, input: VariableDef) -> VariableValue:

@@ -9,6 +9,7 @@ import grpc
 
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_workflow import Job, JobWorkflow, register_job_workflow
+from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.model import RunWfRequest, TaskDef, TaskDefId
 from littlehorse.story.run_data import Call
 from littlehorse.worker.task_registration import put_task_def
@@ -58,11 +59,12 @@ class JobRegistry:
 
 def _task_def(job_call: JobCall, call: Call) -> TaskDef:
     """Returns the TaskDef. Registers the function if there is none, or if the call uses a parameter that it lacks."""
-    name, function = job_call.name, job_call.function
+    is_external = isinstance(job_call.task, TaskDefinition) and job_call.task.is_external
+    name, function = job_call.name, None if is_external else job_call.function
     try:
         task_def: TaskDef = call("GetTaskDef", TaskDefId(name=name))
     except grpc.RpcError as error:
-        if error.code() is not grpc.StatusCode.NOT_FOUND or not callable(job_call.task):
+        if error.code() is not grpc.StatusCode.NOT_FOUND or function is None or isinstance(job_call.task, str):
             raise
-        return put_task_def(call, job_call.task, name)
+        return put_task_def(call, function, name)
     return put_task_def(call, function, name) if function is not None and job_call.exceeds(task_def) else task_def

@@ -16,8 +16,8 @@ from typing import Any
 import grpc
 
 from littlehorse.client.keys import Key
+from littlehorse.durable.options import DEFAULT_BACKOFF, Backoff, check_attempts
 from littlehorse.model import (
-    ExponentialBackoffRetryPolicy,
     GetLatestWfSpecRequest,
     PutWfSpecRequest,
     RunWfRequest,
@@ -40,14 +40,10 @@ DELAY = "delay-seconds"
 OPTIONS = "job-options"
 """Name of the variable that selects the branch. It is declared once there are several."""
 
-BACKOFF = ExponentialBackoffRetryPolicy(base_interval_ms=1000, multiplier=2.0, max_delay_ms=600_000)
-"""Delay before a retry: a second at first, then twice as long each time, up to ten minutes."""
 TIMEOUT_SECONDS_DEFAULT = 60
 """That of every task (04/TW-53)."""
 EXACT_BRANCHES_MAX = 32
 """Number of branches from which new timeouts are rounded up, so that computed ones cannot add versions without end."""
-_OPTION_MAX = 2**30
-"""Largest number of retries, and of seconds of a timeout: the largest power of two that a TASK node can hold."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,12 +55,10 @@ class Job:
     retries: int = 0
     timeout_seconds: int = TIMEOUT_SECONDS_DEFAULT
     delay_seconds: int = 0
+    backoff: Backoff = DEFAULT_BACKOFF
 
     def __post_init__(self) -> None:
-        if not 0 <= self.retries <= _OPTION_MAX:
-            raise ValueError(f"retries is {self.retries}: give 0 or more, up to {_OPTION_MAX:,}")
-        if not 0 < self.timeout_seconds <= _OPTION_MAX:
-            raise ValueError(f"The timeout is {self.timeout_seconds} s: give more than 0, up to {_OPTION_MAX:,}")
+        check_attempts(self.retries, self.timeout_seconds)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,11 +68,14 @@ class _Branch:
     retries: int = 0
     timeout_seconds: int = TIMEOUT_SECONDS_DEFAULT
     nulls: tuple[str, ...] = ()
+    backoff: Backoff = DEFAULT_BACKOFF
 
     @property
     def label(self) -> str:
         """Value of the variable OPTIONS that selects the branch; empty for the default options."""
         words = [f"retries={self.retries}", f"timeout={self.timeout_seconds}s", *(f"{n}=None" for n in self.nulls)]
+        if self.backoff != DEFAULT_BACKOFF:
+            words.append(f"backoff={self.backoff.initial}s*{self.backoff.multiplier}..{self.backoff.maximum}s")
         return "" if self == _Branch() else " ".join(words)
 
 
@@ -86,7 +83,10 @@ def _branch_for(job: Job, variables: Iterable[VariableDef], branches: Sequence[_
     """Returns the branch that a job needs, which may not be one of `branches` yet."""
     null = VariableValue()
     nulls = tuple(each.name for each in variables if each.default_value != null and job.inputs.get(each.name) == null)
-    branch = _Branch(job.retries, job.timeout_seconds, nulls)
+    backoff = (
+        Backoff.from_message(job.backoff.to_message()) if job.retries else DEFAULT_BACKOFF
+    )  # as it is stored
+    branch = _Branch(job.retries, job.timeout_seconds, nulls, backoff)
     if branch in branches or len(branches) < EXACT_BRANCHES_MAX or job.timeout_seconds == TIMEOUT_SECONDS_DEFAULT:
         return branch
     return replace(branch, timeout_seconds=1 << (job.timeout_seconds - 1).bit_length())
@@ -204,7 +204,10 @@ def _branches_of(thread: ThreadSpec) -> list[_Branch]:
     for task in (thread.nodes[name].task for name in names):
         inputs = zip(thread.variable_defs, task.variables, strict=False)
         nulls = tuple(variable.var_def.name for variable, input in inputs if input.HasField("literal_value"))
-        branches.append(_Branch(task.retries, task.timeout_seconds or TIMEOUT_SECONDS_DEFAULT, nulls))
+        backoff = (
+            Backoff.from_message(task.exponential_backoff) if task.retries else DEFAULT_BACKOFF
+        )
+        branches.append(_Branch(task.retries, task.timeout_seconds or TIMEOUT_SECONDS_DEFAULT, nulls, backoff))
     return branches
 
 
@@ -217,7 +220,7 @@ def _compile(name: str, task_def: TaskDef, branches: Sequence[_Branch]) -> PutWf
             *(None if input.name in branch.nulls else input for input in inputs),
             retries=branch.retries,
             timeout_seconds=branch.timeout_seconds,
-            exponential_backoff=BACKOFF if branch.retries else None,
+            exponential_backoff=branch.backoff.to_message() if branch.retries else None,
         )
         if task_def.return_type.HasField("return_type"):
             thread.complete(result)

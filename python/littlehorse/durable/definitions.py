@@ -98,6 +98,12 @@ class _Definition:
         parameters = self.__signature__.parameters.values()
         return self.__signature__.replace(parameters=[p for p in parameters if p.annotation is not WorkerContext])
 
+    @property
+    def result_type(self) -> Any:
+        """The annotation of the result; Any if there is none."""
+        annotation = self.signature.return_annotation
+        return Any if annotation in (Signature.empty, None, type(None)) else annotation
+
 
 def _masked(annotation: Any, name: str) -> Any:
     if annotation in (Signature.empty, None, type(None)) or isinstance(annotation, str):

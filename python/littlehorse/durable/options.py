@@ -65,13 +65,21 @@ class Backoff:
             base_interval_ms=initial_ms, multiplier=self.multiplier, max_delay_ms=maximum_ms
         )
 
+    @classmethod
+    def from_message(cls, policy: ExponentialBackoffRetryPolicy) -> Backoff:
+        """Converts a policy of the contract."""
+        return cls(policy.base_interval_ms / 1000, policy.multiplier, policy.max_delay_ms / 1000)
+
+
+DEFAULT_BACKOFF = Backoff()
+
 
 @dataclass(frozen=True, slots=True)
 class TaskOptions:
     """The options of `@task`. Raises TypeError or ValueError for an invalid one."""
 
     retries: int = 0
-    backoff: Backoff = Backoff()
+    backoff: Backoff = DEFAULT_BACKOFF
     timeout_seconds: int | None = None
     masked: frozenset[str] = frozenset()
     limits: tuple[Limit, ...] = ()

@@ -120,9 +120,7 @@ async def each(calls: Iterable[Coroutine[Any, Any, T]], /, *, at_once: int) -> l
     After the first exception, no further call begins. Those that have begun run to their end, and then that exception
     is raised. Raises ValueError if `at_once` is less than 1.
     """
-    if at_once < 1:
-        raise ValueError("at_once must be at least 1")
-    waiting, failures = enumerate(calls), list[Exception]()
+    waiting, failures = enumerate(list(calls)), list[Exception]()
     results: dict[int, T] = {}
 
     async def work() -> None:
@@ -132,9 +130,15 @@ async def each(calls: Iterable[Coroutine[Any, Any, T]], /, *, at_once: int) -> l
         except Exception as error:
             failures.append(error)
 
-    async with asyncio.TaskGroup() as group:
-        for _ in range(at_once):
-            group.create_task(work())
+    try:
+        if at_once < 1:
+            raise ValueError("at_once must be at least 1")
+        async with asyncio.TaskGroup() as group:
+            for _ in range(at_once):
+                group.create_task(work())
+    finally:
+        for _, call in waiting:
+            call.close()
     if failures:
         raise failures[0]
     return [results[index] for index in range(len(results))]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Protocol, Self
 
 import grpc
 import grpc.aio
@@ -19,9 +19,31 @@ from littlehorse.worker.calling.processes import ProcessPool, check_for_process
 from littlehorse.worker.connection import describe
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
 from littlehorse.worker.task import LHTask
-from littlehorse.worker.task_definition import put_task_def_request, request_with_defaults, require_name
+from littlehorse.worker.task_definition import (
+    implementation_of,
+    put_task_def_request,
+    request_with_defaults,
+    require_name,
+)
 from littlehorse.worker.task_registration import differences
 from littlehorse.worker.task_worker import HEARTBEAT_CHANNEL, LHTaskWorker
+
+
+class Definition(Protocol):
+    """A task or a workflow of `littlehorse.durable`."""
+
+    def task_functions(self) -> Mapping[str, Callable[..., Any]]:
+        """Returns the functions that workers execute for it, by the names of their TaskDefs."""
+
+
+def functions_of(definitions: Iterable[Definition]) -> dict[str, Callable[..., Any]]:
+    """Returns the functions of definitions. Of two with the same name, the later one applies. Raises TypeError."""
+    functions: dict[str, Callable[..., Any]] = {}
+    for definition in definitions:
+        if not hasattr(definition, "task_functions"):
+            raise TypeError(f"{definition!r} has neither @task nor @workflow: add one, or give functions by name")
+        functions |= definition.task_functions()
+    return functions
 
 
 class _RetryingWorker(LHTaskWorker):
@@ -105,6 +127,8 @@ class _RetryingWorker(LHTaskWorker):
 class Workers:
     """Runs task functions during an `async with` block.
 
+        async with Workers([checkout]) as workers:
+            ...
         async with Workers({"charge-card": charge_card, "ship": ship}) as workers:
             ...
 
@@ -113,20 +137,21 @@ class Workers:
     worker starts them again immediately, and they keep all their retries. A function in a thread that ignores
     `context.cancelled` is not returned: the block waits for it until its attempt times out.
 
-    Parameters: `functions` maps names of TaskDefs to their functions. Coroutine functions run in the event loop, others
-    in threads, and those listed in `in_processes` in separate processes. `config` defaults to that of the environment.
-    With `registers`, TaskDefs are registered or extended. `drain_seconds` is the time for running tasks to finish;
-    containers are usually killed 10 seconds after the request to stop. `concurrency` is the maximum number of
-    concurrent tasks, for all functions or by name; functions without one have LHW_NUM_WORKER_THREADS, which is 8 by
-    default, and in processes at most the number of processors. In a cluster, it applies to each server that has tasks
-    for this program. Each of `hooks` takes a TaskInfo and returns a context manager, which surrounds the function in
-    its thread or process; the first is the outermost.
+    Parameters: `functions` lists decorated tasks and workflows, or maps names of TaskDefs to their functions. A
+    workflow stands for all tasks that it and its children use; a later task replaces one with the same name. Coroutine
+    functions run in the event loop, others in threads, and those listed in `in_processes` in separate processes.
+    `config` defaults to that of the environment. With `registers`, TaskDefs are registered or extended. `drain_seconds`
+    is the time for running tasks to finish; containers are usually killed 10 seconds after the request to stop.
+    `concurrency` is the maximum number of concurrent tasks, for all functions or by name; functions without one have
+    LHW_NUM_WORKER_THREADS, which is 8 by default, and in processes at most the number of processors. In a cluster, it
+    applies to each server that has tasks for this program. Each of `hooks` takes a TaskInfo and returns a context
+    manager, which surrounds the function in its thread or process; the first is the outermost.
     Raises ValueError for a function that cannot be a task, and for a name that no TaskDef can have.
     """
 
     def __init__(
         self,
-        functions: Mapping[str, Callable[..., Any]],
+        functions: Iterable[Definition] | Mapping[str, Callable[..., Any]],
         config: LHConfig | None = None,
         *,
         registers: bool = True,
@@ -135,6 +160,8 @@ class Workers:
         concurrency: int | Mapping[str, int] | None = None,
         hooks: Iterable[Hook] = (),
     ) -> None:
+        if not isinstance(functions, Mapping):
+            functions = functions_of(functions)
         if unknown := set(in_processes) - functions.keys():
             raise ValueError(f"in_processes names {sorted(unknown)}, for which there is no function")
         limits = dict.fromkeys(functions, concurrency) if isinstance(concurrency, int) else dict(concurrency or {})
@@ -149,7 +176,7 @@ class Workers:
         assert effective_config is not None
         self._workers = {
             name: _RetryingWorker(
-                function,
+                implementation_of(function),
                 name,
                 effective_config,
                 registers,

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
 from datetime import datetime, timedelta
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, ParamSpec, Self, TypeVar, TypeVarTuple, overload
 
 from littlehorse.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.schedule import AsyncSchedule
-from littlehorse.client.asynchronous.starts import AsyncJobStarter, existing_run, start_job
+from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter, existing_run, start_job
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest
 from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
-from littlehorse.client.job_call import NOT_GIVEN, JobCall, Task
+from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.job_workflow import register_if_missing
 from littlehorse.client.keys import Key, id_of_key, key_text, new_id, user_task_id_of
@@ -28,7 +28,9 @@ from littlehorse.client.values import (
     to_scheduled_values,
 )
 from littlehorse.client.waiting import Status
+from littlehorse.client.workflow_call import AnyWorkflow, require_clear_key, workflow_name
 from littlehorse.config import LHConfig
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.limit import Limit
 from littlehorse.model import (
     CorrelatedEventId,
@@ -45,6 +47,9 @@ from littlehorse.model import (
 )
 from littlehorse.run_ids import run_id_of
 
+P = ParamSpec("P")
+R = TypeVar("R")
+Inputs = TypeVarTuple("Inputs")
 Rejections = type[ClientError] | tuple[type[ClientError], ...]
 
 
@@ -52,8 +57,8 @@ class AsyncClient:
     """Starts runs of workflows and works with them.
 
         async with AsyncClient() as client:
-            run = await client.start("order", key="2026/001", inputs={"item": "tea"})
-            receipt = await run.result(Receipt, timeout=30)
+            run = await client.start(checkout, order, key="2026/001")
+            receipt = await run.result(timeout=30)
 
     One client is enough for a whole program. Its methods raise the exceptions of `littlehorse.client`, never those of
     gRPC.
@@ -79,23 +84,62 @@ class AsyncClient:
         """Closes the connection."""
         await self._connection.close()
 
+    @overload
     async def start(
         self, workflow: str, *, key: Key | None = None, inputs: Mapping[str, Any] | None = None
-    ) -> AsyncRun:
+    ) -> AsyncRun: ...
+
+    @overload
+    async def start(self, workflow: WorkflowDefinition[P, R], /, *args: P.args, **named: P.kwargs) -> AsyncRun[R]: ...
+
+    @overload
+    async def start(
+        self, workflow: Callable[[*Inputs], Coroutine[Any, Any, R]], /, *args: *Inputs, key: Key | None
+    ) -> AsyncRun[R]: ...
+
+    async def start(self, workflow: Any, *args: Any, **named: Any) -> AsyncRun:  # type: ignore[misc]
         """Starts a run, or finds the run that was started with this key.
+
+            run = await client.start(checkout, order, key=order.number)
+            run = await client.start("checkout", key=order.number, inputs={"order": order})
 
         Therefore a request that arrives twice, or is repeated after Unreachable, starts one run. The inputs of the
         first call apply: those of a later call are ignored, and `run.is_new` is False.
 
         Raises NotFound for an unknown workflow, InvalidRequest for inputs that it does not take, and Conflict if a run
-        of another workflow has the key, or if a limit refuses the run.
+        of another workflow has the key, or if a limit refuses the run. `key` is a TypeError if it may be meant for a
+        parameter of that name; `workflow` keeps the key and the inputs apart.
 
         Args:
-            workflow: Name of the workflow; its latest version runs.
-            key: A text, integer or UUID that identifies what the run is for, such as an order number. None starts a new
-                run each time.
-            inputs: Values by the names of the workflow's variables: all types that tasks accept, including dataclasses.
+            workflow: The decorated function or the name of the workflow; its latest deployed version runs.
+            args: The inputs of a function, as in its call.
+            named: Its inputs by name, and `key`: a text, integer or UUID that identifies what the run is for, such as
+                an order number. Without one, each call starts a new run. A workflow that is given by name takes
+                `inputs`: values by the names of its variables, of all types that tasks accept.
         """
+        if isinstance(workflow, str):
+            return await self._start_by_name(workflow, *args, **named)
+        starter: AsyncWorkflowStarter = self.workflow(workflow, key=named.get("key"))
+        if "key" in named:
+            require_clear_key(workflow, args)
+            del named["key"]
+        return await starter(*args, **named)
+
+    def workflow(self, workflow: WorkflowDefinition[P, R], *, key: Key | None = None) -> AsyncWorkflowStarter[P, R]:
+        """Returns a callable that starts the run with this key, like `start`. All its arguments are inputs.
+
+            run = await client.workflow(checkout, key="2026/001")(order=order)
+
+        Args:
+            workflow: The decorated function.
+            key: As for `start`.
+        """
+        workflow_name(workflow)
+        return AsyncWorkflowStarter(self._connection, workflow, key)
+
+    async def _start_by_name(
+        self, workflow: str, *, key: Key | None = None, inputs: Mapping[str, Any] | None = None
+    ) -> AsyncRun:
         request = RunWfRequest(
             wf_spec_name=workflow,
             id=new_id(key),
@@ -104,10 +148,38 @@ class AsyncClient:
         try:
             run = await self._call_with_inputs(self._connection.rpcs.RunWf, request, inputs or {})
         except Conflict as refused:
-            return await existing_run(self._connection, request, key, refused, lambda name: name == workflow)
+            id = await existing_run(self._connection, request, key, refused, lambda name: name == workflow)
+            return AsyncRun(self._connection, id)
         return AsyncRun(self._connection, run.id, is_new=True)
 
+    @overload
     async def run_task(
+        self,
+        task: str | PlainFunction,
+        *inputs: Any,
+        key: Key | None = ...,
+        retries: int = ...,
+        timeout: Any = ...,
+        delay: float | timedelta = ...,
+        **named: Any,
+    ) -> AsyncRun: ...
+
+    @overload
+    async def run_task(self, task: TaskDefinition[P, R], /, *inputs: P.args, **named: P.kwargs) -> AsyncRun[R]: ...
+
+    @overload
+    async def run_task(
+        self,
+        task: Callable[[*Inputs], Coroutine[Any, Any, R]],
+        /,
+        *inputs: *Inputs,
+        key: Key | None = ...,
+        retries: int = ...,
+        timeout: float | timedelta | None = ...,
+        delay: float | timedelta = ...,
+    ) -> AsyncRun[R]: ...
+
+    async def run_task(  # type: ignore[misc]
         self,
         task: Task,
         *inputs: Any,
@@ -142,12 +214,34 @@ class AsyncClient:
         job_call = JobCall(task, inputs, named, options, shares_keywords=True)
         return await start_job(self._connection, self._jobs, job_call)
 
+    @overload
+    def task(
+        self,
+        task: TaskDefinition[P, R],
+        *,
+        key: Key | None = None,
+        retries: int | None = None,
+        timeout: float | timedelta | None = None,
+        delay: float | timedelta = 0,
+    ) -> AsyncJobStarter[P, R]: ...
+
+    @overload
+    def task(
+        self,
+        task: str | PlainFunction,
+        *,
+        key: Key | None = None,
+        retries: int | None = None,
+        timeout: float | timedelta | None = None,
+        delay: float | timedelta = 0,
+    ) -> AsyncJobStarter: ...
+
     def task(
         self,
         task: Task,
         *,
         key: Key | None = None,
-        retries: int = 0,
+        retries: int | None = None,
         timeout: float | timedelta | None = None,
         delay: float | timedelta = 0,
     ) -> AsyncJobStarter:
@@ -155,12 +249,14 @@ class AsyncClient:
 
             run = await client.task(store, retries=3, timeout=600)("text", key="monday")
 
+        The options of a function with `@task` apply unless they are given here.
+
         Args:
             task: The function of the task, or the name of its TaskDef. A function is registered if necessary.
             key: A text, integer or UUID that identifies the job: repeated calls with this key start the task once. Keys
                 are shared with `start`.
-            retries: How often the server retries the task after a failure or a timeout. The delay between two attempts
-                is a second at first and doubles each time, up to ten minutes.
+            retries: How often the server retries the task after a failure or a timeout; never by default. The delay
+                between two attempts is a second at first and doubles each time, up to ten minutes.
             timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
             delay: Time until the task starts, in seconds or as a timedelta.
         """
@@ -186,7 +282,7 @@ class AsyncClient:
         return await self._connection.call(rpc, request)
 
     async def schedule(
-        self, workflow: str, cron: str, *, key: Key | None = None, inputs: Mapping[str, Any] | None = None
+        self, workflow: AnyWorkflow, cron: str, *, key: Key | None = None, inputs: Mapping[str, Any] | None = None
     ) -> AsyncSchedule:
         """Starts a run of a workflow in each minute that matches a cron expression, in the time zone of the server.
 
@@ -197,16 +293,17 @@ class AsyncClient:
         InvalidRequest for inputs that it does not take or an expression that never matches.
 
         Args:
-            workflow: Name of the workflow; each run uses the version that is the latest then. `task-NAME` starts
+            workflow: The workflow or its name; each run uses the version that is the latest then. `task-NAME` starts
                 jobs of the task NAME.
             cron: Minute, hour, day of month, month and day of week, as in a crontab.
             key: A text, integer or UUID that identifies the schedule. None creates a new schedule each time.
             inputs: Values by the names of the workflow's variables.
         """
-        if workflow.startswith("task-"):
-            await self._connection.fetch_with(lambda call: register_if_missing(call, workflow))
+        name = workflow_name(workflow)
+        if name.startswith("task-"):
+            await self._connection.fetch_with(lambda call: register_if_missing(call, name))
         request = ScheduleWfRequest(
-            wf_spec_name=workflow,
+            wf_spec_name=name,
             cron_expression=cron,
             id=new_id(key),
             variables=to_scheduled_values(to_request_values(inputs or {})),
@@ -216,23 +313,30 @@ class AsyncClient:
         scheduled = await self._call_with_inputs(self._connection.rpcs.ScheduleWf, request, inputs or {}, rejections)
         return AsyncSchedule(self._connection, scheduled)
 
-    async def schedules(self, workflow: str) -> AsyncIterator[AsyncSchedule]:
+    async def schedules(self, workflow: AnyWorkflow) -> AsyncIterator[AsyncSchedule]:
         """Finds the schedules of a workflow."""
-        request = SearchScheduledWfRunRequest(wf_spec_name=workflow)
+        request = SearchScheduledWfRunRequest(wf_spec_name=workflow_name(workflow))
         for id in (await self._connection.call(self._connection.rpcs.SearchScheduledWfRun, request)).results:
             scheduled = await self._connection.read(self._connection.rpcs.GetScheduledWfRun, id)
             if scheduled is not None:  # it may have been deleted meanwhile
                 yield AsyncSchedule(self._connection, scheduled)
 
-    def run(self, key: Key) -> AsyncRun:
+    @overload
+    def run(self, key: Key) -> AsyncRun: ...
+
+    @overload
+    def run(self, key: Key, *, of: WorkflowDefinition[..., R] | TaskDefinition[..., R]) -> AsyncRun[R]: ...
+
+    def run(self, key: Key, *, of: WorkflowDefinition[..., Any] | TaskDefinition[..., Any] | None = None) -> AsyncRun:
         """Returns the run that was started with this key.
 
         Sends no request: the methods of the run raise NotFound if it does not exist.
 
         Args:
             key: The key that was given to `start` or `run_task`.
+            of: The decorated function that was started, so that `result` returns its type.
         """
-        return AsyncRun(self._connection, WfRunId(id=id_of_key(key)))
+        return AsyncRun(self._connection, WfRunId(id=id_of_key(key)), result_type=Any if of is None else of.result_type)
 
     def run_by_id(self, id: str) -> AsyncRun:
         """Returns the run with this id.
@@ -247,7 +351,7 @@ class AsyncClient:
 
     async def runs(
         self,
-        workflow: str,
+        workflow: AnyWorkflow,
         *,
         status: Status | None = None,
         variables: Mapping[str, Any] | None = None,
@@ -259,7 +363,7 @@ class AsyncClient:
         Raises InvalidRequest for an unknown workflow or variable, and ValueError for a datetime without a time zone.
 
         Args:
-            workflow: Name of the workflow.
+            workflow: The workflow or its name.
             status: Only runs that are in this status now, such as "RUNNING".
             variables: Only runs whose variables have these values now, by name.
             earliest: Only runs that were started then or later.
@@ -269,7 +373,7 @@ class AsyncClient:
             VariableMatch(var_name=name, value=value) for name, value in to_request_values(variables or {}).items()
         ]
         request = SearchWfRunRequest(
-            wf_spec_name=workflow,
+            wf_spec_name=workflow_name(workflow),
             status=status,
             variable_filters=matches,
             earliest_start=timestamp(earliest),
@@ -292,7 +396,7 @@ class AsyncClient:
         `Run.send_event`.
 
         Args:
-            name: Name of the event, as in `thread.wait_for_event(name, correlation_id=...)`.
+            name: Name of the event, as in `receive(name, key=...)` or `wait_for_event(name, correlation_id=...)`.
             key: The `correlation_id` that the run waits for, such as the reference of a payment. An integer or a UUID
                 stands for its text.
             content: The content of the event.

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from littlehorse.admin.admin_pb2 import CancelWfRunRequest, RerunWfRunRequest, SetVariableRequest
 from littlehorse.client.connection import CALL_SECONDS, Connection
@@ -65,6 +65,12 @@ from littlehorse.story.find_step import find_step
 from littlehorse.story.rescue_target import rescue_target
 
 T = TypeVar("T")
+if TYPE_CHECKING:
+    import typing_extensions
+
+    R = typing_extensions.TypeVar("R", covariant=True, default=Any)  # `typing` has defaults from Python 3.13 on
+else:
+    R = TypeVar("R", covariant=True)
 
 _MASK = VariableValue(str="*****")
 _HOW_TO_READ = "Only tasks get its value: pass it to one that uses it, or that returns it without a mask"
@@ -75,11 +81,12 @@ def _order(event: WorkflowEvent) -> tuple[int, int]:
     return event.created_at.ToNanoseconds(), event.node_run_id.position
 
 
-class Run:
+class Run(Generic[R]):
     """A run of a workflow. It caches no data: each method requests the current state from the server."""
 
-    def __init__(self, connection: Connection, id: WfRunId, is_new: bool = False) -> None:
+    def __init__(self, connection: Connection, id: WfRunId, is_new: bool = False, result_type: Any = Any) -> None:
         self._connection = connection
+        self._result_type = result_type
         self.wf_run_id = id
         """The id as a message of the contract, for direct calls of RPCs."""
         self.is_new: bool = is_new
@@ -132,20 +139,24 @@ class Run:
         return cast(Status, LHStatus.Name((self._wait_for_end(timeout)).status))
 
     @overload
+    def result(self, *, timeout: float | None = None) -> R: ...
+
+    @overload
     def result(self, annotation: type[T], *, variable: str | None = None, timeout: float | None = None) -> T: ...
 
     @overload
     def result(self, annotation: Any = Any, *, variable: str | None = None, timeout: float | None = None) -> Any: ...
 
     def result(self, annotation: Any = Any, *, variable: str | None = None, timeout: float | None = None) -> Any:
-        """Waits for the end of the run, and returns its output: the value of `thread.complete(...)`, or a variable.
+        """Waits for the end of the run, and returns its output: what the workflow returns, or a variable.
 
         Returns None if the workflow has no output. Raises RunFailed if the run failed, TimedOut as `wait` does,
         NotFound for an unknown variable, and MaskedValue if the output is masked.
         Masked fields of a struct are `*****`.
 
         Args:
-            annotation: Type of the result, such as a dataclass; without it, the result consists of plain Python values.
+            annotation: Type of the result, such as a dataclass. By default, it is the return type of the decorated
+                function that started the run; for a run that was started by name, plain Python values.
             variable: Name of a variable to return instead of the output.
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
         """
@@ -159,7 +170,7 @@ class Run:
             history = self._connection.fetch_with(lambda call: call("GetWfRunHistory", self.wf_run_id))
             if history.has_masked_output:
                 raise MaskedValue(f"Run {self.id} has completed, but its result is masked. {_HOW_TO_READ}")
-        return read(output, annotation)
+        return read(output, self._result_type if annotation is Any else annotation)
 
     @overload
     def variable(self, name: str, annotation: type[T]) -> T: ...
@@ -195,7 +206,7 @@ class Run:
         `is_taken` says whether the run has taken the event. A run that has ended never does.
 
         Args:
-            name: Name of the event, as in `thread.wait_for_event(name)`.
+            name: Name of the event, as in `receive(name)`, `@on(name)` or `thread.wait_for_event(name)`.
             content: The content of the event.
             key: A text, integer or UUID that identifies this one event, such as the id of a delivery. It makes repeated
                 calls safe.
@@ -228,7 +239,7 @@ class Run:
         Raises Conflict if the run ends without it, and TimedOut as `wait` does.
 
         Args:
-            name: Name of the event, as in `thread.throw_event(name, content)`.
+            name: Name of the event, as in `emit(name, content)` or `thread.throw_event(name, content)`.
             annotation: Type of the content, such as a dataclass; without it, the content consists of plain Python
                 values.
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
@@ -371,7 +382,7 @@ class Run:
         correction = self._connection.fetch_with(partial(latest_correction, wf_run_id=self.wf_run_id, name=name))
         return tuple(task.task_def_name for task in correction.tasks if task.was_running)
 
-    def rerun(self, step: str, *, variables: Mapping[str, Any] | None = None) -> Run:
+    def rerun(self, step: str, *, variables: Mapping[str, Any] | None = None) -> Run[R]:
         """Starts a new run that begins with the history of this one up to a step, and returns it.
 
         Nothing before that step is executed again, and this run stays as it is. Raises InvalidRequest if there is no
@@ -395,7 +406,7 @@ class Run:
                 type_def = declared[name].type_def if name in declared else TypeDefinition()
                 request.variables[name].CopyFrom(to_request_value(value, name, type_def))
         run = self._connection.fetch_with(lambda call: call("RerunWfRun", request))
-        return Run(self._connection, run.id)
+        return Run(self._connection, run.id, result_type=self._result_type)
 
     def migrate(self, *, renamed: Mapping[str, str] | None = None) -> bool:
         """Moves the run to the latest version of its workflow; returns whether it is there now.

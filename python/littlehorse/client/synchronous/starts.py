@@ -1,4 +1,4 @@
-"""Starts jobs, and finds the run that has the key of a refused start.
+"""Starts jobs and decorated workflows, and finds the run that has the key of a refused start.
 
 Made of `asynchronous/starts.py` by `python -m tests.client.make_twin`: change that file, not this one.
 """
@@ -6,7 +6,7 @@ Made of `asynchronous/starts.py` by `python -m tests.client.make_twin`: change t
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec
 
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import Conflict, InvalidRequest, NotFound
@@ -14,11 +14,44 @@ from littlehorse.client.job_call import JobCall, Task
 from littlehorse.client.job_registry import JobRegistry, PreparedJob
 from littlehorse.client.job_workflow import is_job_workflow
 from littlehorse.client.keys import Key, new_id
-from littlehorse.client.synchronous.run import Run
+from littlehorse.client.synchronous.run import R, Run
+from littlehorse.client.workflow_call import inputs_of_call
+from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.model import RunWfRequest, WfRunId
 
+if TYPE_CHECKING:
+    import typing_extensions
 
-class JobStarter:
+    P = typing_extensions.ParamSpec("P", default=...)
+else:
+    P = ParamSpec("P")
+
+
+class WorkflowStarter(Generic[P, R]):
+    """A workflow with the key of a run, as `client.workflow` returns it. Call it like the function to start the run."""
+
+    def __init__(self, connection: Connection, workflow: WorkflowDefinition[P, R], key: Key | None) -> None:
+        self._connection = connection
+        self._workflow = workflow
+        self._key = key
+
+    def __call__(self, /, *inputs: P.args, **named: P.kwargs) -> Run[R]:
+        """Starts a run. Every argument is an input of the workflow, whatever its name. Raises as `start`."""
+        connection, workflow = self._connection, self._workflow
+        variables = inputs_of_call(workflow, inputs, named)
+        request = RunWfRequest(wf_spec_name=workflow.name, id=new_id(self._key), variables=variables)
+        try:
+            run = connection.call(connection.rpcs.RunWf, request)
+        except Conflict as refused:
+            id = existing_run(connection, request, self._key, refused, lambda name: name == workflow.name)
+            return Run(connection, id, result_type=workflow.result_type)
+        except NotFound as error:
+            advice = f"Deploy it with `lh deploy FILE` or `littlehorse.durable.deploy({workflow.__name__})`"
+            raise NotFound(f"{error.message.rstrip('.')}. {advice}") from error.__cause__
+        return Run(connection, run.id, is_new=True, result_type=workflow.result_type)
+
+
+class JobStarter(Generic[P, R]):
     """A task with the options of its jobs, as `client.task` returns it. Call it like the function to start a job."""
 
     def __init__(self, connection: Connection, registry: JobRegistry, task: Task, options: Mapping[str, Any]) -> None:
@@ -27,7 +60,7 @@ class JobStarter:
         self._task = task
         self._options = options
 
-    def __call__(self, /, *inputs: Any, **named: Any) -> Run:
+    def __call__(self, /, *inputs: P.args, **named: P.kwargs) -> Run[R]:
         """Starts a job. Every argument is an input of the task, whatever its name. Raises as `run_task`."""
         job_call = JobCall(self._task, inputs, named, self._options, shares_keywords=False)
         return start_job(self._connection, self._registry, job_call)
@@ -37,21 +70,22 @@ def start_job(connection: Connection, registry: JobRegistry, job_call: JobCall) 
     """Starts a job, or finds the one with its key."""
     if (cached := registry.prepare_from_cache(job_call)) is not None:
         try:
-            return _start(connection, cached, job_call.name)
+            return _start(connection, cached, job_call)
         except (NotFound, InvalidRequest):  # the definitions may have been deleted, and registered again
             registry.forget(job_call.name)
     prepared = connection.fetch_with(lambda call: registry.prepare(job_call, call))
-    return _start(connection, prepared, job_call.name)
+    return _start(connection, prepared, job_call)
 
 
-def _start(connection: Connection, prepared: PreparedJob, task: str) -> Run:
+def _start(connection: Connection, prepared: PreparedJob, job_call: JobCall) -> Run:
     job, request = prepared
     request.id = new_id(job.key)
     try:
         run = connection.call(connection.rpcs.RunWf, request)
     except Conflict as refused:
-        return existing_run(connection, request, job.key, refused, lambda name: is_job_workflow(name, task))
-    return Run(connection, run.id, is_new=True)
+        id = existing_run(connection, request, job.key, refused, lambda it: is_job_workflow(it, job_call.name))
+        return Run(connection, id, result_type=job_call.result_type)
+    return Run(connection, run.id, is_new=True, result_type=job_call.result_type)
 
 
 def existing_run(
@@ -60,13 +94,14 @@ def existing_run(
     key: Key | None,
     refused: Conflict,
     is_own_workflow: Callable[[str], bool],
-) -> Run:
-    """Returns the run with the id of a refused request. Raises Conflict if there is none, or of another workflow."""
-    run = connection.read(connection.rpcs.GetWfRun, WfRunId(id=request.id))
+) -> WfRunId:
+    """Returns the id of a refused request. Raises Conflict if no run has it, or one of another workflow."""
+    id = WfRunId(id=request.id)
+    run = connection.read(connection.rpcs.GetWfRun, id)
     if run is None:  # a limit has refused the run
         raise refused
     if not is_own_workflow(run.wf_spec_id.name):
         raise Conflict(
             f"The key {key!r} belongs to a run of {run.wf_spec_id.name}, not of {request.wf_spec_name}"
         ) from None
-    return Run(connection, run.id)
+    return id

@@ -1,0 +1,63 @@
+"""Converts the call of a decorated workflow to the inputs of a run."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from littlehorse.client.errors import InvalidRequest
+from littlehorse.durable.definitions import WorkflowDefinition
+from littlehorse.exceptions import SerdeException
+from littlehorse.model import VariableValue
+from littlehorse.type_hints import from_typed_value, type_definition, value_writer
+from littlehorse.utils import unwrap_annotation
+from littlehorse.worker.task_definition import input_name
+
+AnyWorkflow = str | WorkflowDefinition[..., Any]
+"""The name of a workflow, or its decorated function."""
+
+
+def workflow_name(workflow: AnyWorkflow) -> str:
+    """Returns the name of the WfSpec. Raises TypeError for a function without the decorator."""
+    if isinstance(workflow, str):
+        return workflow
+    if not isinstance(workflow, WorkflowDefinition):
+        raise TypeError(f"{workflow!r} is no workflow: give the name of one, or a function with @workflow")
+    return workflow.name
+
+
+def inputs_of_call(
+    workflow: WorkflowDefinition[..., Any], positional: Sequence[Any], named: Mapping[str, Any]
+) -> dict[str, VariableValue]:
+    """Returns the inputs of a run, including defaults.
+
+    Raises TypeError as a call of the function would, and InvalidRequest for a value of another type.
+    """
+    try:
+        bound = workflow.signature.bind(*positional, **named)
+    except TypeError as error:
+        raise TypeError(f"{workflow.name}: {error}") from None
+    bound.apply_defaults()
+    inputs = {}
+    for name, value in bound.arguments.items():
+        parameter = workflow.signature.parameters[name]
+        annotation = parameter.annotation
+        try:
+            if type(value) is int and unwrap_annotation(annotation) is float:
+                value = float(value)
+            written = value_writer(annotation, type_definition(annotation))(value)
+            from_typed_value(written, annotation)  # the server does not check the fields of a JSON object
+        except (SerdeException, ValueError, TypeError) as error:
+            raise InvalidRequest(f"{name} cannot be sent: {error}") from error
+        inputs[input_name(parameter)] = written
+    return inputs
+
+
+def require_clear_key(workflow: WorkflowDefinition[..., Any], positional: Sequence[Any]) -> None:
+    """Raises TypeError if the keyword `key` of `start` may be meant for a parameter of the workflow."""
+    if "key" in list(workflow.signature.parameters)[len(positional) :]:
+        raise TypeError(
+            f"key is both a parameter of {workflow.name} and an option of start. Write "
+            "client.workflow(workflow)(..., key=...) for the parameter, or client.workflow(workflow, key=...)(...) for "
+            "the option"
+        )
