@@ -1,0 +1,100 @@
+"""Names by which a WfSpec requests behaviour of this server that the contract lacks (03 section 13).
+
+The contract has no fields for it. Each name has an `@`, which the names of published SDKs never have.
+"""
+
+from __future__ import annotations
+
+import functools
+import sys
+from pathlib import Path
+from typing import Any
+
+from littlehorse.model.service_pb2 import PutWfSpecRequest
+from littlehorse.model.wf_spec_pb2 import FailureHandlerDef, WfSpec
+
+PYTHON_RULES = "_@python"
+"""Name of an unused ThreadSpec, with which the threads of a WfSpec behave like the tasks of asyncio."""
+
+FAILURE_VARIABLE = "_@failure"
+"""Prefix of the JSON_OBJ variables that give the thread of a handler its failure."""
+
+RAISE = "@raise"
+"""Failure name of an EXIT node whose content describes the failure."""
+
+NOW = "_@now"
+"""INT variable that has the server's time whenever it is read, in milliseconds since the epoch."""
+
+AT_ONCE = "_@at-once"
+"""Input of a START_MULTIPLE_THREADS node: the number of its threads that run at the same time."""
+
+INDEX_VARIABLE = "_@index"
+"""Prefix of the INT variables that give a thread of a START_MULTIPLE_THREADS node the index of its item."""
+
+_STORE = "@store:"
+_CANCEL = "@cancel:"
+
+
+def use_python_rules(request: PutWfSpecRequest) -> None:
+    """Adds the ThreadSpec `PYTHON_RULES`."""
+    thread = request.thread_specs[PYTHON_RULES]
+    thread.Clear()
+    thread.nodes["0-entrypoint-ENTRYPOINT"].entrypoint.SetInParent()
+    thread.nodes["0-entrypoint-ENTRYPOINT"].outgoing_edges.add(sink_node_name="1-exit-EXIT")
+    thread.nodes["1-exit-EXIT"].exit.SetInParent()
+
+
+def has_extensions(spec: WfSpec | PutWfSpecRequest) -> bool:
+    """Returns whether a WfSpec uses one of these names, so that servers of earlier releases cannot run it."""
+    return PYTHON_RULES in spec.thread_specs or any(
+        any(each.var_def.name.startswith(FAILURE_VARIABLE) for each in thread.variable_defs)
+        or any(node.exit.failure_def.failure_name == RAISE for node in thread.nodes.values())
+        for thread in spec.thread_specs.values()
+    )
+
+
+def store_in(variable: str) -> str:
+    """Returns the `handler_spec_name` of a handler that starts no thread, but writes the failure to a variable."""
+    return _STORE + variable
+
+
+def stored_variable(handler: FailureHandlerDef) -> str | None:
+    """Returns the variable to which a handler writes the failure; None if it starts a thread."""
+    name = handler.handler_spec_name
+    return name.removeprefix(_STORE) if name.startswith(_STORE) else None
+
+
+def cancel_by(variable: str) -> str:
+    """Returns the `specific_failure` of a handler whose node is cancelled by a variable: a BOOL or a time."""
+    return _CANCEL + variable
+
+
+@functools.lru_cache(maxsize=1024)
+def class_name(cls: type) -> str:
+    """Returns the name of an exception class in failures: `ValueError`, `shop.payments.CardDeclined`.
+
+    It depends on the file of the class, because a deployment and a worker may import that under different names.
+    """
+    if cls.__module__ == "builtins":
+        return cls.__qualname__
+    file = getattr(sys.modules.get(cls.__module__), "__file__", None)
+    if file is None or cls.__module__.partition(".")[0] in sys.stdlib_module_names:
+        return f"{cls.__module__}.{cls.__qualname__}"
+    path = Path(file).absolute()
+    stem = path.name.partition(".")[0]
+    parts = [] if stem == "__init__" else [stem]
+    for folder in path.parents:
+        if not (folder / "__init__.py").exists():
+            break
+        parts.insert(0, folder.name)
+    return ".".join([*parts, cls.__qualname__])
+
+
+def class_names(cls: type) -> list[str]:
+    """Returns the names of an exception class and of its base classes, in the order of method resolution."""
+    return [class_name(each) for each in cls.__mro__ if issubclass(each, BaseException)]
+
+
+def new_failure(cls: type, text: str = "", name: str = "TASK_FAILURE") -> dict[str, Any]:
+    """Returns the content of a `RAISE` node for an exception. With the default name, the thread ends in ERROR."""
+    return {"name": name, "classes": class_names(cls), "text": text, "fields": {}}

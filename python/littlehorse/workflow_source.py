@@ -1,0 +1,32 @@
+"""Stores and reads the program from which a WfSpec was compiled (02/V-9)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import grpc
+
+from littlehorse.admin.admin_pb2 import GetWfSpecSourceRequest, PutWfSpecSourceRequest, WfSpecSource
+from littlehorse.admin.client import rpc_on
+from littlehorse.model.object_id_pb2 import WfSpecId
+
+if TYPE_CHECKING:
+    from littlehorse.config import LHConfig
+
+
+def put_source(config: LHConfig, wf_spec_id: WfSpecId, source: WfSpecSource, timeout: float | None = None) -> None:
+    """Stores or replaces the source of a version. Raises grpc.RpcError."""
+    request = PutWfSpecSourceRequest(wf_spec_id=wf_spec_id, source=source)
+    rpc_on(config.channel(), "PutWfSpecSource")(request, timeout=timeout)
+
+
+def get_source(config: LHConfig, wf_spec_id: WfSpecId, timeout: float | None = None) -> WfSpecSource | None:
+    """Returns the source of a version; None if it has none, or if the server stores none. Raises grpc.RpcError."""
+    request = GetWfSpecSourceRequest(wf_spec_id=wf_spec_id)
+    try:
+        source: WfSpecSource = rpc_on(config.channel(), "GetWfSpecSource")(request, timeout=timeout)
+    except grpc.RpcError as error:
+        if error.code() in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED):
+            return None
+        raise
+    return source
