@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from littlehorse.shard.durable import sync, sync_file
+from littlehorse.shard.store import Store, StoreMemory
 
 F_FULLFSYNC = 51
 
@@ -42,6 +43,19 @@ def test_macos_flushes_the_drive(calls: list[str], tmp_path: Path, monkeypatch: 
     monkeypatch.setattr(fcntl, "F_FULLFSYNC", F_FULLFSYNC, raising=False)
     sync_in_every_way(tmp_path)
     assert calls == [f"fcntl {F_FULLFSYNC}"] * 3
+
+
+def test_macos_flushes_the_drive_after_rocksdb(
+    calls: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The log is compacted once the store is durable, and rocksdict calls only fsync."""
+    store = Store(tmp_path / "store", StoreMemory.share(64 << 20, 2))
+    store.persist()
+    assert calls == []
+    monkeypatch.setattr(fcntl, "F_FULLFSYNC", F_FULLFSYNC, raising=False)
+    store.persist()
+    store.close()
+    assert calls == [f"fcntl {F_FULLFSYNC}"]
 
 
 def test_only_a_missing_call_is_replaced(calls: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

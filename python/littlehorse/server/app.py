@@ -58,6 +58,8 @@ def main(arguments: Sequence[str], program: str = "lh server start") -> int:
     logger.info("process %d is starting; settings: %s", os.getpid(), resolved.summary)
     for warning in resolved.warnings:
         logger.warning("%s", warning)
+    if sys.platform == "darwin":
+        logger.warning("on macOS, a power cut during a compaction may damage the stores: use Linux in production")
     exit_code = 1
     try:
         resync = Resync(config.data_dir, configured_servers(config))

@@ -35,3 +35,9 @@ def sync(directory: Path) -> None:
         sync_file(descriptor)
     finally:
         os.close(descriptor)
+
+
+def empty_drive_cache(directory: Path) -> None:
+    """Makes durable what a library has synced with a plain fsync. Only macOS needs that."""
+    if hasattr(fcntl, "F_FULLFSYNC"):
+        sync(directory)

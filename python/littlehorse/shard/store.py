@@ -35,7 +35,7 @@ from rocksdict import (
 )
 
 from littlehorse.shard.close_guard import CloseGuard
-from littlehorse.shard.durable import sync_file
+from littlehorse.shard.durable import empty_drive_cache, sync_file
 
 # A bloom filter of this size has about one per cent false positives.
 BLOOM_BITS_PER_KEY = 10
@@ -332,6 +332,7 @@ class Store:
         """Makes all previous writes durable."""
         try:
             self._flush()
+            empty_drive_cache(self.path)
         except OSError:
             raise
         except Exception as error:

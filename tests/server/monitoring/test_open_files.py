@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import resource
+import sys
 
 import pytest
 
@@ -41,6 +42,17 @@ def test_shares(
     monkeypatch.setattr(resource, "setrlimit", lambda _, limits: changed.append(limits))
     assert open_files.divide(10_000, run_shards) == shares
     assert changed == ([] if soft_afterwards is None else [(soft_afterwards, hard)])
+
+
+def test_macos_has_a_limit_that_it_does_not_report(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The soft limit stays within `kern.maxfilesperproc`, although the hard limit is infinite."""
+    changed: list[tuple[int, int]] = []
+    monkeypatch.setattr(sys, "platform", "darwin")
+    monkeypatch.setattr(open_files, "_sysctl", {"kern.maxfilesperproc": 4_096}.get)
+    monkeypatch.setattr(resource, "getrlimit", lambda _: (256, INFINITE))
+    monkeypatch.setattr(resource, "setrlimit", lambda _, limits: changed.append(limits))
+    assert open_files.divide(10_000, 1) == OpenFiles(384, 2_560)
+    assert changed == [(3_840, INFINITE)]
 
 
 @pytest.mark.parametrize("hard", [640, 1_024, 2_000])

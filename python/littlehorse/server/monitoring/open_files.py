@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import errno
+import functools
 import logging
 import resource
+import subprocess
 import sys
 from dataclasses import dataclass
 
@@ -94,4 +96,11 @@ def _raise_soft_limit(needed: int) -> None:
 
 def _hard_limit() -> int:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return sys.maxsize if hard == resource.RLIM_INFINITY else hard
+    limit = sys.maxsize if hard == resource.RLIM_INFINITY else hard
+    # macOS reports no limit, but refuses more files than this setting allows.
+    return min(limit, _sysctl("kern.maxfilesperproc")) if sys.platform == "darwin" else limit
+
+
+@functools.cache
+def _sysctl(name: str) -> int:
+    return int(subprocess.check_output(["/usr/sbin/sysctl", "-n", name]))

@@ -1,37 +1,63 @@
 //! Measures the memory of the process, so that it stays within its limit.
 
-use std::time::Duration;
+use std::{io, mem, time::Duration};
 
 use tokio::time::sleep;
 
-use crate::ports::RunMemoryLimit;
+use crate::{environment, ports::RunMemoryLimit};
 
 /// Interval of measurements: runs grow by some MiB within it at most.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Reports the memory of the process to the limit of runs, as long as the system provides it. Without a limit, it
-/// returns at once; otherwise it runs until its task is aborted.
+/// Reports the memory of the process to the limit of runs. Without a limit, it returns at once; otherwise it runs until
+/// its task is aborted.
 pub async fn track_usage(run_limit: RunMemoryLimit, limit_bytes: usize) {
-    while let Some(used) = resident_bytes().filter(|_| limit_bytes > 0) {
-        run_limit.update(used, limit_bytes);
+    if limit_bytes == 0 {
+        return;
+    }
+    let mut has_warned = false;
+    loop {
+        match resident_bytes() {
+            Ok(used) => run_limit.update(used, limit_bytes),
+            // The cause may pass, as a lack of file descriptors does.
+            Err(error) if !mem::replace(&mut has_warned, true) => environment::warn(format_args!(
+                "the server may exceed --memory-limit as long as it cannot measure its memory: {error}"
+            )),
+            Err(_) => {}
+        }
         sleep(MEASURE_INTERVAL).await;
     }
 }
 
-/// Returns the resident memory of this process; `None` on a system that does not report it.
-fn resident_bytes() -> Option<usize> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.trim().strip_suffix(" kB")?.parse::<usize>().ok().map(|kib| kib << 10)
+/// Returns the resident memory of this process.
+#[cfg(not(target_os = "macos"))]
+fn resident_bytes() -> io::Result<usize> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB")?.parse().ok());
+    kib.map(|kib: usize| kib << 10).ok_or_else(|| io::Error::other("/proc/self/status has no VmRSS"))
+}
+
+/// Returns the footprint of this process, which includes the pages that macOS has compressed.
+#[cfg(target_os = "macos")]
+#[allow(unsafe_code, reason = "a system call that no dependency wraps")]
+fn resident_bytes() -> io::Result<usize> {
+    let mut usage = mem::MaybeUninit::<libc::rusage_info_v0>::uninit();
+    // SAFETY: the buffer has the type that belongs to the flavor, and a successful call fills it.
+    let usage = unsafe {
+        if libc::proc_pid_rusage(libc::getpid(), libc::RUSAGE_INFO_V0, usage.as_mut_ptr().cast()) != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        usage.assume_init()
+    };
+    usize::try_from(usage.ri_phys_footprint).map_err(io::Error::other)
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
     /// Memory is resident once it was written to.
-    /// Memory is resident once it was written to.
-    #[cfg(target_os = "linux")]
     #[test]
     fn resident_memory_is_measured() {
         let before = resident_bytes().unwrap();
