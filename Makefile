@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel run test ready test-rust test-python test-wire verify fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
+.PHONY: help build release release-pgo wheel wheel-plain run test ready test-rust test-python test-wire verify verify-macos fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -25,6 +25,9 @@ DEVELOP = MAKEFLAGS= VIRTUAL_ENV="$(CURDIR)/$(VENV)" $(VENV)/bin/maturin develop
 # their symbols, which depend on whether cargo gets a target: both builds have one.
 PROFILE := $(CURDIR)/target/pgo/server.profdata
 BY_PROFILE = CARGO_TARGET_DIR="$(CURDIR)/target/pgo" CARGO_BUILD_TARGET="$$(rustc --print host-tuple)" RUSTFLAGS="-Cprofile-use=$(PROFILE)"
+WHEEL = $(PY) -m pip wheel --disable-pip-version-check --no-deps
+# maturin checks which libraries the extension needs, and tags the wheel with the oldest systems that have them.
+PORTABLE = MATURIN_PEP517_ARGS="--compatibility pypi $$MATURIN_PEP517_ARGS"
 # Additional parts of `make test`, which run before the tests: ALSO=verify, as in the continuous integration.
 ALSO ?=
 # Number of concurrent Python tests: two more than processors, because tests wait most of the time.
@@ -53,8 +56,12 @@ release-pgo: $(PROFILE) ## the same, optimised by a profile as well: a tenth fas
 	@$(PY) -m tools.pgo $(PROFILE) python/littlehorse/_core.abi3.so
 	@touch $(STAMPS)/quick $(STAMPS)/release
 
-wheel: $(PROFILE) ## build a wheel in dist/, optimised by a profile
-	@$(BY_PROFILE) $(PY) -m pip wheel --disable-pip-version-check --no-deps --wheel-dir dist .
+wheel: $(PROFILE) ## build a wheel with the server in dist/, optimised by a profile; manylinux on Linux
+	@$(BY_PROFILE) $(PORTABLE) $(WHEEL) --wheel-dir dist .
+
+wheel-plain: $(STAMPS)/prerequisites ## the same without a profile: a tenth slower, but it builds everything once
+	@$(PORTABLE) $(WHEEL) --wheel-dir dist .
+
 
 run: build ## run the quickstart process on its own server, step by step
 	@$(PY) examples/quickstart/run.py
@@ -72,6 +79,11 @@ verify: build ## check style, types, lints and layout; never writes
 	$(if $(findstring clippy,$(RUSTC_WORKSPACE_WRAPPER)),,cargo clippy --locked --workspace --all-targets -- -D warnings)
 	$(PY) -m pytest tests/tidy -q
 	$(PY) tools/advisories.py
+
+# The two crates with C code would need a compiler for macOS. A check links nothing, so their build scripts are left out.
+verify-macos: $(STAMPS)/requirements ## type-check the Rust code for macOS; needs `rustup target add aarch64-apple-darwin`
+	cargo clippy --locked --package lh_python --target aarch64-apple-darwin \
+		$(foreach library,mimalloc ring_core_0_17_14_,--config 'target.aarch64-apple-darwin.$(library).rustc-cfg=[]') -- -D warnings
 
 fix: build ## format code and fix simple problems automatically
 	$(VENV)/bin/ruff check --fix .
