@@ -1,12 +1,12 @@
 #!/bin/sh
-# Checks for Python >= 3.11 (with venv), Rust (rust-version in Cargo.toml) and a C compiler: all that the build needs.
+# Checks for Python 3.11 to 3.14 (with venv), Rust (rust-version in Cargo.toml) and a C compiler: all that the build needs.
 # Usage: tools/prerequisites.sh [python]   prints the path of the Python, or a list of what is missing and exits with 1.
 # Python candidates, in this order: the argument, $PYTHON, python3, python3.14 ... python3.11.
 missing=""
 say() { missing="$missing
   - $1"; }
 
-fits='import sys; sys.exit(sys.version_info < (3, 11))'
+fits='import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))'
 python=""
 for candidate in "$1" "$PYTHON" python3 python3.14 python3.13 python3.12 python3.11; do
   [ -n "$candidate" ] || continue
@@ -14,7 +14,7 @@ for candidate in "$1" "$PYTHON" python3 python3.14 python3.13 python3.12 python3
 done
 if [ -z "$python" ]; then
   found=$(python3 --version 2>/dev/null || echo "none")
-  say "Python 3.11 or newer (found: $found). Install it, or name one: make PYTHON=/path/to/python3.11"
+  say "Python 3.11 to 3.14 (found: $found). Install it, or name one: make PYTHON=/path/to/python3.11"
 elif ! "$python" -c 'import ensurepip, venv' >/dev/null 2>&1; then
   say "the venv module of $python (on Debian and Ubuntu: apt-get install python3-venv)"
 fi
