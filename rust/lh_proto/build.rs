@@ -4,7 +4,8 @@ use std::{env, fs, io, path::PathBuf};
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
     let includes = [root.join("littlehorse"), root.join("internal"), root.join("admin")];
-    println!("cargo:rerun-if-changed={}", root.display());
+    // A relative path, so that a copy of the checkout can reuse the result.
+    println!("cargo:rerun-if-changed=../../proto");
     let mut files = Vec::new();
     for include in &includes {
         for entry in fs::read_dir(include)? {

@@ -2,75 +2,45 @@
 
 from __future__ import annotations
 
-import re
 import subprocess
+import sys
 import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from email import message_from_bytes
 from pathlib import Path
+from zipfile import ZipFile
 
 import pytest
 
-from tests.packaging.conftest import Environment
+from tests.packaging.environment import Environment, read_line
 
-# Compiles the crates of this project and installs all dependencies.
+# Installs all dependencies, and compiles what differs from the last `make build`.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
-CAFE = """
-import asyncio
 
-import littlehorse
-from littlehorse.config import LHConfig
-from littlehorse.worker import LHTaskWorker
-from littlehorse.workflow import Workflow, WorkflowThread
-
-
-async def brew(drink: str) -> str:
-    return f"a cup of {drink}"
-
-
-TASKS = {"brew": brew}
-
-
-def order(thread: WorkflowThread) -> None:
-    cup = thread.declare_str("cup")
-    cup.assign(thread.execute("brew", thread.declare_str("drink").required()))
-
-
-def workflow() -> Workflow:
-    return Workflow("order", order)
-
-
-if __name__ == "__main__":
-    asyncio.run(littlehorse.start(LHTaskWorker(brew, "brew", LHConfig())))
-"""
+@pytest.fixture(scope="module")
+def installed(wheel: Path, outside: dict[str, str], tmp_path_factory: pytest.TempPathFactory) -> Environment:
+    """An environment with the wheel and its dependencies."""
+    return Environment.create(tmp_path_factory.mktemp("environment"), outside, str(wheel))
 
 
 @contextmanager
-def running(command: list[str], folder: Path, variables: dict[str, str]) -> Iterator[subprocess.Popen[str]]:
-    """Runs a process in the background and ends it by SIGTERM."""
-    with subprocess.Popen(command, cwd=folder, env=variables, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            yield process
-        finally:
-            process.terminate()
+def serving(environment: Environment) -> Iterator[Environment]:
+    """Runs the server of an environment; provides the environment with its address."""
+    ports = ("--listen", "127.0.0.1:0", "--dashboard", "off", "--health", "off")
+    with environment.running("lh", "server", "start", "--data-dir", "data", *ports) as server:
+        ready = read_line(server, r"^ready (\S+):(\d+)$")
+        yield environment.with_variables(LHC_API_HOST=ready[1], LHC_API_PORT=ready[2])
 
 
-def serve_a_cup(environment: Environment) -> str:
-    """Runs server, worker and workflow of this environment; returns what `lh describe` prints for the finished run."""
-    folder = environment.folder
-    (folder / "cafe.py").write_text(CAFE, "utf-8")
-    start = environment.command("lh", "server", "start", "--data-dir", "data", "--listen", "127.0.0.1:0")
-    with running(start, folder, environment.variables) as server:
-        assert server.stdout is not None
-        ready = re.fullmatch(r"ready (\S+):(\d+)\n", server.stdout.readline())
-        assert ready
-        address = {"LHC_API_HOST": ready[1], "LHC_API_PORT": ready[2]}
-        client = Environment(folder, environment.variables | address)
-        client.run("lh", "deploy", "cafe.py")
-        with running(client.command("python", "cafe.py"), folder, client.variables):
-            client.run("lh", "run", "order", "--id", "first", "--var", "drink=tea", "--wait")
-        return client.run("lh", "describe", "wf-run", "first")
+def files_of(wheel: Path) -> dict[str, bytes]:
+    """Returns the files of a wheel by their paths, in which the name of the package and its version are left out."""
+    stem = "-".join(wheel.name.split("-")[:2])
+    with ZipFile(wheel) as archive:
+        return {
+            name.removeprefix(stem).removeprefix(".data/purelib/"): archive.read(name) for name in archive.namelist()
+        }
 
 
 def test_an_sdist_is_the_commit(sdist: Path, clone: Path) -> None:
@@ -87,9 +57,41 @@ def test_an_sdist_is_the_commit(sdist: Path, clone: Path) -> None:
     assert [name for name, content in expected.items() if packed[name] != content] == []
 
 
-def test_a_workflow_runs_where_it_was_installed(installed: Environment) -> None:
-    """`pip install` of the wheel of a git URL, in an empty environment; then a run completes."""
-    assert "cup = a cup of tea" in serve_a_cup(installed)
+def test_a_workflow_runs_where_it_was_installed(installed: Environment, wheel: Path) -> None:
+    """`pip install` of the wheel of the sdist, in an empty environment without Rust; then a run completes."""
+    assert ("-cp311-abi3-manylinux_" if sys.platform == "linux" else "-cp311-abi3-macosx_") in wheel.name
+    with serving(installed) as client:
+        client.run("lh", "deploy", "cafe.py")
+        with client.running("python", "cafe.py"):
+            assert "cup = a cup of tea" in client.order("first")
+
+
+def test_the_sdk_is_the_package_without_the_server(wheel: Path, sdk_wheel: Path) -> None:
+    """Its backend writes the same modules and metadata as maturin."""
+    whole, sdk = files_of(wheel), files_of(sdk_wheel)
+    of_server = ("littlehorse/server/", "littlehorse/shard/", "littlehorse/_core.abi3.so", ".dist-info/sboms/")
+    assert [name for name in whole.keys() - sdk.keys() if not name.startswith(of_server)] == []
+    different = {name.removeprefix(".dist-info/") for name in sdk if sdk[name] != whole.get(name)}
+    assert different == {"littlehorse/server/__init__.py", "METADATA", "RECORD", "WHEEL", "entry_points.txt"}
+    assert set(sdk[".dist-info/entry_points.txt"].replace(b" ", b"").split()) == set(
+        whole[".dist-info/entry_points.txt"].split()
+    )
+    ours, theirs = (message_from_bytes(files[".dist-info/METADATA"]) for files in (sdk, whole))
+    assert set(ours) == set(theirs)
+    own = {"Classifier", "Provides-Extra", "Requires-Dist", "Requires-Python", "Summary", "Version"}
+    assert {name for name in ours if ours.get_all(name) != theirs.get_all(name)} - {"Description-Content-Type"} == own
+
+
+def test_one_package_replaces_the_other(installed: Environment, wheel: Path, sdk_wheel: Path) -> None:
+    """No file of the replaced one stays behind, and neither needs --force-reinstall."""
+    installed.pip("install", "--no-compile", str(sdk_wheel))
+    assert installed.run("lh", "--version") == "lh 0.1.0+sdk\n"
+    assert "only the SDK" in installed.run("lh", "server", "start", "--help", exit_code=1)
+    assert list(installed.folder.glob("lib/*/site-packages/littlehorse/_core*.so")) == []
+
+    installed.pip("install", "--no-compile", str(wheel))
+    assert installed.run("lh", "--version") == "lh 0.1.0\n"
+    assert "--data-dir" in installed.run("lh", "server", "start", "--help")
 
 
 def test_the_published_client_in_the_same_environment(installed: Environment, wheel: Path, repository: Path) -> None:
@@ -99,7 +101,7 @@ def test_the_published_client_in_the_same_environment(installed: Environment, wh
 
     locked = (repository / "requirements" / "wire.txt").read_text("utf-8")
     published = next(line for line in locked.splitlines() if line.startswith("littlehorse-client=="))
-    environment.pip("install", "--no-deps", published)
+    environment.pip("install", "--no-deps", "--no-compile", published)
     explanation = environment.run("lh", "--version", exit_code=1)
     assert "uninstall littlehorse-client" in explanation
     assert explanation.count("\n") == 1
@@ -107,5 +109,5 @@ def test_the_published_client_in_the_same_environment(installed: Environment, wh
     environment.pip("uninstall", "--yes", "littlehorse-client")
     assert environment.run("lh", "get", "wf-run", "--help", exit_code=1) == explanation
 
-    environment.pip("install", "--no-deps", "--force-reinstall", str(wheel))
+    environment.pip("install", "--no-deps", "--no-compile", "--force-reinstall", str(wheel))
     assert environment.run("lh", "--version") == "lh 0.1.0\n"
