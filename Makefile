@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run test ready test-rust test-python test-wire verify verify-macos fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
+.PHONY: help build release release-pgo wheel wheel-plain run test ready test-rust test-python test-wire verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -84,6 +84,9 @@ verify: build ## check style, types, lints and layout; never writes
 verify-macos: $(STAMPS)/requirements ## type-check the Rust code for macOS; needs `rustup target add aarch64-apple-darwin`
 	cargo clippy --locked --package lh_python --target aarch64-apple-darwin \
 		$(foreach library,mimalloc ring_core_0_17_14_,--config 'target.aarch64-apple-darwin.$(library).rustc-cfg=[]') -- -D warnings
+
+image-test: build ## build the container image with debootstrap, and run a workflow and a TLS webhook in it; needs root
+	$(PY) -m pytest tests/packaging/image_tests.py
 
 fix: build ## format code and fix simple problems automatically
 	$(VENV)/bin/ruff check --fix .

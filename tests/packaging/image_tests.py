@@ -1,0 +1,109 @@
+"""Tests the container image: `make image-test`. This takes minutes, so pytest does not collect the file by itself."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.packaging.environment import CAFE, read_line
+from tests.packaging.image import PROGRAMS, Container, Image, build
+from tests.support.driver import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+
+RECEIVER = """
+import http.server, ssl, sys
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        print(self.rfile.read(int(self.headers["Content-Length"])).decode(), flush=True)
+        self.send_response(204)
+        self.end_headers()
+
+server = http.server.HTTPServer(("127.0.0.1", 0), Handler)
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain(*sys.argv[1:])
+server.socket = context.wrap_socket(server.socket, server_side=True)
+print(f"https://127.0.0.1:{server.server_port}/", flush=True)
+server.serve_forever()
+"""
+COUNT_ROOTS = "import ssl; print(ssl.create_default_context().cert_store_stats()['x509_ca'])"
+
+
+@pytest.fixture(scope="module")
+def image(repository: Path, wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Image]:
+    """The image, with `/cafe.py`."""
+    assert os.geteuid() == 0, "chroot and namespaces need root"
+    assert [name for name in (*PROGRAMS, "openssl") if shutil.which(name) is None] == [], "programs are missing"
+    folder = tmp_path_factory.mktemp("image")
+    try:
+        built = build(repository / "deploy" / "Containerfile", wheel, folder)
+        (built.root / "cafe.py").write_text(CAFE, "utf-8")
+        yield built
+    finally:
+        shutil.rmtree(folder)
+
+
+@contextmanager
+def running(command: list[str]) -> Iterator[subprocess.Popen[str]]:
+    """Runs a process in the background, and kills it with its children."""
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, process_group=0) as process:
+        try:
+            yield process
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
+
+
+def order(container: Container, run_id: str) -> None:
+    """Runs the workflow of `cafe.py` with a worker in the container."""
+    container.run("lh", "deploy", "/cafe.py")
+    with running(container.command("lh", "work", "/cafe.py")):
+        container.run("lh", "run", "order", "--id", run_id, "--var", "drink=tea", "--wait")
+
+
+def test_a_workflow_survives_a_restart(image: Image) -> None:
+    """The server is not root, writes backups, and ends in order after SIGTERM although it is process 1."""
+    with image.started() as container:
+        order(container, "first")
+        assert "Uid:\t10001\t" in container.run("cat", "/proc/1/status")
+        assert "sound" in container.run("lh", "backup", "/backups/first")
+        os.kill(container.pid, signal.SIGTERM)
+        assert container.outer.wait() == 0
+    with image.started() as container:
+        assert "cup = a cup of tea" in container.run("lh", "describe", "wf-run", "first")
+
+
+def test_it_has_time_zones_and_root_certificates(image: Image) -> None:
+    """Python takes both from the system."""
+    assert image.run("python -c 'import zoneinfo; print(zoneinfo.ZoneInfo(\"Asia/Tokyo\"))'") == "Asia/Tokyo\n"
+    assert int(image.run(f'python -c "{COUNT_ROOTS}"')) > 100
+
+
+def test_a_webhook_over_tls_needs_the_root_certificates(image: Image, tmp_path: Path) -> None:
+    """The receiver's certificate is added to them, because no public authority signs one for 127.0.0.1."""
+    certificate, key = image.root / "usr/local/share/ca-certificates/receiver.crt", tmp_path / "key"
+    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=receiver -addext subjectAltName=IP:127.0.0.1"
+    subprocess.run([*request.split(), "-out", certificate, "-keyout", key], check=True, capture_output=True)
+    image.run("update-ca-certificates")
+    roots = image.root / "etc/ssl/certs"
+    with (
+        image.started() as container,
+        running([*container.enter(), sys.executable, "-c", RECEIVER, str(certificate), str(key)]) as receiver,
+    ):
+        hidden = roots.rename(roots.with_name("hidden"))
+        try:
+            container.run("lh", "put", "tenant", "default", "--changes")
+            container.run("lh", "webhook", "put", "receiver", read_line(receiver, "https.*")[0])
+            order(container, "over-tls")
+            eventually(lambda: "CERTIFICATE_VERIFY_FAILED" in container.run("lh", "webhook", "list"), "the refusal")
+        finally:
+            hidden.rename(roots)
+        read_line(receiver, '"over-tls"')
