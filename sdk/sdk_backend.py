@@ -145,5 +145,5 @@ def _write(wheel: Path, files: Files, record_name: str) -> None:
     with ZipFile(wheel, "w") as archive:
         for name, content in (files | {record_name: f"{record}{record_name},,\n".encode()}).items():
             entry = ZipInfo(name)
-            entry.external_attr = 0o100644 << 16  # a regular file that everyone can read
+            entry.external_attr = 0o100644 << 16  # a regular file, readable by all users
             archive.writestr(entry, content, ZIP_DEFLATED)
