@@ -6,6 +6,7 @@ use lh_machine::{
     internal::{UserTaskCommand, command, user_task_command::Request},
     pb,
 };
+use prost::encoding::{DecodeContext, decode_key, skip_field};
 use tonic::Status;
 
 use crate::frontend::{
@@ -16,6 +17,10 @@ use crate::frontend::{
     placement, status,
 };
 
+/// Numbers of the fields in which clients of LittleHorse 1.4 send a Struct as the result.
+const COMPLETE_STRUCT_FIELD: u32 = 4;
+const SAVE_STRUCT_FIELD: u32 = 5;
+
 /// Assigns the task to a user, a group or both (06/U-23..27).
 pub async fn assign(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let request: pb::AssignUserTaskRunRequest = decode("AssignUserTaskRun", request)?;
@@ -24,6 +29,7 @@ pub async fn assign(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
 
 /// Completes the task with its results (06/U-28..34).
 pub async fn complete(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    refuse_struct_result(&request, "CompleteUserTaskRunRequest", COMPLETE_STRUCT_FIELD)?;
     let mut request: pb::CompleteUserTaskRunRequest = decode("CompleteUserTaskRun", request)?;
     request.user_id = caller.acting_user(request.user_id)?;
     propose(frontend, caller, request.user_task_run_id.clone(), Request::Complete(request)).await
@@ -37,6 +43,7 @@ pub async fn cancel(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
 
 /// Saves results of a task that continues; returns the UserTaskRun (06/U-35..38).
 pub async fn save(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    refuse_struct_result(&request, "SaveUserTaskRunProgressRequest", SAVE_STRUCT_FIELD)?;
     let mut request: pb::SaveUserTaskRunProgressRequest = decode("SaveUserTaskRunProgress", request)?;
     request.user_id = caller.acting_user(request.user_id)?;
     propose(frontend, caller, request.user_task_run_id.clone(), Request::Save(request)).await
@@ -61,6 +68,24 @@ pub async fn delete_comment(frontend: &Frontend, caller: &Caller, request: Bytes
     let mut request: pb::DeleteUserTaskRunCommentRequest = decode("DeleteUserTaskRunComment", request)?;
     request.user_id = caller.acting_user(request.user_id)?;
     propose(frontend, caller, request.user_task_run_id.clone(), Request::DeleteComment(request)).await
+}
+
+/// Returns `UNIMPLEMENTED` if the request has the field `number`, which the decoder would skip: the answers in it would
+/// be lost. A malformed request passes, because the decoder rejects it.
+fn refuse_struct_result(mut request: &[u8], message: &str, number: u32) -> Result<(), Status> {
+    while !request.is_empty() {
+        let Ok((found, wire_type)) = decode_key(&mut request) else { break };
+        if found == number {
+            return Err(Status::unimplemented(format!(
+                "This server does not support user tasks whose result is a Struct, a feature of LittleHorse 1.4 (field \
+                 {number} of {message})."
+            )));
+        }
+        if skip_field(wire_type, found, &mut request, DecodeContext::default()).is_err() {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Proposes the command. Errors: `INVALID_ARGUMENT` for missing ids (08/E-4), and rejections by the machine.

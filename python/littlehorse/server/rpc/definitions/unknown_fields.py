@@ -1,0 +1,64 @@
+"""Finds fields in definitions that the contract does not have, which clients of a later LittleHorse may send."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+
+from google.protobuf.message import Message
+from google.protobuf.unknown_fields import UnknownFieldSet
+
+from littlehorse.server.errors import Code, RpcError
+
+logger = logging.getLogger(__name__)
+
+# Name of a message, and number of one of its fields.
+Field = tuple[str, int]
+
+# Without these fields, a form would be empty and its answers would be lost. The frontend checks the answers.
+STRUCT_RESULT_FIELDS = frozenset(
+    [("PutUserTaskDefRequest", 4), ("PutUserTaskDefRequest", 5), ("StructFieldDef", 5), ("UserTaskNode", 8)]
+)
+# Limits the memory and the lines of the log that one client can cause.
+LOGGED_FIELDS_MAX = 100
+
+
+class UnknownFields:
+    """Checks the definitions that one server receives."""
+
+    def __init__(self) -> None:
+        self._logged: set[Field] = set()
+
+    def check(self, rpc: str, request: Message) -> None:
+        """Raises UNIMPLEMENTED for a feature of LittleHorse 1.4. Logs each other unknown field once."""
+        fields = set(_unknown_fields(request))
+        if refused := fields & STRUCT_RESULT_FIELDS:
+            message, number = min(refused)
+            raise RpcError(
+                Code.UNIMPLEMENTED,
+                "This server does not support user tasks whose result is a Struct, a feature of LittleHorse 1.4 "
+                f"(field {number} of {message}).",
+            )
+        for message, number in sorted(fields - self._logged)[: max(0, LOGGED_FIELDS_MAX - len(self._logged))]:
+            self._logged.add((message, number))
+            logger.warning(
+                "%s has field %d of %s, which LittleHorse 1.3 does not have; it has no effect", rpc, number, message
+            )
+
+
+def _unknown_fields(request: Message) -> Iterator[Field]:
+    # Almost no request has any, and this test runs no Python code for each message.
+    known = type(request)()
+    known.CopyFrom(request)
+    known.DiscardUnknownFields()
+    pending = [request] if known.ByteSize() != request.ByteSize() else []
+    while pending:
+        message = pending.pop()
+        unknown = UnknownFieldSet(message)
+        yield from ((message.DESCRIPTOR.name, unknown[index].field_number) for index in range(len(unknown)))
+        for field, value in message.ListFields():
+            if isinstance(value, Message):
+                pending.append(value)
+            elif field.message_type is not None:
+                items = value.values() if field.message_type.GetOptions().map_entry else value
+                pending.extend(item for item in items if isinstance(item, Message))
