@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from ipaddress import IPv6Address
 from pathlib import Path
 from typing import Any
 
+from littlehorse.logs import Log
 from littlehorse.properties_file import read_properties
 from littlehorse.typed_text import trimmed
 
@@ -22,6 +24,20 @@ API_PORT = "LHC_API_PORT"
 API_PROTOCOL = "LHC_API_PROTOCOL"
 TENANT_ID = "LHC_TENANT_ID"
 
+# The settings of all published clients, which may share one file, and those of this package.
+NAMES = frozenset([
+    API_HOST, API_PORT, API_PROTOCOL, TENANT_ID, "LHC_CA_CERT", "LHC_CLIENT_CERT", "LHC_CLIENT_KEY", "LHC_CLIENT_ID",
+    "LHC_OAUTH_CLIENT_ID", "LHC_OAUTH_CLIENT_SECRET", "LHC_OAUTH_ACCESS_TOKEN_URL", "LHC_OAUTH_SERVER_URL",
+    "LHC_OAUTH_CALLBACK_PORT", "LHC_OAUTH_CREDENTIALS_LOCATION", "LHC_GRPC_KEEPALIVE_TIME_MS",
+    "LHC_GRPC_KEEPALIVE_TIMEOUT_MS", "LHC_GRPC_RESOURCE_EXHAUSTED_RETRY", "LHC_GRPC_MAX_RECEIVE_MESSAGE_LENGTH",
+    "LHC_INFLIGHT_TASKS", "LHC_WORKFLOW_RELEASE", "LHW_TASK_WORKER_ID", "LHW_TASK_WORKER_VERSION",
+    "LHW_NUM_WORKER_THREADS",
+])  # fmt: skip
+
+# Share of equal characters from which a name is taken for a misspelt setting.
+_SIMILARITY_MIN = 0.8
+_NAME_LENGTH_MAX = 60
+_log = Log("settings")
 _PORT_MAX = 65535
 _SCHEME = re.compile(r"(https?)://", re.IGNORECASE)
 _HOST_AND_PORT = re.compile(r"([^:]+|\[.*\]):(\d+)")
@@ -36,6 +52,7 @@ class ClientSettings:
         self._values: dict[str, str] = {}
         self._sources: dict[str, str] = {}
         self._add(environment, "the environment")
+        _warn_about_misspelt_names(environment, "the environment")
 
     def load(self, source: str | Path | dict[str, Any]) -> None:
         """Adds the settings of a dict or a properties file to those loaded before.
@@ -44,8 +61,9 @@ class ClientSettings:
         """
         if isinstance(source, dict):
             self._add(source, "the dict that was loaded")
+            _warn_about_misspelt_names(source, "the dict that was loaded")
         elif isinstance(source, (str, Path)):
-            self._add(read_properties(source, PREFIXES), str(source))
+            self._add(read_settings_file(source), str(source))
         else:
             raise ValueError(f"Invalid type {type(source)}: a dict or the path of a properties file is needed")
         self._add(self._environment, "the environment")
@@ -146,6 +164,54 @@ class ClientSettings:
             return None if path is None else path.read_bytes()
         except OSError as error:
             raise type(error)(error.errno, f"{key}: {error.strerror}", str(path)) from error
+
+
+def read_settings_file(path: str | Path) -> dict[str, str]:
+    """Returns the settings in a properties file, and warns about entries that have no effect (09/PY-7).
+
+    Raises OSError if the file cannot be read, and ValueError if it is invalid.
+    """
+    return read_properties(path, PREFIXES, _check_names_of_file)
+
+
+def _check_names_of_file(names: Collection[str], path: str) -> None:
+    if names and not any(name.startswith(PREFIXES) for name in names):
+        _warn(f"{path} has no settings: it needs lines such as {TENANT_ID}=shop, with names in capitals")
+        return
+    for name in names:
+        if not _is_setting(name) and (name.upper().startswith(PREFIXES) or _similar_setting(name)):
+            _warn_about_name(name, path)
+
+
+def _warn_about_misspelt_names(names: Collection[str], source: str) -> None:
+    """Warns only about names that resemble a setting, because programs and platforms add names of their own."""
+    for name in names:
+        if name.upper().startswith(("LHC", "LHW")) and not _is_setting(name) and _similar_setting(name):
+            _warn_about_name(name, source)
+
+
+def _is_setting(name: str) -> bool:
+    return name.startswith(PREFIXES) and name.upper() in NAMES
+
+
+def _similar_setting(name: str) -> str:
+    """Returns the setting that may be meant; empty if there is none. Settings of the server are no mistakes."""
+    from difflib import get_close_matches
+
+    text = name[:_NAME_LENGTH_MAX].upper().replace(".", "_").replace("-", "_")
+    similar = [] if text.startswith("LHS_") else get_close_matches(text, NAMES, n=1, cutoff=_SIMILARITY_MIN)
+    return similar[0] if similar else ""
+
+
+def _warn_about_name(name: str, source: str) -> None:
+    advice = f": write {similar}" if (similar := _similar_setting(name)) else ""
+    _warn(f"{name[:_NAME_LENGTH_MAX]} in {source} is not a setting, and has no effect{advice}")
+
+
+@functools.cache
+def _warn(text: str) -> None:
+    """Logs each warning once, because a program may read its settings for each worker."""
+    _log.warning("%s", text)
 
 
 def _is_ipv6(host: str) -> bool:

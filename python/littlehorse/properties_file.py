@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import codecs
+import os
 import re
+from collections.abc import Callable, Collection
 from pathlib import Path
 
+from littlehorse.logs import Log
 from littlehorse.typed_text import trimmed
 
 _BYTE_ORDER_MARKS = (  # UTF-32 first, because its little-endian mark begins with that of UTF-16
@@ -19,11 +22,18 @@ _QUOTES = ('""', "''", "“”", "„“", "‘’")
 # Shell syntax before a variable: export, set, $env:
 _SHELL_WORD = re.compile(r"^[ \t]*(?:export[ \t]+|set[ \t]+|\$env:)(?=\w+[ \t]*=)", re.MULTILINE | re.IGNORECASE)
 # A backslash begins an escape in these files. After a drive letter, a single one is part of a Windows path instead.
-_WINDOWS_PATH = re.compile(r"^(\s*\w+\s*[=:]?\s*[\"']?)([A-Za-z]:\\(?!\\).*)$", re.MULTILINE)
+_WINDOWS_PATH = re.compile(r"^([ \t]*+\w++[ \t]*+[=:]?[ \t]*+[\"']?)([A-Za-z]:\\(?!\\).*)$", re.MULTILINE)
+# A `#` that begins a word is a comment in shells, but part of the value in Java. As a word of its own, it is a comment.
+_HASH = re.compile(r"\s#")
+_COMMENT = re.compile(r"(?:^|\s)#+(?:\s|$)")
+_log = Log("settings")
 
 
-def read_properties(path: str | Path, prefixes: tuple[str, ...]) -> dict[str, str]:
-    """Returns the entries whose names begin with one of the prefixes. Removes spaces and quotes around the values.
+def read_properties(
+    path: str | Path, prefixes: tuple[str, ...], check_names: Callable[[Collection[str], str], None] | None = None
+) -> dict[str, str]:
+    """Returns the entries whose names begin with one of the prefixes, without spaces, quotes and comments around the
+    values. `check_names` gets the names of all entries, and the path.
 
     Raises OSError if the file cannot be read, and ValueError that names the cause if it is invalid.
     """
@@ -37,7 +47,9 @@ def read_properties(path: str | Path, prefixes: tuple[str, ...]) -> dict[str, st
     except PropertyError as error:
         reason = str(error).replace("<unknown>:", "line ")
         raise ValueError(f"{path} is not a properties file ({reason}): write \\ for a backslash") from error
-    entries = {key: _unquoted(value) for key, value in properties.properties.items() if key.startswith(prefixes)}
+    if check_names is not None:
+        check_names(properties.properties.keys(), str(path))
+    entries = {key: _value(key, text, path) for key, text in properties.properties.items() if key.startswith(prefixes)}
     for key, value in entries.items():
         if not is_unicode and not value.isascii():
             raise ValueError(f"{path} is not in UTF-8, so {key} cannot be read: save the file as UTF-8")
@@ -61,6 +73,23 @@ def _decode(content: bytes, path: str | Path) -> tuple[str, bool]:
         return content.decode("latin-1"), False
 
 
-def _unquoted(value: str) -> str:
-    value = trimmed(value)
-    return trimmed(value[1:-1]) if len(value) > 1 and value[0] + value[-1] in _QUOTES else value
+def _value(key: str, text: str, path: str | Path) -> str:
+    """Returns a value without its quotes and a comment behind it. Warns if a part of it may be a comment."""
+    text = trimmed(text)
+    for quotes in _QUOTES:
+        value, is_closed, rest = text[1:].partition(quotes[1])
+        if text.startswith(quotes[0]) and is_closed and trimmed(rest).startswith("#") and rest != trimmed(rest):
+            return trimmed(value)
+    if len(text) > 1 and text[0] + text[-1] in _QUOTES:
+        return trimmed(text[1:-1])
+    comment = _COMMENT.search(text)
+    # A secret may contain any character. An earlier release may have created a data directory with the comment's name.
+    if comment and "SECRET" not in key and "PASSWORD" not in key and not os.path.exists(os.path.expanduser(text)):
+        text = trimmed(text[: comment.start()])
+    if _HASH.search(text):
+        _log.warning(
+            "The value of %s in %s includes the text behind #: put the value in quotes, or a comment on its own line",
+            key,
+            path,
+        )
+    return text

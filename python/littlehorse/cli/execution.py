@@ -23,6 +23,7 @@ def execute(parsed: argparse.Namespace) -> int:
     """Executes a parsed command line; returns the exit code: 0 done, 1 failed, 2 wrong command line."""
     # The SDK logs warnings about settings that are normal for a command line, such as a plain-text connection.
     logging.basicConfig(level=logging.ERROR, format="lh: %(message)s")
+    logging.getLogger("littlehorse.settings").setLevel(logging.WARNING)  # misspelt names
     try:
         if parsed.command in WITHOUT_SERVER:
             result: CommandResult = parsed.carry_out(parsed)

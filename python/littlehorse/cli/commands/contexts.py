@@ -14,8 +14,14 @@ from littlehorse.cli.access.connection import ConnectionSettings, read_certifica
 from littlehorse.cli.access.sources import Contexts
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
-from littlehorse.client_settings import API_HOST, API_PORT, API_PROTOCOL, PREFIXES, TENANT_ID, TLS_PROTOCOL
-from littlehorse.properties_file import read_properties
+from littlehorse.client_settings import (
+    API_HOST,
+    API_PORT,
+    API_PROTOCOL,
+    TENANT_ID,
+    TLS_PROTOCOL,
+    read_settings_file,
+)
 from littlehorse.typed_text import trimmed
 
 # Flags of `lh context add` -> the setting and its description.
@@ -133,7 +139,7 @@ def remove(arguments: argparse.Namespace) -> CommandResult:
 def _settings(arguments: argparse.Namespace) -> dict[str, str]:
     """Returns the settings of a command line. They take precedence over those of its file."""
     try:
-        found = read_properties(arguments.config_file, PREFIXES) if arguments.config_file else {}
+        found = read_settings_file(arguments.config_file) if arguments.config_file else {}
     except OSError as error:
         raise CliError(f"{arguments.config_file} cannot be read: {error.strerror}.") from error
     except ValueError as error:
@@ -159,4 +165,5 @@ def _settings(arguments: argparse.Namespace) -> dict[str, str]:
 
 def _escaped(value: str) -> str:
     """Escapes a value for a properties file."""
-    return value.replace("\\", "\\\\")
+    escaped = value.replace("\\", "\\\\")
+    return f'"{escaped}"' if "#" in value else escaped
