@@ -39,7 +39,9 @@ def test_text_stays_text_in_spreadsheets(text: Cell) -> None:
         (datetime(2026, 12, 24, 14, 30, tzinfo=UTC), "2026-12-24 14:30:00"),
         ('=HYPERLINK("x")', '="=HYPERLINK(""x"")"'),
         ("=" + "x" * 300, "'=" + "x" * 300),
-        ("=1\n+1", "'=1\n+1"),
+        ("=1\n+1", "'=1\n'+1"),
+        ("Ann;=1+1", '="Ann;"&"=1+1"'),
+        ("3f2a9c0e5b7d4e1f8a6c2b4d9e0f1a3c", "3f2a9c0e5b7d4e1f8a6c2b4d9e0f1a3c"),
     ],
 )
 def test_other_cells_stay_as_they_are(value: Cell, cell: str) -> None:
