@@ -12,7 +12,7 @@ from littlehorse.cli.display.terminal import Screen, visible
 
 # Placeholders of subcommands. If one is missing, the help is printed, because it lists the possible values.
 CHOSEN_NAMES = ("COMMAND", "KIND", "ACTION", "SHELL")
-_INVALID_CHOICE = re.compile(r"invalid choice: '(?P<given>.*)' \(choose from ")
+_INVALID_CHOICE = re.compile(r"invalid choice: '(?P<given>.{0,200})' \(choose from ")
 
 
 class Parser(argparse.ArgumentParser):

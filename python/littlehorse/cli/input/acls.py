@@ -34,7 +34,7 @@ _ACTION_WORDS = {
     WRITE_METADATA: "define",
     ALL_ACTIONS: "do all with",
 }
-_NEEDED = re.compile(r"(?P<action>[A-Z_]+) over (?P<resource>ACL_[A-Z_]+) is needed")
+_NEEDED = re.compile(r"\b(?P<action>[A-Z_]+) over (?P<resource>ACL_[A-Z_]+) is needed")
 
 
 def describe(acls: ServerACLs) -> str:

@@ -49,7 +49,7 @@ _COMPARED_MAX, _COMPARED_MIN = 50, 10
 # The oldest running runs of a workflow. Those that wait at the same step are one problem.
 _OLDEST_RUNS = 10
 _TEXT_LENGTH_MAX = 500
-_PARENTHESES = re.compile(r" \([^)]*\)")
+_PARENTHESES = re.compile(r" \([^()]*\)")
 
 
 class Topic(StrEnum):
