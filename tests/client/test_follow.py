@@ -14,6 +14,7 @@ import littlehorse.worker
 from littlehorse import create_workflow_spec
 from littlehorse.client import AsyncClient, AsyncRun, Client, ClientError, NotFound, Progress, RunEvents, StepChange
 from littlehorse.client.connection import AsyncConnection
+from littlehorse.client.errors import Unreachable
 from littlehorse.client.run_events import FindRun
 from littlehorse.config import LHConfig
 from littlehorse.model import ScheduledTask
@@ -184,6 +185,18 @@ async def test_browsers_get_server_sent_events(client: AsyncClient) -> None:
     assert (await browser.get("a/b", ids[-1]), browser.status) == ([], 204)
     assert (await browser.get("secret"), browser.status) == ([], 404)
     assert (await browser.get("unknown"), browser.status) == ([], 404)
+
+
+@with_client
+async def test_a_browser_keeps_reconnecting_during_an_outage(client: AsyncClient) -> None:
+    """By the HTML standard, it gives up after any other status than 200."""
+
+    async def find(scope: MutableMapping[str, Any], name: str) -> AsyncRun:
+        raise Unreachable("No server answers at db.internal:2023")
+
+    browser = Browser(find)
+    assert await browser.get("a", "00") == [("problem", {"message": "The workflow server is unavailable."})]
+    assert browser.status == 200
 
 
 @with_client

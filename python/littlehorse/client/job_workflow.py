@@ -83,9 +83,7 @@ def _branch_for(job: Job, variables: Iterable[VariableDef], branches: Sequence[_
     """Returns the branch that a job needs, which may not be one of `branches` yet."""
     null = VariableValue()
     nulls = tuple(each.name for each in variables if each.default_value != null and job.inputs.get(each.name) == null)
-    backoff = (
-        Backoff.from_message(job.backoff.to_message()) if job.retries else DEFAULT_BACKOFF
-    )  # as it is stored
+    backoff = Backoff.from_message(job.backoff.to_message()) if job.retries else DEFAULT_BACKOFF  # as it is stored
     branch = _Branch(job.retries, job.timeout_seconds, nulls, backoff)
     if branch in branches or len(branches) < EXACT_BRANCHES_MAX or job.timeout_seconds == TIMEOUT_SECONDS_DEFAULT:
         return branch
@@ -204,9 +202,7 @@ def _branches_of(thread: ThreadSpec) -> list[_Branch]:
     for task in (thread.nodes[name].task for name in names):
         inputs = zip(thread.variable_defs, task.variables, strict=False)
         nulls = tuple(variable.var_def.name for variable, input in inputs if input.HasField("literal_value"))
-        backoff = (
-            Backoff.from_message(task.exponential_backoff) if task.retries else DEFAULT_BACKOFF
-        )
+        backoff = Backoff.from_message(task.exponential_backoff) if task.retries else DEFAULT_BACKOFF
         branches.append(_Branch(task.retries, task.timeout_seconds or TIMEOUT_SECONDS_DEFAULT, nulls, backoff))
     return branches
 

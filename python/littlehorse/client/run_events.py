@@ -9,9 +9,10 @@ from datetime import datetime
 from typing import Any
 
 from littlehorse.client.asynchronous.run import AsyncRun
-from littlehorse.client.errors import ClientError, NotAllowed, NotFound
+from littlehorse.client.errors import ClientError, InvalidRequest, NotAllowed, NotFound
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.converter import dump_json
+from littlehorse.logs import Log
 
 Scope = MutableMapping[str, Any]
 FindRun = Callable[[Scope, str], Awaitable[AsyncRun | None]]
@@ -20,6 +21,7 @@ SILENCE_SECONDS_MAX = 15.0
 """Interval of comments on a silent connection. Proxies close one that is silent for a minute, and a comment shows
 whether the browser is still there."""
 
+_log = Log("client")
 _ENDED_ID = "end"
 _HEADERS = [
     (b"content-type", b"text/event-stream"),
@@ -38,7 +40,8 @@ class RunEvents:
 
     A page reads them with `new EventSource("/runs/" + name)`. The events are `progress` and `step`, whose data are the
     fields of `Progress` and `StepChange` as JSON, and `end` with the status of the run. A browser that reconnects gets
-    what it has missed, as long as the server still has it.
+    what it has missed, as long as the server still has it. During an outage of the server, each connection ends with
+    the event `problem`, and the browser keeps reconnecting.
 
     Args:
         find: Returns the run for a request, or None if the user may not see it. Gets the ASGI scope with the headers
@@ -68,8 +71,15 @@ class RunEvents:
             if run is None:
                 return await _send_status(send, 404)
             await run.status()
-        except (NotFound, NotAllowed) as error:
-            return await _send_status(send, 404 if isinstance(error, NotFound) else 403)
+        except (NotFound, InvalidRequest, NotAllowed) as error:
+            return await _send_status(send, 403 if isinstance(error, NotAllowed) else 404)
+        except ClientError as error:
+            # After any other status than 200, a browser never reconnects. The user may not be authorised yet, so the
+            # reason, which names the server, is only logged.
+            _log.warning("The events of a run cannot be read: %s", error.message)
+            text = _event("problem", {"message": "The workflow server is unavailable."})
+            await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
+            return await send({"type": "http.response.body", "body": text.encode()})
         await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
         sender = asyncio.create_task(_send_events(run, last_id, send))
         disconnected = asyncio.create_task(_wait_for_disconnect(receive))
@@ -113,17 +123,18 @@ async def event_stream(run: AsyncRun, last_id: str = "") -> AsyncIterator[str]:
         position = b""
     follower = run.follower(position)
     batches = aiter(follower.batches())
-    batch: asyncio.Future[list[StepChange | Progress]] | None = None
+    batch: asyncio.Future[list[StepChange | Progress] | None] | None = None
     try:
         while True:
-            batch = batch or asyncio.ensure_future(anext(batches))
+            batch = batch or asyncio.ensure_future(anext(batches, None))
             await asyncio.wait({batch}, timeout=SILENCE_SECONDS_MAX)
             if not batch.done():
                 yield ": nothing new\n\n"
                 continue
-            yield _events(batch.result(), follower.position.hex())
+            if (news := batch.result()) is None:
+                break
+            yield _events(news, follower.position.hex())
             batch = None
-    except StopAsyncIteration:
         yield _event("end", {"status": await run.status()}, _ENDED_ID)
     except ClientError as error:  # the browser reconnects
         yield _event("problem", {"message": error.message})
