@@ -425,6 +425,8 @@ class Store:
         with self._maintenance.use() as is_open:
             if not is_open:
                 raise OSError(f"the store in {self.path} was closed: its replica has left this server")
+            # A checkpoint flushes the write buffer, too, but holds the interpreter lock meanwhile.
+            self.persist()
             self._link_tables(path)
 
     def _link_tables(self, path: Path) -> None:
