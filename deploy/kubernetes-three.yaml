@@ -6,35 +6,6 @@
 # Clients need a certificate of that authority (LHC_API_PROTOCOL=TLS, LHC_CA_CERT, LHC_CLIENT_CERT, LHC_CLIENT_KEY).
 # All of them have all permissions until you restrict them: see SECURITY.md.
 # Generated from deploy/helm by tools/render_chart.py.
-apiVersion: v1
-kind: Service
-metadata:
-  name: littlehorse
-spec:
-  selector:
-    app: littlehorse
-  ports:
-    - name: grpc
-      port: 2023
-    - name: health
-      port: 1822
----
-# DNS names of the servers, which they need before they are ready.
-apiVersion: v1
-kind: Service
-metadata:
-  name: littlehorse-servers
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector:
-    app: littlehorse
-  ports:
-    - name: grpc
-      port: 2023
-    - name: peers
-      port: 2030
----
 # Only servers may connect to the peer port. Networks that ignore policies still have the certificates.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -67,6 +38,35 @@ spec:
     matchLabels:
       app: littlehorse
 ---
+apiVersion: v1
+kind: Service
+metadata:
+  name: littlehorse
+spec:
+  selector:
+    app: littlehorse
+  ports:
+    - name: grpc
+      port: 2023
+    - name: health
+      port: 1822
+---
+# DNS names of the servers, which they need before they are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: littlehorse-servers
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app: littlehorse
+  ports:
+    - name: grpc
+      port: 2023
+    - name: peers
+      port: 2030
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -84,6 +84,8 @@ spec:
     metadata:
       labels:
         app: littlehorse
+        # The alert for a dead server selects this label.
+        app.kubernetes.io/name: littlehorse-engine
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "1822"
@@ -114,6 +116,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - name: LHS_CLUSTER_ID
+              value: "cluster1"
             - name: LHS_LISTEN
               value: 0.0.0.0:2023
             - name: LHS_ADVERTISE

@@ -31,6 +31,8 @@ spec:
     metadata:
       labels:
         app: littlehorse
+        # The alert for a dead server selects this label.
+        app.kubernetes.io/name: littlehorse-engine
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "1822"

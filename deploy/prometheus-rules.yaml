@@ -2,12 +2,20 @@
 groups:
   - name: littlehorse-engine
     rules:
+      # Under any job name, a target is a server if it had our metrics within a day. The labels find one that never started.
       - alert: LittleHorseDown
-        expr: up{job=~".*littlehorse.*"} == 0
+        expr: up == 0 and on (job, instance) (max_over_time(lh_ready[1d]) or up{job=~".*littlehorse.*"} or up{app_kubernetes_io_name="littlehorse-engine"})
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus"
+      # Pods that are deleted or cannot be scheduled are no targets, so they have no `up`.
+      - alert: LittleHorseAbsent
+        expr: max by (lh_cluster_id) (max_over_time(lh_ready[1d])) unless max by (lh_cluster_id) (lh_ready)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No server of {{ $labels.lh_cluster_id }} answers Prometheus"
       - alert: LittleHorseNotReady
         expr: lh_ready == 0
         for: 5m
@@ -44,8 +52,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ $value }} s ahead of the others"
+      # Other programs have metrics named disk_free_bytes, too.
       - alert: LittleHorseDiskSpace
-        expr: lh_disk_space >= 2 or disk_free_bytes / disk_total_bytes < 0.1
+        expr: lh_disk_space >= 2 or disk_free_bytes{lh_cluster_id!=""} / disk_total_bytes < 0.1
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -1,14 +1,9 @@
-"""Writes deploy/kubernetes-three.yaml, the Helm chart with its default values: `python tools/render_chart.py`.
-
-The chart uses `{{ .Values.NAME }}` only, so that this needs no Helm.
-"""
+"""Writes deploy/kubernetes-three.yaml from the Helm chart: `python tools/render_chart.py`. Needs `helm`."""
 
 from __future__ import annotations
 
-import re
+import subprocess
 from pathlib import Path
-
-import yaml
 
 DEPLOY = Path(__file__).resolve().parents[1] / "deploy"
 CHART = DEPLOY / "helm"
@@ -23,14 +18,15 @@ HEADER = """\
 # All of them have all permissions until you restrict them: see SECURITY.md.
 # Generated from deploy/helm by tools/render_chart.py.
 """
-PLACEHOLDER = re.compile(r"\{\{ \.Values\.(\w+) \}\}")
+# The manifest works in any namespace, so its names contain none.
+VALUES = "podNames=short,clusterId=cluster1"
 
 
 def render() -> str:
     """Returns the manifest."""
-    values = yaml.safe_load((CHART / "values.yaml").read_text())
-    template = (CHART / "templates" / "servers.yaml").read_text()
-    return HEADER + PLACEHOLDER.sub(lambda match: str(values[match[1]]), template)
+    command = ["helm", "template", "littlehorse", str(CHART), "--set", VALUES]
+    lines = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.splitlines()
+    return HEADER + "".join(f"{line}\n" for line in lines[1:] if line and not line.startswith("# Source:"))
 
 
 if __name__ == "__main__":

@@ -1,18 +1,28 @@
 # Settings of `helm install NAME deploy/helm`. docs/operating/kubernetes.md describes the installation.
 
-# Prefix of all objects, and name of the service for clients.
-name: littlehorse
+# Prefix of all objects, and name of the service for clients. Empty = the name of the release.
+name: ""
+# The names at which workers reach the pods, for which the certificate must be valid.
+#   qualified: NAME-0.NAME-servers.NAMESPACE.svc, from every namespace
+#   short: NAME-0.NAME-servers, from this namespace only
+# Empty = qualified, or what an installed release has.
+podNames: ""
+# The label lh_cluster_id of all metrics. Empty = NAME.NAMESPACE, or what an installed release has.
+clusterId: ""
 # Built from deploy/Containerfile.
 image: littlehorse-engine
+# For a private registry, e.g. [{name: registry-login}].
+imagePullSecrets: []
 # At least 3, because a new cluster waits for its first three servers. An odd number: a fourth server
 # tolerates no further failure.
 replicas: 3
-# Secret with tls.crt, tls.key and ca.crt, valid for the service and for each pod: NAME-0.NAME-servers and so on.
+# Secret with tls.crt, tls.key and ca.crt, valid for the service and for each pod.
 tlsSecret: littlehorse-tls
 cpu: "1"
 memoryRequest: 1Gi
 # The server uses half of it by default.
 memoryLimit: 2Gi
-# Fixed once the volumes exist.
+# Fixed once the volumes exist. An empty class is the default one of the cluster.
+storageClass: ""
 dataSize: 20Gi
 backupSize: 60Gi

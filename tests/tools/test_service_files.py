@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import re
 import shutil
 import subprocess
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -213,60 +211,6 @@ def test_the_context_of_the_image_has_no_built_files(repository: Path) -> None:
     ignored = (repository / ".dockerignore").read_text().splitlines()
     assert {"target", ".venv*", "dist"} <= set(ignored)
     assert not {"rust", "python", "proto", "tools", "pyproject.toml", "Cargo.toml", ".cargo"} & set(ignored)
-
-
-def test_the_manifest_is_the_chart_with_its_default_values(repository: Path) -> None:
-    """`python tools/render_chart.py` writes it."""
-    spec = importlib.util.spec_from_file_location("render_chart", repository / "tools" / "render_chart.py")
-    assert spec is not None
-    assert spec.loader is not None
-    chart = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(chart)
-    assert (repository / "deploy/kubernetes-three.yaml").read_text() == chart.render()
-    values = yaml.safe_load((repository / "deploy/helm/values.yaml").read_text())
-    template = (repository / "deploy/helm/templates/servers.yaml").read_text()
-    assert set(re.findall(r"\{\{ \.Values\.(\w+) \}\}", template)) == values.keys()
-    schema = json.loads((repository / "deploy/helm/values.schema.json").read_text())
-    assert schema["properties"].keys() - {"global"} == values.keys()
-    assert template.count("{{") == len(re.findall(r"\{\{ \.Values\.\w+ \}\}", template))
-
-
-@pytest.fixture
-def helm(repository: Path) -> Callable[..., str]:
-    """Runs a command of Helm on the chart, and returns its output."""
-    program = shutil.which("helm")
-    if program is None:
-        pytest.skip("helm is not here: go install helm.sh/helm/v4/cmd/helm@v4.3.2")
-
-    def run(command: str, *words: str) -> str:
-        done = subprocess.run([program, command, *words, repository / "deploy/helm"], capture_output=True, text=True)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
-
-    return run
-
-
-def test_helm_renders_the_manifest(repository: Path, helm: Callable[..., str]) -> None:
-    """`tools/render_chart.py` and Helm agree, and other values arrive where they belong."""
-    assert "[WARNING]" not in helm("lint", "--strict")
-    manifest = yaml.safe_load_all((repository / "deploy/kubernetes-three.yaml").read_text())
-    by_name = {(it["kind"], it["metadata"]["name"]): it for it in manifest}
-    rendered = {(it["kind"], it["metadata"]["name"]): it for it in yaml.safe_load_all(helm("template", "any-release"))}
-    assert rendered == by_name
-    changed = helm("template", "any-release", "--set", "name=orders", "--set", "replicas=5", "--set", "dataSize=1Ti")
-    workload = stateful_set(changed)
-    (container,) = workload["spec"]["template"]["spec"]["containers"]
-    variables = {row["name"]: row.get("value", "") for row in container["env"]}
-    assert (workload["metadata"]["name"], workload["spec"]["replicas"]) == ("orders", 5)
-    assert variables["LHS_SERVERS"].startswith("orders-0.orders-servers:2023,")
-    assert "'storage': '1Ti'" in str(workload["spec"]["volumeClaimTemplates"])
-
-
-@pytest.mark.parametrize("value", ["replicas=2", "name=Orders", "datasize=1Ti"])
-def test_helm_refuses_unusable_values(helm: Callable[..., str], value: str) -> None:
-    """Two pods would wait for the third one for ever, and a misspelt size would leave volumes that cannot change."""
-    with pytest.raises(AssertionError, match=f"(?s)schema.*{value.partition('=')[0]}"):
-        helm("template", "any-release", "--set", value)
 
 
 @pytest.mark.parametrize("name", MANIFESTS)

@@ -1,10 +1,37 @@
+{{- /*
+An upgrade keeps the defaults with which the release was installed: another name would mean new, empty volumes, and the
+certificate may lack other DNS names. Earlier charts called every release `littlehorse`.
+*/ -}}
+{{- $name := .Values.name | default .Release.Name -}}
+{{- $installed := dict -}}
+{{- range list $name (.Values.name | default "littlehorse") -}}
+  {{- $found := lookup "apps/v1" "StatefulSet" $.Release.Namespace . -}}
+  {{- if and (not $installed) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $found) $.Release.Name) -}}
+    {{- $name = . -}}
+    {{- range (first $found.spec.template.spec.containers).env -}}
+      {{- $_ := set $installed .name .value -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" $name) -}}
+  {{- fail (printf "%s cannot be the name of a service: set the value `name`" $name) -}}
+{{- end -}}
+{{- $isQualified := or (not $installed) (contains ".svc:" (get $installed "LHS_ADVERTISE")) -}}
+{{- if .Values.podNames -}}
+  {{- $isQualified = eq .Values.podNames "qualified" -}}
+{{- end -}}
+{{- $domain := printf "%s-servers%s" $name (ternary (printf ".%s.svc" .Release.Namespace) "" $isQualified) -}}
+{{- $clusterId := printf "%s.%s" $name .Release.Namespace -}}
+{{- if $installed -}}
+  {{- $clusterId = get $installed "LHS_CLUSTER_ID" | default "cluster1" -}}
+{{- end -}}
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Values.name }}
+  name: {{ $name }}
 spec:
   selector:
-    app: {{ .Values.name }}
+    app: {{ $name }}
   ports:
     - name: grpc
       port: 2023
@@ -15,12 +42,12 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Values.name }}-servers
+  name: {{ $name }}-servers
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    app: {{ .Values.name }}
+    app: {{ $name }}
   ports:
     - name: grpc
       port: 2023
@@ -31,17 +58,17 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Values.name }}-servers
+  name: {{ $name }}-servers
 spec:
   podSelector:
     matchLabels:
-      app: {{ .Values.name }}
+      app: {{ $name }}
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
             matchLabels:
-              app: {{ .Values.name }}
+              app: {{ $name }}
       ports:
         - port: peers
     - ports:
@@ -52,30 +79,32 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Values.name }}
+  name: {{ $name }}
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      app: {{ .Values.name }}
+      app: {{ $name }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Values.name }}
+  name: {{ $name }}
 spec:
-  serviceName: {{ .Values.name }}-servers
+  serviceName: {{ $name }}-servers
   replicas: {{ .Values.replicas }}
   # After all servers have stopped, none becomes ready without another one. Updates still restart one pod at a time, and
   # wait until it is ready.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
-      app: {{ .Values.name }}
+      app: {{ $name }}
   template:
     metadata:
       labels:
-        app: {{ .Values.name }}
+        app: {{ $name }}
+        # The alert for a dead server selects this label.
+        app.kubernetes.io/name: littlehorse-engine
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "1822"
@@ -90,7 +119,7 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels:
-                    app: {{ .Values.name }}
+                    app: {{ $name }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -98,6 +127,10 @@ spec:
         fsGroup: 10001
         # By default, each start would open all files of the volumes to the group.
         fsGroupChangePolicy: OnRootMismatch
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: server
           image: {{ .Values.image }}
@@ -106,17 +139,19 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - name: LHS_CLUSTER_ID
+              value: {{ .Values.clusterId | default $clusterId | quote }}
             - name: LHS_LISTEN
               value: 0.0.0.0:2023
             - name: LHS_ADVERTISE
-              value: $(NAME).{{ .Values.name }}-servers:2023
+              value: $(NAME).{{ $domain }}:2023
             # A pod with a new disk joins the servers that have data. If none of these three has any, the first one begins
             # a cluster. Further replicas join them.
             - name: LHS_SERVERS
               value: >-
-                {{ .Values.name }}-0.{{ .Values.name }}-servers:2023,
-                {{ .Values.name }}-1.{{ .Values.name }}-servers:2023,
-                {{ .Values.name }}-2.{{ .Values.name }}-servers:2023
+                {{ $name }}-0.{{ $domain }}:2023,
+                {{ $name }}-1.{{ $domain }}:2023,
+                {{ $name }}-2.{{ $domain }}:2023
             - name: LHS_REQUIRE_AUTHENTICATION
               value: "on"
             - name: LHS_TLS_CERT
@@ -127,7 +162,7 @@ spec:
               value: /tls/ca.crt
             # For `kubectl exec POD -- lh ...`: the certificate is valid for this name, and not for localhost.
             - name: LHC_API_HOST
-              value: $(NAME).{{ .Values.name }}-servers
+              value: $(NAME).{{ $domain }}
             - name: LHC_API_PROTOCOL
               value: TLS
             - name: LHC_CA_CERT
@@ -140,7 +175,7 @@ spec:
               value: 0.0.0.0:2030
             # Pods get new addresses, but keep their names.
             - name: LHS_PEER_ADVERTISE
-              value: $(NAME).{{ .Values.name }}-servers:2030
+              value: $(NAME).{{ $domain }}:2030
             - name: LHS_PEER_CERT
               value: /tls/tls.crt
             - name: LHS_PEER_KEY
@@ -211,6 +246,9 @@ spec:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
+        {{- with .Values.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
         resources:
           requests:
             storage: {{ .Values.dataSize }}
@@ -218,6 +256,9 @@ spec:
         name: backups
       spec:
         accessModes: [ReadWriteOnce]
+        {{- with .Values.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
         resources:
           requests:
             storage: {{ .Values.backupSize }}

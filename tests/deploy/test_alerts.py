@@ -1,0 +1,59 @@
+"""Prometheus evaluates the alerts as intended: `promtool test rules`."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+POD = 'job="kubernetes-pods",instance="a"'
+SERVER = f'{POD},lh_cluster_id="shop"'
+# Series with one sample per minute, and the alerts that fire after 20 minutes.
+CASES: list[tuple[dict[str, str], set[str]]] = [
+    ({f"up{{{POD}}}": "1x20", f"lh_ready{{{SERVER}}}": "1x20", f"lh_shard_leader{{{SERVER}}}": "1x20"}, set()),
+    ({f"up{{{POD}}}": "1x4 0x15", f"lh_ready{{{SERVER}}}": "1x4 stale"}, {"Down", "Absent"}),
+    ({f"up{{{POD}}}": "1x4 stale", f"lh_ready{{{SERVER}}}": "1x4 stale"}, {"Absent"}),
+    ({f"up{{{POD}}}": "1x4 0 1x14", f"lh_ready{{{SERVER}}}": "1x4 stale 1x14"}, set()),
+    ({f'up{{{POD},app_kubernetes_io_name="littlehorse-engine"}}': "0x20"}, {"Down"}),
+    ({'up{job="littlehorse",instance="a"}': "0x20"}, {"Down"}),
+    ({f"up{{{POD}}}": "0x20", f"disk_free_bytes{{{POD}}}": "1x20", f"disk_total_bytes{{{POD}}}": "99x20"}, set()),
+    ({f"disk_free_bytes{{{SERVER}}}": "1x20", f"disk_total_bytes{{{SERVER}}}": "99x20"}, {"DiskSpace"}),
+    ({f"lh_disk_space{{{SERVER}}}": "2x20"}, {"DiskSpace"}),
+    ({f"lh_ready{{{SERVER}}}": "0x20"}, {"NotReady"}),
+    ({f'lh_shard_leader{{{SERVER},shard="0"}}': "0x20"}, {"ShardWithoutLeader"}),
+    ({f'lh_other_responds{{{SERVER},server="2"}}': "0x20"}, {"ServerSilent"}),
+    ({f"lh_problems{{{SERVER}}}": "1x20"}, {"Problem"}),
+    ({f"lh_shard_unapplied_entries{{{SERVER}}}": "5000x20"}, {"Lag"}),
+    ({f"lh_clock_ahead_seconds{{{SERVER}}}": "-3x20"}, {"Clock"}),
+]
+
+
+def rule_test(series: dict[str, str], alerts: set[str]) -> dict[str, Any]:
+    """Returns a case in the format of promtool."""
+    samples = [{"labels": f'{{alertname="LittleHorse{name}"}}', "value": 1} for name in alerts]
+    query = 'count by (alertname) (ALERTS{alertstate="firing"})'
+    return {
+        "name": " ".join(series),
+        "interval": "1m",
+        "input_series": [{"series": name, "values": values} for name, values in series.items()],
+        "promql_expr_test": [{"expr": query, "eval_time": "20m", "exp_samples": samples}],
+    }
+
+
+def test_each_alert_fires_for_its_cause_only(repository: Path, tmp_path: Path) -> None:
+    """Also under the job name that all annotated pods share, where the pods of other programs cause none."""
+    if shutil.which("promtool") is None:
+        pytest.skip("promtool is not here: the Debian package is prometheus")
+    rules = repository / "deploy/prometheus-rules.yaml"
+    names = {
+        rule["alert"].removeprefix("LittleHorse") for rule in yaml.safe_load(rules.read_text())["groups"][0]["rules"]
+    }
+    assert names == {name for _, alerts in CASES for name in alerts}
+    file = tmp_path / "tests.yaml"
+    file.write_text(yaml.safe_dump({"rule_files": [str(rules)], "tests": [rule_test(*case) for case in CASES]}))
+    done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr

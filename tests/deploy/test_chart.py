@@ -1,0 +1,137 @@
+"""Helm renders the chart, for a new release and for the upgrade of an installed one."""
+
+from __future__ import annotations
+
+import json
+import runpy
+import shutil
+import subprocess
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+Helm = Callable[..., str]
+
+
+@pytest.fixture
+def helm(repository: Path, tmp_path: Path) -> Helm:
+    """Runs a command of Helm on the chart, without the settings of the user, and returns its output."""
+    program = shutil.which("helm")
+    if program is None:
+        pytest.skip("helm is not here: the package of conda-forge is kubernetes-helm")
+
+    def run(*words: str) -> str:
+        command = [program, *words, repository / "deploy/helm"]
+        done = subprocess.run(command, capture_output=True, text=True, env={"HOME": str(tmp_path)})
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    return run
+
+
+def objects(manifest: str) -> dict[tuple[str, str], Any]:
+    """Returns the objects of a manifest by kind and name."""
+    return {(it["kind"], it["metadata"]["name"]): it for it in yaml.safe_load_all(manifest)}
+
+
+def workload(manifest: str) -> tuple[Any, dict[str, str]]:
+    """Returns the StatefulSet and the variables of its container."""
+    [found] = (it for (kind, _), it in objects(manifest).items() if kind == "StatefulSet")
+    [container] = found["spec"]["template"]["spec"]["containers"]
+    return found, {row["name"]: row.get("value", "") for row in container["env"]}
+
+
+def test_the_manifest_is_rendered_from_the_chart(repository: Path, helm: Helm) -> None:
+    """`python tools/render_chart.py` writes it. The schema has all values."""
+    assert "[WARNING]" not in helm("lint", "--strict")
+    rendered = runpy.run_path(str(repository / "tools/render_chart.py"))["render"]()
+    assert objects((repository / "deploy/kubernetes-three.yaml").read_text()) == objects(rendered)
+    values = yaml.safe_load((repository / "deploy/helm/values.yaml").read_text())
+    schema = json.loads((repository / "deploy/helm/values.schema.json").read_text())
+    assert schema["properties"].keys() - {"global"} == values.keys()
+
+
+def test_releases_are_separate_and_reachable_from_other_namespaces(helm: Helm) -> None:
+    """Workers connect to the advertised names. A server recognises itself in LHS_SERVERS by its own."""
+    manifest = helm("template", "orders", "--namespace", "shop")
+    assert {name for _, name in objects(manifest)} == {"orders", "orders-servers"}
+    _, variables = workload(manifest)
+    assert variables["LHS_ADVERTISE"] == "$(NAME).orders-servers.shop.svc:2023"
+    assert variables["LHS_SERVERS"].startswith("orders-0.orders-servers.shop.svc:2023,")
+    assert variables["LHS_CLUSTER_ID"] == "orders.shop"
+
+
+def test_values_arrive_where_they_belong(helm: Helm) -> None:
+    """The result matches the schema of Kubernetes."""
+    import kubernetes_validate  # slow to load
+
+    values = "name=orders,replicas=5,dataSize=1Ti,clusterId=eu,storageClass=fast,imagePullSecrets[0].name=login"
+    found, variables = workload(helm("template", "any-release", "--set", values))
+    kubernetes_validate.validate(found, kubernetes_validate.latest_version(), strict=True)
+    assert (found["metadata"]["name"], found["spec"]["replicas"], variables["LHS_CLUSTER_ID"]) == ("orders", 5, "eu")
+    assert found["spec"]["template"]["spec"]["imagePullSecrets"] == [{"name": "login"}]
+    data, backups = (claim["spec"] for claim in found["spec"]["volumeClaimTemplates"])
+    assert data["storageClassName"] == backups["storageClassName"] == "fast"
+    assert data["resources"]["requests"]["storage"] == "1Ti"
+
+
+@pytest.mark.parametrize("value", ["replicas=2", "name=Orders", "datasize=1Ti"])
+def test_helm_refuses_unusable_values(helm: Helm, value: str) -> None:
+    """Two pods would wait for the third one for ever, and a misspelt size would leave volumes that cannot change."""
+    with pytest.raises(AssertionError, match=f"(?s)schema.*{value.partition('=')[0]}"):
+        helm("template", "any-release", "--set", value)
+
+
+@contextmanager
+def api_server(installed: Any) -> Iterator[str]:
+    """Serves as much of the API of Kubernetes as Helm reads for a dry run, with this StatefulSet; yields the URL."""
+    kinds = {"v1": ["Service"], "apps/v1": ["StatefulSet"], "policy/v1": ["PodDisruptionBudget"]}
+    kinds["networking.k8s.io/v1"] = ["NetworkPolicy"]
+    groups = [{"name": it[:-3], "versions": [{"groupVersion": it, "version": "v1"}]} for it in kinds if "/" in it]
+    pages: dict[str, Any] = {
+        "/version": {"major": "1", "minor": "33", "gitVersion": "v1.33.0"},
+        "/api": {"versions": ["v1"]},
+        "/apis": {"groups": groups},
+        f"/apis/apps/v1/namespaces/default/statefulsets/{installed['metadata']['name']}": installed,
+    }
+    for version, [kind] in kinds.items():
+        resource = {"name": f"{kind.lower()}s", "kind": kind, "namespaced": True, "verbs": ["get"]}
+        pages[f"/apis/{version}" if "/" in version else "/api/v1"] = {"groupVersion": version, "resources": [resource]}
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            page = pages.get(self.path.partition("?")[0])
+            self.send_response(404 if page is None else 200)
+            self.send_header("Content-Type", "application/json")
+            self.end_headers()
+            self.wfile.write(json.dumps(page or {}).encode())
+
+        def log_message(self, format: str, *arguments: Any) -> None:
+            """Logs nothing."""
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        thread = threading.Thread(target=server.serve_forever, args=[0.02])
+        thread.start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+            thread.join()
+
+
+@pytest.mark.parametrize(("owner", "name"), [("orders", "littlehorse"), ("other", "orders")])
+def test_an_upgrade_keeps_the_installed_names(repository: Path, helm: Helm, owner: str, name: str) -> None:
+    """Earlier charts called every release `littlehorse`. With another name, its servers would get empty volumes."""
+    installed, before = workload((repository / "deploy/kubernetes-three.yaml").read_text())
+    installed["metadata"]["annotations"] = {"meta.helm.sh/release-name": owner}
+    with api_server(installed) as url:
+        flags = ["--dry-run=server", "--is-upgrade", "--disable-openapi-validation", "--kube-apiserver", url]
+        found, variables = workload(helm("template", "orders", *flags))
+    assert found["metadata"]["name"] == name
+    assert (variables == before) == (owner == "orders")
