@@ -39,10 +39,11 @@ ADMIN_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("Backup", "ClusterStatus", "CopyForMember", "PieceOfCopy", "Join"), None),
     **dict.fromkeys(("DrainServer", "RemoveServer", "SplitShard", "TransferShard"), None),
 }
-# Those that Rust handles. They have no path for a Struct.
+# Those without a path for a Struct, most of which Rust handles.
 WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("FollowWfRun", "GetPermitWait", "GetWfRunHistory", "GetWfRunMoment"), ("ACL_WORKFLOW", "READ")),
     "ListLimitUse": ("ACL_TASK", "READ"),
+    "TestNotificationChannel": None,
     **dict.fromkeys(("CancelWfRun", "RerunWfRun", "SetVariable"), ("ACL_WORKFLOW", "RUN")),
     **dict.fromkeys(("ReportProgress", "WatchTaskAttempt"), ("ACL_TASK", "RUN")),
 }

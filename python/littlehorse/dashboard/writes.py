@@ -21,6 +21,7 @@ from littlehorse.admin.admin_pb2 import (
     PutSavedViewRequest,
     RerunWfRunRequest,
     SetVariableRequest,
+    TestNotificationChannelRequest,
 )
 from littlehorse.admin.struct_form import InvalidStruct, from_struct, to_struct
 from littlehorse.dashboard.forms import FORMS, FormInput, changed_values
@@ -59,6 +60,7 @@ ADMIN_RPCS = {
     "DeleteSavedView": DeleteSavedViewRequest,
     "PutNotificationChannel": PutNotificationChannelRequest,
     "PutSavedView": PutSavedViewRequest,
+    "TestNotificationChannel": TestNotificationChannelRequest,
 }
 # Forms of administrative RPCs, with their requests.
 ADMIN_FORMS = {

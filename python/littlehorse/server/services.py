@@ -24,6 +24,8 @@ class Call:
 
     tenant: str
     principal: str
+    # Whether the request came as a `google.protobuf.Struct`, as those of older programs do.
+    uses_struct: bool = False
 
 
 def wall_clock_ms() -> int:

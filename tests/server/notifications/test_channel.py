@@ -76,6 +76,9 @@ def test_quiet_hours_are_local(hours: str, time: str, is_quiet: bool) -> None:
         ({"target": "ann@example.com", "smtp": "mail.example.com"}, "must be smtp://HOST"),
         ({"target": "ftp://example.com/"}, "not an address like"),
         ({"target": "https://example.com/", "smtp": SMTP}, "needs no SMTP server"),
+        ({"format": "slack"}, "E-mail has no formats"),
+        ({"target": "https://example.com/", "smtp": "", "format": "irc"}, "no format: choose from slack"),
+        ({"target": "https://events.pagerduty.com/v2/enqueue", "smtp": ""}, "needs the integration key"),
         ({"topics": ["weather"]}, "no topic"),
         ({"quiet_hours": "10pm-7am"}, "write them as 22:00-07:00"),
         ({"quiet_hours": "24:00-07:00"}, "write them as 22:00-07:00"),
@@ -96,7 +99,7 @@ def test_unusable_settings_are_named(settings: dict[str, str], reason: str) -> N
 def test_secrets_are_not_public() -> None:
     """Neither the password of the SMTP server nor the path of a webhook, which often contains a key."""
     mail = NotificationChannel("mail", "bob@example.org", smtp=SMTP)
-    hook = NotificationChannel("hook", "https://example.com/services/T0/key", secret="sign")
+    hook = NotificationChannel("hook", "https://example.com/services/T0/key", secret="s1gn")
     assert sender_of(mail) == "ann@example.com"
     assert mail.public_fields()["smtp"] == "smtps://mail.example.com"
-    assert not [word for word in ("secret", "sign", "key") if word in str([mail.public_fields(), hook.public_fields()])]
+    assert not [word for word in ("secret", "s1gn", "key") if word in str([mail.public_fields(), hook.public_fields()])]

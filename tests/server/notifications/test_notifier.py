@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import socket
 import threading
 import time
 from collections.abc import Collection
@@ -11,15 +10,13 @@ from collections.abc import Collection
 import pytest
 
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse.server.delivery.errors import DeliveryRejected
 from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.jobs.webhooks import DeliveryRejected
 from littlehorse.server.notifications import delivery, notifier
 from littlehorse.server.notifications.channel import NotificationChannel
-from littlehorse.server.notifications.delivery import compose, send
-from littlehorse.server.notifications.problems import Problem, ProblemText, Topic
+from littlehorse.server.notifications.problems import Problem, Topic
 from littlehorse.server.services import Services
 from tests.server.fakes import NOW_MS, TENANT, FakeServer
-from tests.server.notifications.mailbox import mailbox
 
 MINUTE_MS = 60_000
 
@@ -40,7 +37,7 @@ class Scene:
                 raise RpcError(Code.UNAVAILABLE, "Shard 1 has no leader")
             return [problem for problem in self.present if problem.topic in topics]
 
-        def receive(url: str, _secret: str, body: bytes, _timestamp_s: int) -> None:
+        def receive(url: str, body: bytes, _headers: dict[str, str]) -> None:
             with self._lock:
                 if self.error:
                     raise DeliveryRejected(self.error)
@@ -49,7 +46,7 @@ class Scene:
         monkeypatch.setattr(notifier, "find_problems", find)
         monkeypatch.setattr(notifier, "SEARCH_SECONDS", 0)
         monkeypatch.setattr(notifier, "COST_FACTOR", 0)
-        monkeypatch.setattr(delivery, "send_webhook", receive)
+        monkeypatch.setattr(delivery, "post", receive)
         server.engine.put(server.keys.meta_key(Kind.TENANT, CLUSTER_SCOPE, TENANT, []), b"")
         self.notifier = notifier.Notifier(server.services)
 
@@ -161,45 +158,10 @@ def test_a_changed_channel_keeps_its_new_settings(scene: Scene) -> None:
     assert scene.channel.quiet_hours == "22:00-07:00"
 
 
-def test_e_mail_has_title_text_and_link() -> None:
-    """For all recipients. A line break in a name cannot add a header."""
-    found = problem("charge\r\nBcc: eve@example.com fails")
-    with mailbox() as box:
-        channel = NotificationChannel(
-            "mail",
-            "ann@example.com, bob@example.com",
-            smtp=box.url,
-            dashboard="https://lh.example.com/",
-            time_zone="Asia/Tokyo",
-        )
-        send(channel, compose(channel, TENANT, [ProblemText(found, "3 min after version 0.14")]), NOW_MS)
-        [message] = box.messages
-        assert box.recipients == ["ann@example.com", "bob@example.com"]
-        assert message["Subject"] == "[LittleHorse] charge Bcc: eve@example.com fails"
-        assert message["Bcc"] is None
-        text = message.get_content()
-        assert "Since 2023-11-15 07:13 (Asia/Tokyo), 3 min after version 0.14." in text
-        assert "https://lh.example.com/#/runs" in text
-        box.refusal = "550 unknown user"
-        with pytest.raises(DeliveryRejected, match=r"refuses ann@example.com, bob@example.com"):
-            send(channel, compose(channel, TENANT, []), NOW_MS)
-
-
-def test_an_unavailable_smtp_server_is_named() -> None:
-    """The reason is in the list of channels."""
-    with socket.socket() as bound:  # without a listener
-        bound.bind(("127.0.0.1", 0))
-        smtp = f"smtp://127.0.0.1:{bound.getsockname()[1]}"
-        channel = NotificationChannel("mail", "ann@example.com", smtp=smtp)
-        with pytest.raises(DeliveryRejected, match="SMTP server cannot be used"):
-            send(channel, compose(channel, TENANT, []), NOW_MS)
-
-
-def test_long_messages_are_shortened() -> None:
-    """They name the number of all problems."""
-    channel = NotificationChannel("hook", "https://example.com/", dashboard="https://lh.example.com/")
-    texts = [ProblemText(problem(f"step {number} fails")) for number in range(50)]
-    message = compose(channel, TENANT, texts)
-    assert message.title == "50 problems: step 0 fails, …"
-    assert message.text.endswith("30 further problems: https://lh.example.com/")
-    assert len(message.problems) == delivery.PROBLEMS_MAX
+def test_a_refused_recipient_is_shown(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The message is not repeated, because the other recipients have it."""
+    monkeypatch.setattr(delivery, "send", lambda *_: "the SMTP server refuses typo@example.com")
+    scene.put()
+    scene.run()
+    scene.run(minutes=60)
+    assert (scene.channel.sent, scene.channel.error) == (1, "the SMTP server refuses typo@example.com")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import grpc
 import pytest
+from standardwebhooks import Webhook
 
 from littlehorse.admin.admin_pb2 import Limit
 from littlehorse.admin.client import AdminClient
@@ -11,7 +12,7 @@ from littlehorse.cli.main import main
 from littlehorse.model import ERROR, PutExternalEventDefRequest
 from littlehorse.testing import Server
 from littlehorse.workflow import WorkflowThread
-from tests.server.notifications.receiver import receiver
+from tests.server.notifications.receiver import endpoint, receiver
 from tests.support.driver import Client, EventLoopThread, eventually
 
 
@@ -88,3 +89,22 @@ def test_problems_reach_a_webhook(monkeypatch: pytest.MonkeyPatch, capsys: pytes
             assert "on-call" in capsys.readouterr().out
             assert main(["notify", "delete", "on-call"]) == 0
     loop_thread.close()
+
+
+def test_a_trial_message_shows_the_answer(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    """It has the format of the channel, which stays when other settings change, and the printed secret signs it."""
+    with Server() as server, endpoint() as chat:
+        for name, value in server.settings.items():
+            monkeypatch.setenv(name, value)
+        assert main(["notify", "put", "chat", chat.url, "--format", "discord"]) == 0
+        secret = capsys.readouterr().out.split()[-1]
+        eventually(lambda: main(["notify", "list"]) == 0 and " 1 " in capsys.readouterr().out, "the first message")
+        assert main(["notify", "put", "chat", chat.url, "--quiet", "00:00-23:59"]) == 0
+        assert main(["notify", "test", "chat"]) == 0
+        _, headers, body = chat.requests[-1]
+        assert "trial message" in Webhook(secret).verify(body, headers)["content"]
+        chat.answers = [(403, {})]
+        assert main(["notify", "test", "chat"]) != 0
+        assert "answered 403" in capsys.readouterr().err
+        assert main(["notify", "test", "unknown"]) != 0
+        assert "Couldn't find" in capsys.readouterr().err

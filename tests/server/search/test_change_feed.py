@@ -11,6 +11,8 @@ from socket import create_server
 import pytest
 
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse.server.delivery import http_post, retry_loop
+from littlehorse.server.delivery.errors import DeliveryRejected
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.record_pb2 import Changes, ChangesKept
 from littlehorse.server.jobs import webhooks
@@ -108,8 +110,8 @@ def test_invalid_positions(server: FakeServer, position: str) -> None:
 )
 def test_invalid_urls(url: str) -> None:
     """They are rejected when the webhook is created, not when a message is sent."""
-    with pytest.raises(webhooks.InvalidWebhookUrl):
-        webhooks.parse_url(url)
+    with pytest.raises(http_post.InvalidWebhookUrl):
+        http_post.parse_url(url)
 
 
 @contextmanager
@@ -130,15 +132,15 @@ def test_a_stuck_receiver_delays_no_other(server: FakeServer, monkeypatch: pytes
     deliveries is limited."""
     lock, hangs, sent = threading.Lock(), threading.Event(), list[str]()
 
-    def send(url: str, _secret: str, _body: bytes, _timestamp_s: int) -> None:
+    def send(url: str, _body: bytes, _headers: dict[str, str]) -> None:
         with lock:
             sent.append(url)
         if "slow" in url:
             hangs.wait(30)
 
-    monkeypatch.setattr(webhooks, "send", send)
+    monkeypatch.setattr(webhooks, "post", send)
     monkeypatch.setattr(webhooks, "MESSAGE_CHANGES", 1)
-    monkeypatch.setattr(webhooks, "DELIVERIES_MAX", 3)
+    monkeypatch.setattr(retry_loop, "DELIVERIES_MAX", 3)
     server.engine.put(server.keys.meta_key(Kind.TENANT, CLUSTER_SCOPE, TENANT, []), b"")
     store_changes(server, 0, 0, 5)
     for name in ("slow-a", "slow-b", "quick"):
@@ -180,7 +182,7 @@ def test_a_webhook_that_fails_ten_times_is_a_problem(server: FakeServer) -> None
 
 def test_deliveries_time_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """A receiver that does not respond delays neither other webhooks nor the stop of the server."""
-    monkeypatch.setattr(webhooks, "RESPONSE_TIMEOUT", 0.2)
-    with silent_receiver() as url, pytest.raises(webhooks.DeliveryRejected):
-        webhooks.send(url, "secret", b"{}", 0)
+    monkeypatch.setattr(http_post, "RESPONSE_TIMEOUT", 0.2)
+    with silent_receiver() as url, pytest.raises(DeliveryRejected):
+        http_post.post(url, b"{}", {})
     assert threading.active_count() < 50

@@ -54,12 +54,28 @@ def add_webhook_arguments(parser: argparse.ArgumentParser, output: argparse.Argu
         metavar="POSITION",
         help="where to start: oldest, now (default for a new webhook), or a position that `lh changes` printed",
     )
+    add_signature_argument(put)
     put.set_defaults(carry_out=put_webhook)
     listing = actions.add_parser("list", parents=[output], help="list webhooks with their progress and problems")
     listing.set_defaults(carry_out=list_webhooks)
     delete = actions.add_parser("delete", parents=[output], help="delete a webhook")
     delete.add_argument("name", metavar="NAME", help="name of the webhook")
     delete.set_defaults(carry_out=delete_webhook)
+
+
+def add_signature_argument(parser: argparse.ArgumentParser) -> None:
+    """Declares the flag that chooses how requests are signed."""
+    parser.add_argument(
+        "--signature",
+        choices=("standard", "hex"),
+        help="Standard Webhooks, or the scheme of earlier releases (default: unchanged; standard for a new receiver)",
+    )
+
+
+def secret_text(signature: str, secret: str) -> str:
+    """Returns the end of a sentence that shows the secret of the signatures."""
+    scheme = "as Standard Webhooks" if signature == "standard" else "in the scheme `hex`"
+    return f"{scheme} with this secret, which is shown only now:\n{secret}"
 
 
 def follow(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -83,14 +99,12 @@ def follow(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 def put_webhook(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls PutWebhook."""
-    request = PutWebhookRequest(name=arguments.name, url=arguments.url, position=arguments.position)
-    reply: Webhook = connection.call_admin("PutWebhook", request)
-    return CommandResult(
-        reply,
-        [],
-        f"The server sends changes to {arguments.url} and signs them with this secret, which is shown only "
-        f"now:\n{reply.secret}",
+    request = PutWebhookRequest(
+        name=arguments.name, url=arguments.url, position=arguments.position, signature=arguments.signature
     )
+    reply: Webhook = connection.call_admin("PutWebhook", request)
+    text = f"The server sends changes to {arguments.url} and signs them {secret_text(reply.signature, reply.secret)}"
+    return CommandResult(reply, [], text)
 
 
 def list_webhooks(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:

@@ -15,12 +15,17 @@ from littlehorse.admin.admin_pb2 import (
     ListNotificationChannelsResponse,
     NotificationChannel,
     PutNotificationChannelRequest,
+    TestNotificationChannelRequest,
 )
 from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.commands.changes import add_signature_argument, secret_text
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
 
 TOPICS = ("failures", "queues", "waits", "servers")
+FORMATS = ("slack", "teams", "discord", "google-chat", "pagerduty", "json")
+# Longer than the server waits for a slow receiver.
+TRIAL_SECONDS = 120.0
 ZONES = "/usr/share/zoneinfo/"
 
 
@@ -60,7 +65,12 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         metavar="URL",
         help="address of the dashboard for links (default: that of the server, usually http://127.0.0.1:8080/)",
     )
+    put.add_argument("--format", choices=FORMATS, help="format of the messages to a URL (default: that of its host)")
+    add_signature_argument(put)
     put.set_defaults(carry_out=put_channel)
+    trial = actions.add_parser("test", parents=[output], help="send a trial message and show whether it is accepted")
+    trial.add_argument("name", metavar="NAME", help="name of the channel")
+    trial.set_defaults(carry_out=send_trial)
     listing = actions.add_parser("list", parents=[output], help="list the channels with their latest errors")
     listing.set_defaults(carry_out=list_channels)
     delete = actions.add_parser("delete", parents=[output], help="delete a channel")
@@ -79,12 +89,21 @@ def put_channel(connection: Connection, arguments: argparse.Namespace) -> Comman
         quiet_hours=arguments.quiet,
         time_zone=_local_zone() if arguments.zone is None else arguments.zone,
         dashboard=arguments.dashboard,
+        format=arguments.format,
+        signature=arguments.signature,
     )
     reply: NotificationChannel = connection.call_admin("PutNotificationChannel", request)
     text = "The first message follows now. `lh notify list` shows whether it was accepted."
     if reply.secret:
-        text += f"\nThe server signs its messages with this secret, which is shown only now:\n{reply.secret}"
+        text += f"\nThe server signs its messages {secret_text(reply.signature, reply.secret)}"
     return CommandResult(reply, [], text)
+
+
+def send_trial(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls TestNotificationChannel."""
+    request = TestNotificationChannelRequest(name=arguments.name)
+    reply = connection.call_admin("TestNotificationChannel", request, TRIAL_SECONDS)
+    return CommandResult(reply, [], f"The receiver of {arguments.name} has accepted the trial message.")
 
 
 def list_channels(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
@@ -95,7 +114,7 @@ def list_channels(connection: Connection, _arguments: argparse.Namespace) -> Com
     rows = [
         [
             channel.name,
-            channel.target,
+            channel.target + (f" ({channel.format})" if channel.format not in ("", "json") else ""),
             ", ".join(channel.topics) or "everything",
             f"{channel.quiet_hours} {channel.time_zone}" if channel.quiet_hours else "",
             str(channel.sent),

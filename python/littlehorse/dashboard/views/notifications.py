@@ -25,6 +25,7 @@ def _channel(channel: NotificationChannel) -> dict[str, Any]:
     return {
         "name": channel.name,
         "target": channel.target,
+        "format": channel.format,
         "smtp": channel.smtp,
         "sender": channel.sender,
         "topics": list(channel.topics),

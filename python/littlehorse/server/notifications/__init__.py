@@ -1,2 +1,2 @@
-"""Notifies operators of problems: `problems` finds them, `channel` stores their receivers, `delivery` sends the
-messages by webhook or e-mail, and `notifier` decides what is new."""
+"""Notifies operators of problems: `problems` finds them, `channel` stores their receivers, `notifier` decides what is
+new, `message` puts it into words, `formats` writes these for each kind of receiver, and `delivery` sends them."""

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import asdict, dataclass, field
-from datetime import UTC, datetime, time, tzinfo
+from dataclasses import dataclass, field
+from datetime import datetime, time
 from typing import Any
 from urllib.parse import SplitResult, unquote, urlsplit
-from zoneinfo import ZoneInfo
 
-from littlehorse.server.definitions import StoredDefinition
-from littlehorse.server.jobs.webhooks import InvalidWebhookUrl, parse_url, redacted_url
+from littlehorse.server.delivery.http_post import InvalidWebhookUrl, parse_url, redacted_url
+from littlehorse.server.delivery.retry_loop import Receiver
+from littlehorse.server.notifications.formats import Format, format_of, pagerduty_key
+from littlehorse.server.notifications.message import zone_named
 from littlehorse.server.notifications.problems import Problem, Topic
 
 # After this time without a problem, it is a new one if it returns.
@@ -37,10 +37,9 @@ class InvalidChannel(ValueError):
 
 
 @dataclass(slots=True)
-class NotificationChannel:
+class NotificationChannel(Receiver):
     """The receivers of problems, which of them have been sent, and the latest error."""
 
-    name: str
     # An http or https URL, or e-mail addresses separated by commas.
     target: str
     # Key of the signatures of a webhook.
@@ -58,27 +57,15 @@ class NotificationChannel:
     reported: dict[str, int] = field(default_factory=dict)
     sent: int = 0
     last_sent_ms: int = 0
-    # Messages that failed since the last success, the reason of the latest, and the time of the next attempt.
-    failures: int = 0
-    error: str = ""
-    next_ms: int = 0
-
-    @classmethod
-    def from_json(cls, stored: StoredDefinition) -> NotificationChannel:
-        """Reads what `to_json` has written."""
-        return cls(**json.loads(stored.value))
-
-    def to_json(self) -> bytes:
-        """Returns the stored form."""
-        return json.dumps(asdict(self), sort_keys=True).encode()
+    # Format of the messages to a URL; empty = that of its host.
+    format: str = ""
 
     def public_fields(self) -> dict[str, Any]:
         """Returns the fields for callers that may read channels: without secrets."""
-        hidden = ("secret", "reported", "smtp", "target")
-        return {name: value for name, value in asdict(self).items() if name not in hidden} | {
-            "target": redacted_url(self.target) if self.is_webhook else self.target,
-            "smtp": smtp_host(self.smtp) if self.smtp else "",
-        }
+        fields = self.fields_without("secret", "reported", "smtp")
+        if self.is_webhook:
+            return fields | {"target": redacted_url(self.target), "smtp": "", "format": self.effective_format.value}
+        return fields | {"smtp": smtp_host(self.smtp), "signature": ""}
 
     @property
     def is_webhook(self) -> bool:
@@ -91,19 +78,16 @@ class NotificationChannel:
         return [Topic(name) for name in self.topics] or list(Topic)
 
     @property
-    def zone(self) -> tzinfo:
-        """The time zone. Raises KeyError, ValueError or OSError if the machine does not have it.
-
-        UTC works without the files of time zones, which small containers lack.
-        """
-        return UTC if self.time_zone == "UTC" else ZoneInfo(self.time_zone)
+    def effective_format(self) -> Format:
+        """The format of the messages to the URL."""
+        return Format(self.format) if self.format else format_of(self.target)
 
     def is_quiet(self, now_ms: int) -> bool:
         """Returns whether messages wait now because of the quiet hours, which may include midnight."""
         if not self.quiet_hours:
             return False
         start, end = (time.fromisoformat(part) for part in self.quiet_hours.split("-"))
-        now = datetime.fromtimestamp(now_ms / 1000, UTC).astimezone(self.zone).time()
+        now = datetime.fromtimestamp(now_ms / 1000, zone_named(self.time_zone)).time()
         return start <= now < end if start < end else now >= start or now < end
 
     def new_problems(self, problems: Sequence[Problem]) -> list[Problem]:
@@ -133,7 +117,6 @@ class NotificationChannel:
         kept = {key: last_ms for key, last_ms in self.reported.items() if last_ms > now_ms - REPORTED_MS_MAX}
         self.reported = kept | {reported_key(problem): problem.last_ms for problem in problems}
         self.sent, self.last_sent_ms = self.sent + 1, now_ms
-        self.failures, self.error, self.next_ms = 0, "", 0
 
 
 def reported_key(problem: Problem) -> str:
@@ -152,6 +135,9 @@ def check(channel: NotificationChannel) -> None:
         _check_url(channel.target)
         if channel.smtp:
             raise InvalidChannel("A URL needs no SMTP server: leave it out, or give e-mail addresses as the target.")
+        _check_format(channel)
+    elif channel.format:
+        raise InvalidChannel("E-mail has no formats: leave the format out, or give a URL as the target.")
     else:
         addresses = recipients(channel.target)
         if not addresses or len(addresses) > RECIPIENTS_MAX:
@@ -167,7 +153,7 @@ def check(channel: NotificationChannel) -> None:
     if channel.quiet_hours and len(set(channel.quiet_hours.split("-"))) == 1:
         raise InvalidChannel("The quiet hours begin when they end, so no message would ever be sent.")
     try:
-        datetime.now(channel.zone)
+        zone_named(channel.time_zone)
     except (KeyError, ValueError, OSError) as error:
         raise InvalidChannel(f"{channel.time_zone[:50]!r} is no time zone, such as Europe/Berlin.") from error
     if channel.dashboard:
@@ -216,6 +202,15 @@ def _check_url(url: str) -> None:
         parse_url(url)
     except InvalidWebhookUrl as error:
         raise InvalidChannel(str(error)) from error
+
+
+def _check_format(channel: NotificationChannel) -> None:
+    if channel.format and channel.format not in list(Format):
+        raise InvalidChannel(f"{channel.format[:50]!r} is no format: choose from {', '.join(Format)}.")
+    if channel.effective_format is Format.PAGERDUTY and not pagerduty_key(channel.target):
+        raise InvalidChannel(
+            "PagerDuty needs the integration key of 32 characters: https://events.pagerduty.com/integration/KEY/enqueue."
+        )
 
 
 def _check_address(address: str) -> None:

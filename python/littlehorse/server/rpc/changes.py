@@ -5,9 +5,6 @@ They are administrative RPCs. `search.change_feed` reads the changes, `jobs.webh
 
 from __future__ import annotations
 
-import re
-import secrets
-
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.admin.admin_pb2 import (
@@ -20,14 +17,16 @@ from littlehorse.admin.admin_pb2 import (
 )
 from littlehorse.admin.admin_pb2 import Webhook as WebhookResponse
 from littlehorse.server.definitions import Kind, MetadataChange
+from littlehorse.server.delivery.http_post import InvalidWebhookUrl, parse_url
+from littlehorse.server.delivery.signature import Signature, is_standard_secret, new_secret
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
-from littlehorse.server.jobs.webhooks import InvalidWebhookUrl, Webhook, parse_url
+from littlehorse.server.jobs.webhooks import Webhook
 from littlehorse.server.rpc.principal import expect_admin
+from littlehorse.server.rpc.receiver_settings import check_name, choose_signature
 from littlehorse.server.search import change_feed
 from littlehorse.server.services import Call, Services
 
 LIMIT_DEFAULT, LIMIT_MAX = 500, 5_000
-NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 # Shorter secrets can be guessed.
 SECRET_LENGTH_MIN = 24
 
@@ -53,12 +52,9 @@ def put_webhook(services: Services, call: Call, request: PutWebhookRequest) -> W
     """
     expect_admin(services, call, MetadataChange(None))
     _require_followed(services, call.tenant)
-    name, url, secret = request.name, request.url, request.secret or secrets.token_hex(32)
-    if not NAME.fullmatch(name):
-        raise invalid(
-            f"{name[:100]!r} is not a valid name of a webhook: use lower-case letters, digits and hyphens, at most 63."
-        )
-    if len(secret) < SECRET_LENGTH_MIN:
+    name, url = request.name, request.url
+    check_name(name, "webhook")
+    if request.secret and len(request.secret) < SECRET_LENGTH_MIN:
         raise invalid(
             f"secret must have at least {SECRET_LENGTH_MIN} characters; leave it out, and the server creates one."
         )
@@ -76,8 +72,15 @@ def put_webhook(services: Services, call: Call, request: PutWebhookRequest) -> W
 
     def evaluate() -> MetadataChange[Webhook]:
         stored = services.definitions.get(Kind.WEBHOOK, call.tenant, name)
-        hook = Webhook(name, url, secret, position) if stored is None else Webhook.from_json(stored)
-        hook.url, hook.secret, hook.next_ms = url, secret, 0
+        before = None if stored is None else Webhook.from_json(stored)
+        hook = before or Webhook(name, url, "", position)
+        hook.signature = choose_signature(services, call, request.signature, before, request.secret)
+        hook.url, hook.secret, hook.next_ms = url, request.secret or new_secret(hook.signature), 0
+        if hook.signature == Signature.STANDARD and not is_standard_secret(hook.secret):
+            raise invalid(
+                "The secret of a webhook with the signature `standard` must be whsec_ and 24 to 64 bytes in base64; "
+                "leave it out, and the server creates one."
+            )
         if requested:
             hook.position = position
         change = MetadataChange(hook)
@@ -87,7 +90,7 @@ def put_webhook(services: Services, call: Call, request: PutWebhookRequest) -> W
 
     hook = services.definitions.change(evaluate)
     services.wake_jobs()
-    return WebhookResponse(**hook.public_fields(), secret=secret)
+    return WebhookResponse(**hook.public_fields(), secret=hook.secret)
 
 
 def list_webhooks(services: Services, call: Call, _request: ListWebhooksRequest) -> ListWebhooksResponse:

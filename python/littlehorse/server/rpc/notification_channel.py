@@ -1,12 +1,11 @@
-"""Implements PutNotificationChannel, ListNotificationChannels and DeleteNotificationChannel.
+"""Implements PutNotificationChannel, ListNotificationChannels, DeleteNotificationChannel and TestNotificationChannel.
 
 They are administrative RPCs. `littlehorse.server.notifications` sends the messages.
 """
 
 from __future__ import annotations
 
-import re
-import secrets
+import uuid
 
 from google.protobuf.empty_pb2 import Empty
 
@@ -15,15 +14,18 @@ from littlehorse.admin.admin_pb2 import (
     ListNotificationChannelsRequest,
     ListNotificationChannelsResponse,
     PutNotificationChannelRequest,
+    TestNotificationChannelRequest,
 )
 from littlehorse.admin.admin_pb2 import NotificationChannel as ChannelResponse
-from littlehorse.server.definitions import Kind, MetadataChange
-from littlehorse.server.errors import invalid, not_found
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
+from littlehorse.server.delivery.errors import DeliveryRejected
+from littlehorse.server.delivery.signature import message_id, new_secret
+from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.notifications.channel import InvalidChannel, NotificationChannel, check, is_url
+from littlehorse.server.notifications.message import compose_trial
 from littlehorse.server.rpc.principal import expect_admin
+from littlehorse.server.rpc.receiver_settings import check_name, choose_signature, require_upgraded_servers
 from littlehorse.server.services import Call, Services
-
-NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
 def put(services: Services, call: Call, request: PutNotificationChannelRequest) -> ChannelResponse:
@@ -32,16 +34,21 @@ def put(services: Services, call: Call, request: PutNotificationChannelRequest) 
     Only admins may do this, because the server can reach addresses that clients cannot, and its errors describe them.
     """
     expect_admin(services, call, MetadataChange(None))
-    if not NAME.fullmatch(request.name):
-        raise invalid(
-            f"{request.name[:100]!r} is not a valid name of a notification channel: use lower-case letters, digits and "
-            "hyphens, at most 63."
-        )
+    check_name(request.name, "notification channel")
+    if request.format:
+        require_upgraded_servers(services, "A format")
 
     def evaluate() -> MetadataChange[NotificationChannel]:
         stored = services.definitions.get(Kind.NOTIFICATION_CHANNEL, call.tenant, request.name)
         before = None if stored is None else NotificationChannel.from_json(stored)
         channel = _changed(before, request, services.dashboard_url)
+        if channel.is_webhook:
+            signed = before if before is not None and before.secret else None
+            channel.signature = choose_signature(services, call, request.signature, signed)
+            keeps_secret = signed is not None and signed.signature == channel.signature
+            channel.secret = signed.secret if signed and keeps_secret else new_secret(channel.signature)
+        elif request.signature:
+            raise invalid("E-mail has no signature: leave it out, or give a URL as the target.")
         try:
             check(channel)
         except InvalidChannel as error:
@@ -60,7 +67,7 @@ def put(services: Services, call: Call, request: PutNotificationChannelRequest) 
 def _changed(
     before: NotificationChannel | None, request: PutNotificationChannelRequest, dashboard_url: str
 ) -> NotificationChannel:
-    """Returns the channel with the requested settings. It keeps what was reported, its secret, and the target and SMTP
+    """Returns the channel with the requested settings. It keeps what was reported, its format, and the target and SMTP
     server if the request has none, because no response contains their secret parts."""
     target = request.target.strip() or ("" if before is None else before.target)
     has_mail_before = before is not None and not before.is_webhook
@@ -73,11 +80,11 @@ def _changed(
         quiet_hours=request.quiet_hours.strip(),
         time_zone=request.time_zone or "UTC",
         dashboard=request.dashboard or dashboard_url,
+        format=request.format,
     )
-    if channel.is_webhook:
-        channel.secret = before.secret if before is not None and before.secret else secrets.token_hex(32)
     if before is not None and before.target == target:
         channel.reported, channel.sent, channel.last_sent_ms = before.reported, before.sent, before.last_sent_ms
+        channel.format = request.format or before.format
     return channel
 
 
@@ -95,11 +102,33 @@ def delete(services: Services, call: Call, request: DeleteNotificationChannelReq
     """Deletes a channel, or NOT_FOUND."""
 
     def evaluate() -> MetadataChange[Empty]:
-        stored = services.definitions.get(Kind.NOTIFICATION_CHANNEL, call.tenant, request.name)
-        if stored is None:
-            raise not_found(f"Couldn't find the notification channel {request.name[:100]!r}.")
         change = MetadataChange(Empty())
-        change.delete(stored)
+        change.delete(_existing(services, call, request.name))
         return change
 
     return services.definitions.change(evaluate)
+
+
+def send_trial(services: Services, call: Call, request: TestNotificationChannelRequest) -> Empty:
+    """Sends a trial message once, also during quiet hours; the channel stays as it is.
+
+    NOT_FOUND, or FAILED_PRECONDITION with the reason if the message or one of its recipients is refused.
+    """
+    # Imported here, so that the modules for e-mail do not delay the start of the server.
+    from littlehorse.server.notifications.delivery import send
+
+    channel = NotificationChannel.from_json(_existing(services, call, request.name))
+    try:
+        reason = send(channel, compose_trial(message_id(uuid.uuid4()), call.tenant, channel.dashboard))
+    except DeliveryRejected as error:
+        reason = str(error)
+    if reason:
+        raise RpcError(Code.FAILED_PRECONDITION, f"The trial message to {channel.name} failed: {reason[:500]}.")
+    return Empty()
+
+
+def _existing(services: Services, call: Call, name: str) -> StoredDefinition:
+    stored = services.definitions.get(Kind.NOTIFICATION_CHANNEL, call.tenant, name)
+    if stored is None:
+        raise not_found(f"Couldn't find the notification channel {name[:100]!r}.")
+    return stored

@@ -44,6 +44,7 @@ from littlehorse.server.rpc.definitions import (
     wf_spec,
     workflow_event_def,
 )
+from littlehorse.server.rpc.definitions.unknown_fields import UnknownFields
 from littlehorse.server.rpc.runs import (
     node_run,
     scheduled_wf_run,
@@ -176,9 +177,15 @@ ADMIN_TABLE = {
     "SetArchive": RpcEntry(admin.SetArchiveRequest, backup.set_archive, is_strict=True),
     "SplitShard": RpcEntry(admin.SplitShardRequest, cluster.split_shard),
     "SumTaskMetrics": RpcEntry(model.ListTaskMetricsRequest, metrics.sum_tasks),
+    "TestNotificationChannel": RpcEntry(admin.TestNotificationChannelRequest, notification_channel.send_trial),
     "TransferShard": RpcEntry(admin.TransferShardRequest, cluster.transfer_shard),
 }
 
+# RPCs whose requests are definitions, which `UnknownFields` checks.
+DEFINITION_RPCS = frozenset([
+    "PutExternalEventDef", "PutStructDef", "PutTaskDef", "PutUserTaskDef", "PutWfSpec", "PutWorkflowEventDef",
+    "PutWorkflowMigrationPlan", "ValidateStructDefEvolution",
+])  # fmt: skip
 # RPCs that operators repeat while they watch a server restart. They need parts that start just after the engine.
 CLUSTER_RPCS = frozenset({"ClusterStatus", "GetArchive"})
 CLUSTER_START_SECONDS = 1.0
@@ -190,6 +197,7 @@ class ColdRpcs:
     def __init__(self) -> None:
         self._services: Services | None = None
         self._has_cluster = threading.Event()
+        self._unknown_fields = UnknownFields()
         self.server_calls: ServerCalls | None = None
         """Procedures for other servers."""
 
@@ -216,8 +224,10 @@ class ColdRpcs:
             self._has_cluster.wait(CLUSTER_START_SECONDS)
         entry = TABLE.get(rpc) or ADMIN_TABLE[rpc]
         message = _parse(rpc, entry, request, uses_struct)
+        if rpc in DEFINITION_RPCS:
+            self._unknown_fields.check(rpc, message)
         try:
-            response = entry.handler(self._services, Call(tenant, principal), message)
+            response = entry.handler(self._services, Call(tenant, principal, uses_struct), message)
             if uses_struct and has_struct_form(type(response)):
                 response = to_struct(response)
             return response.SerializeToString()

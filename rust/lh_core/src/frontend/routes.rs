@@ -289,7 +289,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 49] = [
+pub const ADMIN_ROUTES: [Route; 50] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CancelWfRun", ADMIN_WRITE, Hot(CancelWfRun), grant(AclWorkflow, Run)),
@@ -339,11 +339,15 @@ pub const ADMIN_ROUTES: [Route; 49] = [
     row("SetVariable", ADMIN_WRITE, Hot(SetVariable), grant(AclWorkflow, Run)),
     row("SplitShard", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("SumTaskMetrics", READ, Cold, grant(AclWorkflow, Read)),
+    row("TestNotificationChannel", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("TransferShard", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("WatchTaskAttempt", READ, Hot(WatchTaskAttempt), grant(AclTask, Run)),
 ];
 
-/// The RPCs at [`STRUCT_ADMIN_PATH`], except that those in Rust are not available there.
+/// RPCs in Python that no released program calls at [`STRUCT_ADMIN_PATH`].
+const TYPED_ONLY: &[&str] = &["TestNotificationChannel"];
+
+/// The RPCs at [`STRUCT_ADMIN_PATH`], except that those in Rust and in [`TYPED_ONLY`] are not available there.
 const STRUCT_ADMIN_ROUTES: [Route; ADMIN_ROUTES.len()] = {
     let (mut routes, mut index) = (ADMIN_ROUTES, 0);
     while index < routes.len() {
@@ -359,7 +363,7 @@ pub fn find_admin(path: &str) -> Option<&'static Route> {
     match path.strip_prefix(ADMIN_PATH) {
         Some(name) => find(&ADMIN_ROUTES, name),
         None => find(&STRUCT_ADMIN_ROUTES, path.strip_prefix(STRUCT_ADMIN_PATH)?)
-            .filter(|route| !matches!(route.handler, Hot(_))),
+            .filter(|route| !matches!(route.handler, Hot(_)) && !TYPED_ONLY.contains(&route.name)),
     }
 }
 
@@ -426,7 +430,7 @@ mod tests {
         for route in ADMIN_ROUTES {
             let typed = find_admin(&format!("{ADMIN_PATH}{}", route.name)).unwrap();
             let Some(with_struct) = find_admin(&format!("{STRUCT_ADMIN_PATH}{}", route.name)) else {
-                assert!(matches!(route.handler, Hot(_)), "{}", route.name);
+                assert!(matches!(route.handler, Hot(_)) || TYPED_ONLY.contains(&route.name), "{}", route.name);
                 continue;
             };
             assert_eq!((typed.uses_struct, with_struct.uses_struct), (false, true));

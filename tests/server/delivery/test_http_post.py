@@ -8,24 +8,25 @@ from http.client import HTTPConnection
 
 import pytest
 
-from littlehorse.server.jobs import webhooks
-from littlehorse.server.jobs.webhooks import DeliveryRejected, MessageTooLarge, send
+from littlehorse.server.delivery import http_post
+from littlehorse.server.delivery.errors import DeliveryRejected, MessageTooLarge
+from littlehorse.server.delivery.http_post import post
 
 
 def test_a_slow_receiver_gets_smaller_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     """It accepts the connection and reads the message, but does not respond in time."""
     is_sent = threading.Event()
-    close = webhooks._abort
+    close = http_post._abort
 
     def close_slowly(connection: HTTPConnection) -> None:
         """Ends after the message has failed, as on a busy machine."""
         close(connection)
         is_sent.wait(30)
 
-    monkeypatch.setattr(webhooks, "_abort", close_slowly)
-    monkeypatch.setattr(webhooks, "RESPONSE_TIMEOUT", 0.2)
+    monkeypatch.setattr(http_post, "_abort", close_slowly)
+    monkeypatch.setattr(http_post, "RESPONSE_TIMEOUT", 0.2)
     with socket.create_server(("127.0.0.1", 0)) as listener, pytest.raises(MessageTooLarge, match="did not answer"):
-        send(f"http://127.0.0.1:{listener.getsockname()[1]}/", "secret", b"{}", 0)
+        post(f"http://127.0.0.1:{listener.getsockname()[1]}/", b"{}", {})
     is_sent.set()
 
 
@@ -44,7 +45,7 @@ def test_a_receiver_may_stop_reading() -> None:
             thread = threading.Thread(target=refuse, args=[response])
             thread.start()
             with pytest.raises(MessageTooLarge):
-                send(url, "secret", b"x" * (32 << 20), 0)
+                post(url, b"x" * (32 << 20), {})
             thread.join()
 
 
@@ -53,5 +54,5 @@ def test_an_unavailable_receiver_gets_the_same_message_again() -> None:
     with socket.socket() as bound:  # without a listener
         bound.bind(("127.0.0.1", 0))
         with pytest.raises(DeliveryRejected) as rejected:
-            send(f"http://127.0.0.1:{bound.getsockname()[1]}/", "secret", b"{}", 0)
+            post(f"http://127.0.0.1:{bound.getsockname()[1]}/", b"{}", {})
     assert not isinstance(rejected.value, MessageTooLarge)
