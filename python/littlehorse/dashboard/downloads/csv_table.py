@@ -21,6 +21,8 @@ _DIGIT = re.compile(r"\d")
 _WORD = re.compile(r"[^\W\d]+")
 # A day and a month in any language, such as `3 maj`.
 _DAY_AND_WORD = re.compile(r"\d{1,2}[\s.-]{0,2}[^\W\d]{3,11}\.?(?:[\s-]\d{2,4})?")
+# The day of the week in any language, before a date.
+_WEEKDAY = re.compile(r"[^\W\d]{2,10}[.,]{0,2}\s(?=\d{1,2}\D{1,15}\d)")
 # Words that can be part of a number, a date, a time or an amount. Names of months and days may be shortened.
 _MARKS = frozenset("a p am pm e t z de r kr zł kč chf eur usd gbp 年 月 日 時 时 分 秒".split())  # noqa: SIM905
 _NAMES = """
@@ -75,5 +77,6 @@ def _looks_like_a_value(text: str) -> bool:
     """Returns whether a spreadsheet may read the text as a number, date, time, amount, truth value or error."""
     if _CONSTANT.fullmatch(text) or _DAY_AND_WORD.fullmatch(text):
         return True
-    words = [found[0].lower() for found in islice(_WORD.finditer(text), _WORDS_MAX + 1)]
+    start = weekday.end() if (weekday := _WEEKDAY.match(text)) else 0
+    words = [found[0].lower() for found in islice(_WORD.finditer(text, start), _WORDS_MAX + 1)]
     return len(words) <= _WORDS_MAX and _WORDS_OF_VALUES.issuperset(words) and bool(_DIGIT.search(text))
