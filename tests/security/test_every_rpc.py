@@ -142,7 +142,7 @@ def test_permissions_are_limited_to_the_tenant(callers: Callers) -> None:
 @pytest.mark.parametrize("service", ["lhadmin.Admin", "littlehorse.admin.Admin"])
 def test_admin_rpcs_need_their_permissions(callers: Callers, service: str) -> None:
     """Each needs the permission for its purpose; access to files or the network of the server is for admins only."""
-    assert ADMIN_RPCS.keys() == ADMIN_TABLE.keys()
+    assert ADMIN_RPCS.keys() == ADMIN_TABLE.keys() - WATCH_RPCS.keys()
 
     def problems(rpc: str, needed: tuple[str, str] | None) -> list[str]:
         path = f"{service}/{rpc}"
