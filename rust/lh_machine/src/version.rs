@@ -257,6 +257,12 @@ impl MachineVersion {
         self.0 >= 9
     }
 
+    /// Returns whether expressions can call functions. Before version 9, a call failed as a format that is no text
+    /// (01/FUN-1).
+    pub fn has_functions(self) -> bool {
+        self.0 >= 9
+    }
+
     /// Returns whether runs can be cancelled. Before version 9, the command for it was rejected (03/E-710).
     pub fn cancels_runs(self) -> bool {
         self.0 >= 9

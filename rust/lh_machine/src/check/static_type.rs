@@ -47,6 +47,7 @@ fn of_source(view: &ThreadSpecView<'_>, assignment: &pb::VariableAssignment) -> 
         None => Err("assignment is missing source".to_owned()),
         Some(Source::VariableName(name)) => Ok(view.variable_type(name)?.cloned()),
         Some(Source::LiteralValue(literal)) => Ok(value::types::of_value(literal)),
+        Some(Source::FormatString(call)) if value::functions::name_of(call).is_some() => Ok(None),
         Some(Source::FormatString(_)) => Ok(Some(value::types::primitive(pb::VariableType::Str))),
         Some(Source::NodeOutput(output)) => nodes::output_type(view, view.node(&output.node_name)?),
         Some(Source::Expression(expression)) => of_expression(view, expression),

@@ -5,7 +5,7 @@
 //! ```text
 //!   client's value ──► ingress (pin, validate, canonical JSON) ──► stored value
 //!   assignment ──► resolve (source ──► path ──► cast) ──► value
-//!                     ├─ builder, format, compute, compare            json · json_path · lh_path
+//!                     ├─ builder, format, functions, compute, compare json · json_path · lh_path
 //!   edge ──► condition ──► mutation (resolve ──► compute ──► convert) ──► new value of a variable
 //!   stored value ──► mask ──► client's response
 //!   definitions ──► types, operators (the one table of casts and operations, shared with `check/`)
@@ -21,6 +21,7 @@ pub mod condition;
 pub mod convert;
 mod decimal;
 mod format;
+pub mod functions;
 pub mod ingress;
 pub mod json;
 mod json_path;

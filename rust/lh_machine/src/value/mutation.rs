@@ -9,7 +9,7 @@ use crate::pb::{
 };
 
 use super::{
-    NULL, Scope, VarSubError, bounds, compute, convert, json, json_path, lh_path, of, resolve,
+    NULL, Scope, VarSubError, bounds, compute, convert, functions, json, json_path, lh_path, of, resolve,
     types::{self, TypeKind},
 };
 
@@ -42,10 +42,16 @@ pub fn mutate(
                 changed_part(operation, present, declared, &right, scope)
             })?
         }
+        (None, None) if operation == VariableMutationType::Assign && is_function(mutation) => right.into_owned(),
         (None, None) => whole_variable(operation, declared, current, right.into_owned(), scope)?,
     };
     bounds::check_value(&mutated)?;
     Ok(mutated)
+}
+
+/// Returns whether the right-hand side is the call of a function, whose result is assigned without conversion (FUN-2).
+fn is_function(mutation: &VariableMutation) -> bool {
+    matches!(&mutation.rhs_value, Some(RhsValue::RhsAssignment(assignment)) if functions::is_call(assignment))
 }
 
 /// Returns the right-hand side in any of its three forms. The deprecated ones are treated like an assignment (MUT-7).

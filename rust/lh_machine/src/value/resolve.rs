@@ -7,7 +7,9 @@ use crate::pb::{
     variable_assignment::{Expression, Path, Source, expression::Operation},
 };
 
-use super::{Scope, VarSubError, bounds, builder, compare, compute, convert, format, json, json_path, lh_path, types};
+use super::{
+    Scope, VarSubError, bounds, builder, compare, compute, convert, format, functions, json, json_path, lh_path, types,
+};
 
 /// Returns the value of an assignment: its source, then its path, then its cast (CST-3).
 ///
@@ -62,7 +64,10 @@ fn source<'s>(
         Source::VariableName(name) => Cow::Borrowed(scope.variable(name)?),
         Source::LiteralValue(value) => Cow::Borrowed(value),
         Source::NodeOutput(node) => Cow::Borrowed(scope.node_output(&node.node_name)?),
-        Source::FormatString(format) => Cow::Owned(format::render(format, scope)?),
+        Source::FormatString(format) => match functions::name_of(format) {
+            Some(name) if scope.machine_version().has_functions() => functions::call(name, &format.args, scope)?,
+            _ => Cow::Owned(format::render(format, scope)?),
+        },
         Source::Expression(expression) => Cow::Owned(evaluate(expression, scope)?),
         Source::StructBuilder(builder) => Cow::Owned(builder::struct_of(builder, declared, scope)?),
         Source::MapBuilder(builder) => Cow::Owned(builder::map_of(builder, scope)?),
