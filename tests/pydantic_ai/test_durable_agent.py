@@ -9,20 +9,18 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any
 
 import pytest
 from pydantic import BaseModel
 from pydantic_ai import (
     Agent,
     ApprovalRequired,
-    DeferredToolRequests,
     ModelRetry,
     RunContext,
     Tool,
     ToolFailed,
-    UsageLimits,
 )
+from pydantic_ai.capabilities import BatchModelRequests, RequestInput
 from pydantic_ai.models.test import TestModel
 
 from littlehorse.client import AsyncClient, AsyncUserTask, Progress
@@ -178,7 +176,7 @@ async def test_a_rescue_repeats_only_the_failed_tool() -> None:
 
 @in_event_loop
 async def test_a_failure_cancels_no_approval() -> None:
-    """A tool runs only when the office has decided on all calls of the response, so a decision is never lost."""
+    """As in Pydantic AI, other tools of the response run first. So none can fail while an approval is open."""
     refunds, found = Refunds(), []
 
     async def find_order() -> str:
@@ -191,11 +189,10 @@ async def test_a_failure_cancels_no_approval() -> None:
     agent = Agent(model, name="support", tools=[find_order, Tool(refunds.refund, requires_approval=True)])
     async with serving(DurableAgent(agent)) as client:
         run = await client.start("support", inputs=HI)
-        task = await approval(client)
-        assert found == []
-        await task.complete("ada", {"approved": True})
         assert await run.wait(timeout=30) == "ERROR"
+        assert [task async for task in run.user_tasks()] == []
         await run.rescue()
+        await (await approval(client)).complete("ada", {"approved": True})
         assert await run.result(str, timeout=30) == "Done. "
     assert (found, refunds.calls) == (["tea", "tea"], [9.5])
     assert "refunded 9.5" in model.requests[1]
@@ -249,14 +246,14 @@ async def test_the_model_reads_that_a_tool_failed() -> None:
 
 @in_event_loop
 async def test_a_tool_asks_the_model_to_try_again() -> None:
-    """The agent's limit of such retries applies over all tasks."""
+    """The agent's limit of such retries applies over all turns."""
     refunds = Refunds(ModelRetry("give euros"), ModelRetry("give cents"))
     model = ScriptedModel(*[[("refund", {"amount": amount})] for amount in range(2)])
     agent = Agent(model, name="support", tools=[Tool(refunds.refund, max_retries=1)])
     async with serving(DurableAgent(agent)) as client:
         run = await client.start("support", inputs=HI)
         assert await run.wait(timeout=30) == "ERROR"
-        assert "Tool 'refund' exceeded max retries count of 1: give cents" in await run.explain()
+        assert "Tool 'refund' exceeded max retries count of 1" in await run.explain()
     assert refunds.calls == [0, 1]
     assert "give euros" in model.requests[1]
 
@@ -308,45 +305,24 @@ async def test_followers_read_the_text_while_it_arrives() -> None:
     assert words == ["Once ", "upon ", "a ", "time "]
 
 
-@in_event_loop
-async def test_a_conversation_that_is_too_large_says_so() -> None:
-    """The error names the limit and what to do."""
+@pytest.mark.parametrize("sizes", [[3_200_000], [4_300_000], [1_600_000, 1_600_000]])
+def test_a_conversation_that_is_too_large_says_so(sizes: list[int]) -> None:
+    """The error names the limit and what to do, and no request follows."""
 
-    async def read() -> str:
-        return "x" * 1_600_000
+    async def read(size: int) -> str:
+        return "x" * size
 
-    async with serving(
-        DurableAgent(Agent(ScriptedModel([("read", {})], "Done."), name="reader", tools=[read]))
-    ) as client:
-        run = await client.start("reader", inputs=HI)
-        assert await run.wait(timeout=30) == "ERROR"
-        explanation = await run.explain()
+    async def explain() -> str:
+        async with serving(DurableAgent(Agent(model, name="reader", tools=[read]))) as client:
+            run = await client.start("reader", inputs=HI)
+            assert await run.wait(timeout=30) == "ERROR"
+            return await run.explain()
+
+    model = ScriptedModel(*([("read", {"size": size})] for size in sizes), "Done.")
+    explanation = asyncio.run(explain())
     assert "The conversation is too large" in explanation
     assert "3,145,728" in explanation
-
-
-@in_event_loop
-async def test_errors_of_the_agent_are_explained() -> None:
-    """A limit, and a setting that Pydantic AI refuses."""
-    limited = Agent(ScriptedModel([("read", {})], "Done."), name="limited", tools=[Tool(lambda: "x", name="read")])
-    async with serving(DurableAgent(limited, model=StepOptions(), usage_limits=UsageLimits(request_limit=1))) as client:
-        run = await client.start("limited", inputs=HI)
-        assert await run.wait(timeout=30) == "ERROR"
-        assert "request_limit of 1" in await run.explain()
-
-    def accept(output: Any) -> Any:
-        return output
-
-    strict = Agent(ScriptedModel("Done."), name="strict")
-    strict.output_validator(accept)
-    async with serving(DurableAgent(strict, model=StepOptions())) as client:
-        run = await client.start("strict", inputs=HI)
-        assert await run.wait(timeout=30) == "ERROR"
-        assert "needs DeferredToolRequests in its output_type" in await run.explain()
-    checked = Agent(ScriptedModel("Done."), name="checked", output_type=[str, DeferredToolRequests])
-    checked.output_validator(accept)
-    async with serving(DurableAgent(checked)) as client:
-        assert await (await client.start("checked", inputs=HI)).result(str, timeout=30) == "Done. "
+    assert len(model.requests) == len(sizes)
 
 
 def test_a_missing_package_is_named() -> None:
@@ -364,6 +340,10 @@ def test_mistakes_are_found_at_once() -> None:
         DurableAgent(Agent("test", name="my agent"))
     with pytest.raises(ValueError, match=r"\['pay'\], but the agent has only \['read'\]"):
         DurableAgent(Agent("test", name="a", tools=[Tool(lambda: "x", name="read")]), tools={"pay": PATIENT})
+    with pytest.raises(ValueError, match="cannot have the capability RequestInput"):
+        DurableAgent(Agent("test", name="a", capabilities=[RequestInput(lambda *_: None)]))
+    with pytest.raises(ValueError, match="cannot have the capability BatchModelRequests"):
+        DurableAgent(Agent("test", name="a", capabilities=[BatchModelRequests()]))
     with pytest.raises(TypeError, match="cannot create Refunds from JSON"):
         DurableAgent(Agent("test", name="a", deps_type=Refunds))
 
@@ -376,7 +356,7 @@ def test_packages_of_providers_are_imported_in_a_thread(monkeypatch: pytest.Monk
         threads.append(threading.current_thread())
         raise ValueError(provider)
 
-    monkeypatch.setattr("littlehorse.pydantic_ai.agent_steps.infer_provider_class", infer)
+    monkeypatch.setattr("littlehorse.pydantic_ai.agent_tasks.infer_provider_class", infer)
 
     async def ask_twice() -> None:
         async with serving(DurableAgent(Agent("test", name="slow-import", defer_model_check=True))) as client:

@@ -1,9 +1,18 @@
-"""Durable agents: runs an agent of Pydantic AI as a workflow, in which requests to the model and tool calls are tasks.
+"""Durable agents: runs an agent of Pydantic AI as a workflow. See docs/agents.md.
 
-`durable_agent` has the public class, `agent_workflow` builds the workflow, and `agent_steps` executes its tasks by the
-public interface of Pydantic AI. `step_hooks` has what these tasks change in a run of the agent, `tool_results` converts
-results to JSON. Only programs with durable agents import this package, since it needs the extra `pydantic-ai`. See
-docs/agents.md.
+One task runs the loop of Pydantic AI and records each step in a checkpoint. After a crash, an approval or the delay of
+a retry, the loop runs again from its beginning, and recorded steps return their results without being executed.
+
+| Module | Job |
+|---|---|
+| `durable_agent`, `agent_workflow` | the public class, and its workflow |
+| `agent_tasks`, `failures` | the task functions, and what follows an exception of the loop |
+| `durability` | connects the model, tools, outputs and approvals of Pydantic AI to steps |
+| `steps`, `journal` | execute or replay a step; store its record |
+| `recorded_values`, `run_changes` | convert results and exceptions, and what a tool changes in its run, to JSON |
+| `step_context`, `dependencies` | the WorkerContext of a tool; the input `deps` |
+
+Only programs with durable agents import this package, since it needs the extra `pydantic-ai`.
 """
 
 from importlib.util import find_spec
@@ -13,8 +22,8 @@ if find_spec("pydantic_ai") is None:
         "littlehorse.pydantic_ai needs the package pydantic-ai-slim: pip install pydantic-ai-slim", name="pydantic_ai"
     )
 
-from littlehorse.pydantic_ai.agent_steps import worker_context
 from littlehorse.pydantic_ai.agent_workflow import StepOptions
 from littlehorse.pydantic_ai.durable_agent import DurableAgent
+from littlehorse.pydantic_ai.step_context import worker_context
 
 __all__ = ["DurableAgent", "StepOptions", "worker_context"]

@@ -1,28 +1,30 @@
-"""Builds the workflow of a durable agent: a loop of requests to the model and of tool calls in child threads."""
+"""Builds the workflow of a durable agent: a loop of its task, and of the approvals and delays that it waits for."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import Any, TypedDict
 
 from littlehorse.model import ExponentialBackoffRetryPolicy, PutUserTaskDefRequest, UserTaskField, VariableType
-from littlehorse.workflow import NodeOutput, WfRunVariable, WorkflowIfStatement, WorkflowThread
-from littlehorse.workflow.thread_graph import ThreadInitializer
+from littlehorse.workflow import WorkflowThread
 
-_NOT_IN_NAMES = re.compile("[^A-Za-z0-9]+")
-"""Characters of tool names that names of TaskDefs cannot have. Tools whose names then agree share a TaskDef."""
+CRASH_RETRIES = 30
+"""Retries of the agent's task. It fails only if its worker or its server does; steps have their own retries."""
+
+TIMEOUT_MARGIN_SECONDS = 5
+"""Time in which a worker records the timeout of a step, before the task itself times out."""
 
 
 @dataclass(frozen=True)
 class StepOptions:
-    """How the server repeats a task."""
+    """How a request to the model or a tool call is repeated."""
 
     retries: int = 0
     """Number of attempts after the first one."""
 
     timeout_seconds: int = 300
-    """Time for each attempt. A worker that does not respond in time has crashed, or is cancelled."""
+    """Time for each attempt, after which it is cancelled."""
 
     exponential_backoff: ExponentialBackoffRetryPolicy = field(
         default_factory=lambda: ExponentialBackoffRetryPolicy(
@@ -33,153 +35,90 @@ class StepOptions:
 
 
 @dataclass(frozen=True)
-class AgentTaskNames:
-    """Names of the definitions that belong to an agent."""
+class AgentOptions:
+    """The options of requests to the model, of tool calls, and of single tools by name."""
 
-    agent: str
-    tools: tuple[str, ...]
-    """Tools with a task of their own."""
+    model: StepOptions
+    tool: StepOptions
+    tools: Mapping[str, StepOptions]
 
-    @property
-    def model(self) -> str:
-        """Name of the task that sends requests to the model."""
-        return f"{self.agent}-model"
-
-    @property
-    def other_tool(self) -> str:
-        """Name of the task for tools that are unknown until the agent runs, such as those of an MCP server."""
-        return f"{self.agent}-tool"
-
-    @property
-    def approval(self) -> str:
-        """Name of the form of approvals."""
-        return f"{self.agent}-approval"
-
-    def tool(self, name: str) -> str:
-        """Returns the name of the task of a tool."""
-        return f"{self.other_tool}-{_NOT_IN_NAMES.sub('-', name).strip('-')}" if name in self.tools else self.other_tool
+    def of_tool(self, name: str) -> StepOptions:
+        """Returns the options of a tool."""
+        return self.tools.get(name, self.tool)
 
 
-def approval_form(names: AgentTaskNames) -> PutUserTaskDefRequest:
+class LoopState(TypedDict):
+    """Where the loop of the agent has stopped, and what the workflow does before it continues."""
+
+    tasks: list[Any]
+    """The tasks whose checkpoints have the steps so far."""
+
+    is_done: bool
+    output: Any
+    approvals: list[dict[str, Any]]
+    delay_seconds: int
+    failure: str
+
+
+def approval_form(name: str) -> PutUserTaskDefRequest:
     """Returns the definition of the form that approvers fill in."""
     fields = [
         UserTaskField(name="approved", type=VariableType.BOOL, display_name="May the agent do this?", required=True),
         UserTaskField(name="reason", type=VariableType.STR, display_name="Why not?", required=False),
     ]
-    return PutUserTaskDefRequest(name=names.approval, fields=fields)
+    return PutUserTaskDefRequest(name=f"{name}-approval", fields=fields)
 
 
-class CallVariables:
-    """The tool calls of the latest response: those that are open, those for the next step, and those with a result."""
-
-    def __init__(self, thread: WorkflowThread) -> None:
-        self.open = thread.declare_json_arr("open-calls", [])
-        self.next = thread.declare_json_arr("next-calls", [])
-        self.finished = thread.declare_json_arr("finished-calls", [])
-
-
+@dataclass(frozen=True)
 class AgentWorkflow:
-    """Builds the steps of a durable agent. Instances are workflow functions.
+    """The workflow function of a durable agent. Variables that begin with an underscore are no inputs."""
 
-    Parameters: `model` has the options of requests to the model, `tool` those of tool calls, except for `tools`.
-    """
-
-    def __init__(
-        self,
-        names: AgentTaskNames,
-        approvers: str,
-        model: StepOptions,
-        tool: StepOptions,
-        tools: Mapping[str, StepOptions],
-    ) -> None:
-        self._names = names
-        self._approvers = approvers
-        self._model = model
-        self._tool = tool
-        self._tools = tools
+    name: str
+    approvers: str
+    options: AgentOptions
+    deps_type: VariableType
 
     def __call__(self, thread: WorkflowThread) -> None:
-        """Repeats requests to the model until a response has no tool calls."""
+        """Repeats the task of the agent until it has an output."""
         prompt = thread.declare_str("prompt").required()
-        deps = thread.declare_json_obj("deps", {})
+        default: Any = {} if self.deps_type == VariableType.JSON_OBJ else None
+        deps = thread.add_variable("deps", self.deps_type, default_value=default)
         conversation = thread.declare_json_obj("conversation", {})
-        answer = thread.declare_json_obj("answer", {})
-        calls = CallVariables(thread)
-
-        def take_turn(body: WorkflowThread) -> None:
-            turn = execute(body, self._names.model, (prompt, conversation, calls.finished, deps), self._model)
-            conversation.assign(turn["conversation"])
-            calls.open.assign(turn["calls"])
-            answer.assign(turn["answer"])
-            calls.finished.assign([])
-            body.do_while(calls.open.size() > 0, call_tools)
-
-        def call_tools(body: WorkflowThread) -> None:
-            self._call_tools(body, calls, prompt, deps)
-
-        thread.do_while(answer.does_not_contain("output"), take_turn)
-        thread.complete(answer["output"])
-
-    def _call_tools(
-        self, thread: WorkflowThread, calls: CallVariables, prompt: WfRunVariable, deps: WfRunVariable
-    ) -> None:
-        """Waits for all necessary approvals, then executes the approved calls.
-
-        No tool runs while an approval is open, because the failure of a tool ends the run until it is rescued, and the
-        end of a run cancels its user tasks. A tool that requests an approval itself is called again after it.
-        """
+        history = thread.declare_json_obj("_history", {})
+        wrapped_deps = thread.declare_json_obj("_deps", {})  # a TaskDef cannot follow a change of their type
+        state = thread.declare_json_obj("_state", {"is_done": False, "tasks": []})
+        decisions = thread.declare_json_arr("_decisions", [])
+        delay = thread.declare_int("_delay", 0)
+        options = self.options
+        step_seconds = max(each.timeout_seconds for each in (options.model, options.tool, *options.tools.values()))
 
         def review(child: WorkflowThread) -> None:
             call = child.declare_json_obj("INPUT")
+            task = child.assign_user_task(f"{self.name}-approval", user_group=self.approvers)
+            call.with_json_path("$.decision").assign(task.with_notes(call["text"]))
+            decisions.assign(decisions.add(call))
 
-            def ask(body: WorkflowThread) -> None:
-                task = body.assign_user_task(self._names.approval, user_group=self._approvers)
-                call.with_json_path("$.decision").assign(task.with_notes(call["text"]))
-                call.with_json_path("$.is_allowed").assign(call["decision"]["approved"])
+        def wait_for_approvals(body: WorkflowThread) -> None:
+            body.wait_for_threads(body.spawn_thread_for_each(state["approvals"], review, "review"))
 
-            child.do_if(call["needs_approval"] == True, ask)  # noqa: E712  # the server compares
-            calls.next.assign(calls.next.add(call))
-
-        def call_tool(child: WorkflowThread) -> None:
-            call = child.declare_json_obj("INPUT")
-
-            def run(body: WorkflowThread) -> None:
-                self._run_tool(body, call, (prompt, call, deps))
-                call.with_json_path("$.needs_approval").assign(call["outcome"]["needs_approval"])
-
-            child.do_if(call["is_allowed"] == True, run)  # noqa: E712  # the server compares
-            child.do_if(
-                (call["is_allowed"] == True) & (call["needs_approval"] == True),  # noqa: E712
-                lambda _: calls.next.assign(calls.next.add(call)),
-                lambda _: calls.finished.assign(calls.finished.add(call)),
+        def continue_loop(body: WorkflowThread) -> None:
+            wrapped_deps.with_json_path("$.value").assign(deps)
+            result = body.execute(
+                f"{self.name}-agent",
+                *(prompt, wrapped_deps, history, state["tasks"], decisions),
+                retries=CRASH_RETRIES,
+                timeout_seconds=step_seconds + TIMEOUT_MARGIN_SECONDS,  # each checkpoint restarts it (04/TW-50)
+                exponential_backoff=options.model.exponential_backoff,
+            )
+            conversation.assign(result["conversation"])
+            state.assign(result["state"])
+            delay.assign(state["delay_seconds"])
+            waits = body.do_if(state["approvals"].size() > 0, wait_for_approvals)
+            waits.do_else_if(delay > 0, lambda block: block.sleep(delay))
+            waits.do_else_if(
+                state["failure"] != "", lambda block: block.execute(f"{self.name}-failure", state["failure"], retries=0)
             )
 
-        for name, step in (("review", review), ("tool-call", call_tool)):
-            thread.wait_for_threads(thread.spawn_thread_for_each(calls.open, step, name))
-            calls.open.assign(calls.next)
-            calls.next.assign([])
-
-    def _run_tool(self, thread: WorkflowThread, call: WfRunVariable, inputs: tuple[WfRunVariable, ...]) -> None:
-        """Executes the task of the tool, and stores its result in the call."""
-
-        def task_of(name: str, options: StepOptions) -> ThreadInitializer:
-            return lambda body: call.with_json_path("$.outcome").assign(execute(body, name, inputs, options))
-
-        branches: WorkflowIfStatement | None = None
-        for tool in self._names.tools:
-            branch = task_of(self._names.tool(tool), self._tools.get(tool, self._tool))
-            condition = call["tool"] == tool
-            branches = thread.do_if(condition, branch) if branches is None else branches.do_else_if(condition, branch)
-        other = task_of(self._names.other_tool, self._tool)
-        other(thread) if branches is None else branches.do_else(other)
-
-
-def execute(thread: WorkflowThread, task: str, inputs: tuple[WfRunVariable, ...], options: StepOptions) -> NodeOutput:
-    """Adds a task with these options."""
-    return thread.execute(
-        task,
-        *inputs,
-        retries=options.retries,
-        timeout_seconds=options.timeout_seconds,
-        exponential_backoff=options.exponential_backoff,
-    )
+        history.assign(conversation)
+        thread.do_while(state["is_done"] == False, continue_loop)  # noqa: E712  # the server compares
+        thread.complete(state["output"])

@@ -8,11 +8,15 @@ from typing import Any
 
 from pydantic_ai import FunctionToolset, UsageLimits
 from pydantic_ai.agent import AbstractAgent
+from pydantic_ai.capabilities import AbstractCapability, BatchModelRequests, RequestInput
+from pydantic_ai.durable_exec import BaseDurabilityCapability
 
 from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.config import LHConfig
-from littlehorse.pydantic_ai.agent_steps import AgentSteps
-from littlehorse.pydantic_ai.agent_workflow import AgentTaskNames, AgentWorkflow, StepOptions, approval_form
+from littlehorse.pydantic_ai.agent_tasks import AgentSettings, AgentTasks
+from littlehorse.pydantic_ai.agent_workflow import AgentOptions, AgentWorkflow, StepOptions, approval_form
+from littlehorse.pydantic_ai.compat.agent_steps import AgentSteps
+from littlehorse.pydantic_ai.dependencies import Dependencies
 from littlehorse.workflow import Workflow
 
 NAME = re.compile("[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")
@@ -24,6 +28,13 @@ MODEL_OPTIONS = StepOptions(retries=5)
 TOOL_OPTIONS = StepOptions()
 """Default for tools. They are not retried, since a repetition may be harmful, like that of a payment."""
 
+UNSUPPORTED = {
+    RequestInput: "it waits in the memory of one process. Use tools with requires_approval, which wait for a user task",
+    BatchModelRequests: "its requests would not be recorded",
+    BaseDurabilityCapability: "an agent can have only one durable engine",
+}
+"""Capabilities that a durable agent cannot have, with the reasons."""
+
 
 class DurableAgent:
     """Runs an agent of Pydantic AI as a workflow.
@@ -34,11 +45,12 @@ class DurableAgent:
             run = await client.start("support", inputs={"prompt": "Where is my order?"})
             answer = await run.result(str)
 
-    Each request to the model and each tool call is a task, so a restart repeats no finished one. A tool that requires
-    an approval waits for a user task. Raises ValueError for an agent without a name, and for options of unknown tools.
+    Each request to the model and each tool call is recorded, so a restart repeats no finished one. A tool that requires
+    an approval waits for a user task. Raises ValueError for an agent without a name or with an unsupported capability,
+    and for options of unknown tools.
 
     Args:
-        agent: The agent. Its tools run in tasks, so they cannot share variables of the process.
+        agent: The agent. A run can move to another process, so it must keep its state in messages and dependencies.
         name: Name of the workflow, and beginning of the names of its tasks; by default that of the agent.
         approvers: User group that approves tool calls.
         model: Options of requests to the model.
@@ -72,15 +84,21 @@ class DurableAgent:
         known = tuple(sorted({name for tools_by_name in functions for name in tools_by_name}))
         if unknown := (tools or {}).keys() - set(known):
             raise ValueError(f"tools names {sorted(unknown)}, but the agent has only {list(known)}")
-        self._names = AgentTaskNames(workflow_name, known)
-        self._steps = AgentSteps(agent, deps, usage_limits, streams)
-        self.workflow = Workflow(workflow_name, AgentWorkflow(self._names, approvers, model, tool, tools or {}))
+        agent.root_capability.apply(_refuse_unsupported)
+        options, dependencies = AgentOptions(model, tool, tools or {}), Dependencies(agent.deps_type, deps)
+        self._settings = AgentSettings(workflow_name, agent, options, dependencies, usage_limits, streams)
+        self._tasks = AgentTasks(self._settings)
+        self._earlier_tasks = AgentSteps(self._settings).tasks(known)
+        self.workflow = Workflow(
+            workflow_name, AgentWorkflow(workflow_name, approvers, options, dependencies.variable_type)
+        )
 
     @property
     def tasks(self) -> dict[str, Callable[..., Any]]:
         """The task functions by the names of their TaskDefs, for `Workers`, and for `TASKS` of `lh work`."""
-        tools = {self._names.tool(tool) for tool in self._names.tools} | {self._names.other_tool}
-        return {self._names.model: self._steps.request_model, **dict.fromkeys(sorted(tools), self._steps.call_tool)}
+        name = self._settings.name
+        own = {f"{name}-agent": self._tasks.run_agent, f"{name}-failure": self._tasks.report_failure}
+        return {**own, **self._earlier_tasks}
 
     def register(self, config: LHConfig | None = None) -> None:
         """Registers tasks, the form of approvals, and the workflow. Unchanged definitions get no new version.
@@ -92,5 +110,11 @@ class DurableAgent:
                 return self.register(own)
         for name, function in self.tasks.items():
             create_task_def(function, name, config)
-        config.stub().PutUserTaskDef(approval_form(self._names))
+        config.stub().PutUserTaskDef(approval_form(self._settings.name))
         return create_workflow_spec(self.workflow, config)
+
+
+def _refuse_unsupported(capability: AbstractCapability[Any]) -> None:
+    for kind, reason in UNSUPPORTED.items():
+        if isinstance(capability, kind):
+            raise ValueError(f"A durable agent cannot have the capability {type(capability).__name__}: {reason}")

@@ -12,6 +12,7 @@ from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
 
 if TYPE_CHECKING:
+    from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
     from littlehorse.worker.attempt_watch import AttemptWatch
     from littlehorse.worker.progress import ProgressSender, TaskProgressStream
 
@@ -74,6 +75,15 @@ class RunningAttempt:
     def is_overdue(self) -> bool:
         """Returns whether the lease has ended."""
         return time.monotonic() >= self.lease_end
+
+    @property
+    def is_draining(self) -> bool:
+        """Whether the worker accepts no more tasks, and cancels this one unless it ends soon."""
+        return self._watch is not None and self._watch.is_draining
+
+    def other_clients(self) -> list[LittleHorseAsyncStub]:
+        """Returns clients of the servers to use while the one that has assigned the task is unavailable."""
+        return [] if self._watch is None else self._watch.other_clients()
 
     def expiry_reason(self) -> Cancellation:
         """Returns the reason of a cancellation at the end of the lease."""

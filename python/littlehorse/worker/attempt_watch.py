@@ -28,6 +28,7 @@ from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 
 if TYPE_CHECKING:
     from littlehorse.admin.admin_pb2 import WatchTaskAttemptRequest, WatchTaskAttemptResponse
+    from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
 
 Work = asyncio.Task[None]
 
@@ -75,6 +76,12 @@ class AttemptWatch:
         self._timeouts: deque[float] = deque(maxlen=_TIMEOUTS_KEPT)
         self._shortest_timeout = math.inf
         self._old_poll = self._old_poll_until = -math.inf
+        self.is_draining = False
+
+    def other_clients(self) -> list[LittleHorseAsyncStub]:
+        """See `RunningAttempt.other_clients`."""
+        servers = [server for server in self._others() if server != self._server]
+        return [self._config.stub(server, name=self._channel, async_channel=True) for server in servers]
 
     def on_connected(self) -> None:
         """Must be called when the connection was opened again: the server may have another release now."""

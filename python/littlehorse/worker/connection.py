@@ -136,7 +136,7 @@ class LHConnection:
 
     def stop(self) -> None:
         """Accepts no more tasks; running ones continue. Must be called in the event loop."""
-        self._is_stopping = True
+        self._is_stopping = self._watch.is_draining = True
         self.running = False
         self._slots.close()
         self._stopped.set()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any, TypedDict
 
 from pydantic import TypeAdapter
@@ -20,8 +19,7 @@ from pydantic_ai import (
 )
 from pydantic_ai.tools import DeferredToolCallResult
 
-NOTES_LENGTH_MAX = 2000
-"""Maximum length of the text that approvers see. Longer arguments are truncated."""
+from littlehorse.pydantic_ai.approvals import call_text, denial
 
 _CALL: TypeAdapter[ToolCallPart] = TypeAdapter(ToolCallPart)
 _RESULT: TypeAdapter[Any] = TypeAdapter(DeferredToolCallResult)
@@ -69,7 +67,7 @@ def tool_calls(requests: DeferredToolRequests, previous: list[ToolCall]) -> list
     return [
         ToolCall(
             tool=part.tool_name,
-            text=_call_text(part),
+            text=call_text(part),
             part=_CALL.dump_python(part, mode="json"),
             metadata=requests.metadata.get(part.tool_call_id, {}),
             needs_approval=part.tool_call_id in approvals,
@@ -137,16 +135,8 @@ def _result_of(call: ToolCall) -> Any:
 
 
 def _reason(call: ToolCall) -> str:
-    reason = call["decision"].get("reason")
-    return f"The tool call was denied: {reason}" if reason else ToolDenied().message
+    return denial(call["decision"]).message
 
 
 def _is_retry(call: ToolCall) -> bool:
     return call["is_allowed"] and isinstance(_result_of(call), ModelRetry)
-
-
-def _call_text(part: ToolCallPart) -> str:
-    """Formats a call as in Python."""
-    arguments = (f"{name}={json.dumps(value, ensure_ascii=False)}" for name, value in part.args_as_dict().items())
-    text = f"{part.tool_name}({', '.join(arguments)})"
-    return text if len(text) <= NOTES_LENGTH_MAX else f"{text[:NOTES_LENGTH_MAX]} …"

@@ -2,27 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from pydantic_ai import (
-    AgentStreamEvent,
     ApprovalRequired,
     CallDeferred,
     ModelMessagesTypeAdapter,
     ModelResponse,
-    PartDeltaEvent,
-    PartStartEvent,
     RunContext,
-    TextPart,
-    TextPartDelta,
     ToolCallPart,
     ToolDefinition,
 )
 from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.models import ModelRequestContext
 
-from littlehorse.pydantic_ai.tool_results import ToolOutcome, to_result
+from littlehorse.pydantic_ai.compat.tool_results import ToolOutcome, to_result
 from littlehorse.worker import CheckpointContext, WorkerContext
 
 
@@ -61,25 +56,6 @@ class ModelStepHooks(AbstractCapability[Any]):
         if isinstance(result, Exception):
             raise result
         return result
-
-
-class StreamingHooks(AbstractCapability[Any]):
-    """Shows the text of the model to the followers of the run while it arrives."""
-
-    def __init__(self, context: WorkerContext) -> None:
-        self._context = context
-
-    async def wrap_run_event_stream(
-        self, ctx: RunContext[Any], *, stream: AsyncIterable[AgentStreamEvent]
-    ) -> AsyncIterable[AgentStreamEvent]:
-        """Passes on all events."""
-        async for event in stream:
-            match event:
-                case PartStartEvent(part=TextPart(content=text)) if text:
-                    self._context.stream(text)
-                case PartDeltaEvent(delta=TextPartDelta(content_delta=text)) if text:
-                    self._context.stream(text)
-            yield event
 
 
 class ToolStepHooks(AbstractCapability[Any]):

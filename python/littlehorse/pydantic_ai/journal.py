@@ -1,0 +1,216 @@
+"""Stores the records of an agent's steps in the checkpoints of its tasks.
+
+A checkpoint is a JSON array of entries, as text, so that the server changes no number. An entry is one of:
+
+* `{"begin": KEY, "attempt": N}`: a tool is about to be called. Without a later entry for it, its worker has crashed.
+* `{"end": KEY, "record": {...}}`: the outcome of a step.
+* `{"forget": KEY, "attempt": N}`: the step must be executed again, and N of its attempts have failed.
+* `{"failure": TEXT}`: the run fails. Only a rescue continues it.
+
+An entry that is stored twice has the same effect, so a checkpoint whose response was lost is sent again (04/TW-66).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import Counter
+from functools import partial
+from typing import Any, TypedDict
+
+import grpc
+
+import littlehorse.worker as settings
+from littlehorse.model import (
+    CheckpointId,
+    PutCheckpointRequest,
+    PutCheckpointResponse,
+    TaskRunId,
+    VariableValue,
+)
+from littlehorse.run_ids import run_id_of, run_name
+from littlehorse.utils import sendable
+from littlehorse.worker import WorkerContext
+from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
+from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES, is_refused_for_its_size, truncate_text
+
+Record = dict[str, Any]
+Entry = dict[str, Any]
+
+READS_AT_ONCE = 16
+"""Number of checkpoints that are fetched at the same time."""
+
+RESEND_SECONDS = 0.2
+"""Delay before a checkpoint is sent again. The worker cancels the task if no server responds until its timeout."""
+
+_RUN_SUFFIX_LENGTH = 17
+"""A hyphen and the digest of the run, in the guid of a task."""
+
+
+class TaskCheckpoints(TypedDict):
+    """The checkpoints of one task. `run` is another run if this one is a rerun of it."""
+
+    run: str
+    task: str
+    checkpoints: int
+
+
+class ConversationTooLarge(Exception):
+    """The server cannot store the conversation, or one of its steps."""
+
+    def __init__(self, what: str, size: int) -> None:
+        super().__init__(
+            f"The conversation is too large: {what} has {size:,} bytes, and a server stores up to "
+            f"{STORED_VALUE_MAX_BYTES:,}. Return less from the tools, such as the address of a document instead of its "
+            "text, or let the agent shorten its history"
+        )
+
+
+class StepsMissing(Exception):
+    """The checkpoints of an earlier task were deleted."""
+
+
+class Journal:
+    """The records of all steps of a run, by their keys."""
+
+    def __init__(self, context: WorkerContext) -> None:
+        self._context = context
+        self._client = context._client
+        self._notes: list[Entry] = []
+        self._writing = asyncio.Lock()
+        self.tasks: list[TaskCheckpoints] = []
+        self.records: dict[str, Record] = {}
+        self.begun: set[str] = set()
+        """Tools without an outcome."""
+        self.failed_attempts = Counter[str]()
+        self.failure = ""
+        self.size = 0
+        """Number of bytes in all checkpoints."""
+
+    async def load(self, finished: list[TaskCheckpoints]) -> None:
+        """Reads the checkpoints of finished tasks, of tasks that a rescue has replaced, and of earlier attempts."""
+        for task in finished:
+            await self._read(task)
+            if self.failure:  # the workflow has reported it, so this run was rescued
+                self.failure = ""
+                self.failed_attempts.clear()
+        position = int(finished[-1]["task"].split("-")[1]) + 1 if finished else 1
+        for task in await replaced_tasks(self._context, position):
+            await self._read(task)
+        await self._read(
+            _checkpoints_of(self._context.task_run_id, self._context._scheduled_task.total_observed_checkpoints)
+        )
+
+    def note(self, key: str, record: Record) -> None:
+        """Adds a record that is stored with the next checkpoint."""
+        entry = {"end": key, "record": record}
+        self._apply(entry)
+        self._notes.append(entry)
+
+    async def write(self, log: str, *entries: Entry) -> None:
+        """Stores entries in a checkpoint. People read its `log`.
+
+        Raises ConversationTooLarge, grpc.RpcError, and RuntimeError if the attempt has ended.
+        """
+        async with self._writing:
+            notes, self._notes = self._notes, []
+            text = json.dumps([*notes, *entries], ensure_ascii=False, separators=(",", ":"))
+            if sendable(text) != text:
+                text = json.dumps([*notes, *entries], separators=(",", ":"))
+            await self._put(text, truncate_text(sendable(log), settings.LOG_MAX_BYTES))
+            self.size += len(text.encode())
+            for entry in entries:
+                self._apply(entry)
+
+    async def _put(self, text: str, log: str) -> None:
+        request = PutCheckpointRequest(
+            task_run_id=self._context.task_run_id,
+            task_attempt=self._context.attempt_number,
+            value=VariableValue(str=text),
+            logs=log,
+        )
+        if (size := request.ByteSize()) > settings.REPORT_MAX_BYTES:
+            raise ConversationTooLarge("one step", size)
+        while True:
+            try:
+                clients = [self._client, *self._context._attempt.other_clients()]
+                timeout = settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
+                response = await first_response(
+                    partial(each.PutCheckpoint, request, timeout=timeout) for each in clients
+                )
+                break
+            except grpc.RpcError as error:
+                if is_refused_for_its_size(size, error):
+                    raise ConversationTooLarge("one step", size) from error
+                if error.code() not in UNREACHABLE_CODES or self._context.cancelled:
+                    raise
+            await asyncio.sleep(RESEND_SECONDS)
+        if response.flow_control_continue_type != PutCheckpointResponse.FlowControlContinue.CONTINUE_TASK:
+            raise RuntimeError("The step was not recorded, because this attempt of the task has ended")
+        self.tasks[-1]["checkpoints"] = response.created_checkpoint.id.checkpoint_number + 1
+
+    async def _read(self, task: TaskCheckpoints) -> None:
+        self.tasks.append(task)
+        id = TaskRunId(wf_run_id=run_id_of(task["run"]), task_guid=task["task"])
+        ids = [CheckpointId(task_run=id, checkpoint_number=number) for number in range(task["checkpoints"])]
+        for first in range(0, len(ids), READS_AT_ONCE):
+            try:
+                found = await asyncio.gather(*map(self._client.GetCheckpoint, ids[first : first + READS_AT_ONCE]))
+            except grpc.RpcError as error:
+                if error.code() is grpc.StatusCode.NOT_FOUND:
+                    raise StepsMissing(f"The earlier steps were deleted with the run {task['run']}") from error
+                raise
+            for checkpoint in found:
+                self.size += checkpoint.value.ByteSize()
+                for entry in json.loads(checkpoint.value.str):
+                    self._apply(entry)
+
+    def _apply(self, entry: Entry) -> None:
+        match entry:
+            case {"begin": key, "attempt": attempt}:
+                self.begun.add(key)
+                self.failed_attempts[key] = attempt
+            case {"end": key, "record": record}:
+                self.begun.discard(key)
+                self.records[key] = record
+            case {"forget": key, "attempt": attempt}:
+                self.begun.discard(key)
+                self.records.pop(key, None)
+                self.failed_attempts[key] = attempt
+            case {"failure": text}:
+                self.failure = text
+            case _:
+                raise ValueError(f"A checkpoint has an unknown entry with {list(entry)}: the worker is too old")
+
+
+async def replaced_tasks(context: WorkerContext, first_position: int) -> list[TaskCheckpoints]:
+    """Returns the tasks with checkpoints from a position of the thread up to this task, the oldest first.
+
+    A rescue enters the same node again, with a new task. A worker may have no right to list tasks, so their guids are
+    derived from its own: thread, position, a digest of the run, and after a restore that of the copy (04/TW-76).
+    """
+    node = context.node_run_id
+    suffix = context.task_run_id.task_guid.removeprefix(f"{node.thread_run_number}-{node.position}")
+    ids = [
+        TaskRunId(wf_run_id=context.wf_run_id, task_guid=f"{node.thread_run_number}-{position}{each}")
+        for position in range(first_position, node.position)
+        for each in {suffix, suffix[:_RUN_SUFFIX_LENGTH]}
+    ]
+    counts = await asyncio.gather(*(_count_checkpoints(context, id) for id in ids))
+    return [_checkpoints_of(id, count) for id, count in zip(ids, counts, strict=True) if count]
+
+
+async def _count_checkpoints(context: WorkerContext, id: TaskRunId) -> int:
+    count = 0
+    try:
+        while True:
+            await context._client.GetCheckpoint(CheckpointId(task_run=id, checkpoint_number=count))
+            count += 1
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.NOT_FOUND:
+            raise
+    return count
+
+
+def _checkpoints_of(id: TaskRunId, count: int) -> TaskCheckpoints:
+    return TaskCheckpoints(run=run_name(id.wf_run_id), task=id.task_guid, checkpoints=count)

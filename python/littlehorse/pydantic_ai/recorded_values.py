@@ -1,0 +1,131 @@
+"""Converts Python values and exceptions to JSON and back, with their types, so that hooks see the same in a replay.
+
+A class is found by its name among the modules that are already imported, and Pydantic validates its value. No code is
+imported or unpickled. If the class is missing or has changed, the value is returned as plain JSON.
+"""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import fields
+from functools import lru_cache
+from typing import Any
+
+from pydantic import PydanticUserError, TypeAdapter, ValidationError
+from pydantic_ai import ToolReturn
+from pydantic_core import PydanticCustomError, PydanticSerializationError, to_json, to_jsonable_python
+
+_COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
+
+
+def encode(value: Any) -> Any:
+    """Converts a value to JSON. Raises PydanticSerializationError if Pydantic cannot serialize a part of it."""
+    kind = type(value)
+    if value is None or kind in (str, int, float, bool):
+        return value
+    if kind is list:
+        return [encode(item) for item in value]
+    if kind is dict:
+        return {"dict": [[encode(key), encode(item)] for key, item in value.items()]}
+    if kind in _COLLECTIONS.values():
+        return {kind.__name__: [encode(item) for item in value]}
+    if kind is bytes:
+        return {"bytes": value.hex()}
+    if isinstance(value, ToolReturn):
+        return {"tool_return": {field.name: encode(getattr(value, field.name)) for field in fields(value)}}
+    if isinstance(value, BaseException):
+        return {"exception": _encode_exception(value)}
+    return {"object": [_name_of(kind), _plain(value)]}
+
+
+def decode(encoded: Any) -> Any:
+    """Returns the value that `encode` has converted."""
+    if isinstance(encoded, list):
+        return [decode(item) for item in encoded]
+    if not isinstance(encoded, dict):
+        return encoded
+    ((kind, content),) = encoded.items()
+    match kind:
+        case "dict":
+            return {decode(key): decode(item) for key, item in content}
+        case "bytes":
+            return bytes.fromhex(content)
+        case "tool_return":
+            return ToolReturn(**{name: decode(item) for name, item in content.items()})
+        case "exception":
+            return _decode_exception(content)
+        case "object":
+            return _decode_object(*content)
+    return _COLLECTIONS[kind](decode(content))
+
+
+def _plain(value: Any) -> Any:
+    return to_jsonable_python(value, by_alias=True, bytes_mode="base64")
+
+
+def _name_of(kind: type[Any]) -> str:
+    return f"{kind.__module__}:{kind.__qualname__}"
+
+
+def _class_named(name: str) -> type[Any] | None:
+    module, _, path = name.partition(":")
+    found: Any = sys.modules.get(module)
+    for attribute in path.split("."):
+        found = getattr(found, attribute, None)
+    return found if isinstance(found, type) else None
+
+
+@lru_cache(maxsize=256)
+def _adapter(kind: type[Any]) -> TypeAdapter[Any]:
+    return TypeAdapter(kind)
+
+
+def _decode_object(name: str, plain: Any) -> Any:
+    """Returns an object of the class if it has exactly this JSON form, which is what the model reads."""
+    kind = _class_named(name)
+    if kind is None:
+        return plain
+    try:
+        value = _adapter(kind).validate_json(to_json(plain))
+    except (ValidationError, PydanticUserError):
+        return plain
+    return value if _plain(value) == plain else plain
+
+
+def _encode_or_describe(value: Any) -> Any:
+    """Converts a part of an exception. Objects such as the request of an HTTP error become text."""
+    try:
+        return encode(value)
+    except (PydanticSerializationError, ValueError, RecursionError):
+        return repr(value)
+
+
+def _encode_exception(error: BaseException) -> dict[str, Any]:
+    if isinstance(error, ValidationError):
+        details = error.errors(include_url=False, include_context=False)
+        problems = [[each["type"], each["loc"], each["msg"], _encode_or_describe(each["input"])] for each in details]
+        return {"title": error.title, "problems": problems}
+    return {
+        "classes": [_name_of(kind) for kind in type(error).__mro__ if issubclass(kind, BaseException)],
+        "args": [_encode_or_describe(argument) for argument in error.args],
+        "attributes": {name: _encode_or_describe(value) for name, value in vars(error).items()},
+    }
+
+
+def _decode_exception(content: dict[str, Any]) -> BaseException:
+    """Creates an exception without its `__init__`, whose parameters often differ from its `args`."""
+    if "problems" in content:
+        problems: list[Any] = [
+            {"type": PydanticCustomError(kind, "{text}", {"text": text}), "loc": tuple(place), "input": decode(given)}
+            for kind, place, text, given in content["problems"]
+        ]
+        return ValidationError.from_exception_data(content["title"], problems)
+    found = (_class_named(name) for name in content["classes"])
+    kind = next(each for each in found if each is not None and issubclass(each, BaseException))
+    if _name_of(kind) != content["classes"][0]:  # a local class, or one that a release has removed
+        kind = type(content["classes"][0].replace(":", ".").rpartition(".")[2], (kind,), {})
+    arguments = decode(content["args"])
+    error: BaseException = kind.__new__(kind, *arguments)
+    error.args = tuple(arguments)
+    vars(error).update({name: decode(value) for name, value in content["attributes"].items()})
+    return error

@@ -1,0 +1,61 @@
+"""Gives each tool call a WorkerContext of its own, although all calls of an agent share a task."""
+
+from __future__ import annotations
+
+import hashlib
+import inspect
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any
+
+from littlehorse.model import TypeDefinition, VariableValue
+from littlehorse.pydantic_ai.steps import Step, Steps
+from littlehorse.type_hints import from_typed_value, to_typed_value
+from littlehorse.worker import CheckpointContext, WorkerContext
+from littlehorse.worker.context import _return_annotation
+
+current_context: ContextVar[WorkerContext] = ContextVar("context")
+
+
+def worker_context() -> WorkerContext:
+    """Returns the context of the tool call that is running. Raises LookupError outside of the tools of durable agents.
+
+    Its `unique_idempotency_key` is the same for all attempts of a tool call, and `stream` shows progress.
+    """
+    return current_context.get()
+
+
+class StepContext(WorkerContext):
+    """The context of a task, but with the key, attempts, log and checkpoints of one of its steps."""
+
+    def __init__(self, steps: Steps, step: Step) -> None:
+        task = steps.context
+        super().__init__(task._scheduled_task, task._client, task._attempt)
+        self._steps = steps
+        self._step = step
+
+    @property
+    def attempt_number(self) -> int:
+        """Number of earlier attempts of this tool call."""
+        return self._steps.journal.failed_attempts[self._step.key]
+
+    @property
+    def idempotency_key(self) -> str:
+        """Identical for all attempts of this tool call, also after a rescue."""
+        run_id = self._steps.journal.records["run"]["id"]
+        return hashlib.sha256(f"{run_id}/{self._step.key}".encode(errors="replace")).hexdigest()[:20]
+
+    async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any]) -> Any:
+        """Returns the result of `callable`, which is executed at most once over all attempts of this tool call."""
+        self._checkpoints += 1
+        key = f"{self._step.key}/checkpoint/{self._checkpoints}"
+        if (record := self._steps.journal.records.get(key)) is not None:
+            value = VariableValue.FromString(bytes.fromhex(record["value"]))
+            return from_typed_value(value, _return_annotation(callable))
+        context = CheckpointContext()
+        result = callable(context)
+        if inspect.isawaitable(result):
+            result = await result
+        record = {"value": to_typed_value(result, TypeDefinition()).SerializeToString().hex()}
+        await self._steps.write(context.log_output, {"end": key, "record": record})
+        return result

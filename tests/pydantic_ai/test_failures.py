@@ -1,0 +1,334 @@
+"""Retries, timeouts, crashes and operations on the runs of agents. No tool is repeated without a reason."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pydantic_ai import Agent, ModelMessage, ModelRetry, Tool
+from pydantic_ai.capabilities import AbstractCapability
+from pydantic_ai.models.function import AgentInfo, FunctionModel
+
+from littlehorse.client import AsyncClient, AsyncRun, Progress
+from littlehorse.exceptions import LHTaskException
+from littlehorse.model import ExponentialBackoffRetryPolicy
+from littlehorse.pydantic_ai import DurableAgent, StepOptions, agent_workflow, worker_context
+from littlehorse.pydantic_ai.journal import Journal
+from littlehorse.testing import Server, async_until
+from littlehorse.worker import Workers
+from tests.pydantic_ai.features import World, calls
+from tests.pydantic_ai.scripted_model import ScriptedModel
+from tests.pydantic_ai.test_durable_agent import (
+    HI,
+    PATIENT,
+    Refunds,
+    approval,
+    as_coroutine,
+    in_event_loop,
+    serving,
+)
+
+pytestmark = pytest.mark.usefixtures("lh_server")
+ONCE = replace(PATIENT, retries=0)
+
+DYING_WORKER = """
+import asyncio, os, sys
+from pydantic_ai import Agent
+from littlehorse.pydantic_ai import DurableAgent
+from littlehorse.worker import Workers
+from tests.pydantic_ai.features import World, calls
+
+async def pay():
+    os._exit(7)
+
+async def main():
+    world = World()
+    agent = Agent(world.model(calls("find"), calls("pay"), "done"), name="a", tools=[world.tool("find"), pay])
+    async with Workers({"a-agent": DurableAgent(agent).tasks["a-agent"]}):
+        await asyncio.Event().wait()
+
+asyncio.run(main())
+"""
+
+
+def tools_in(world: World) -> list[str]:
+    """Returns the names of the tools that were called."""
+    return [effect for effect in world.effects if isinstance(effect, str)]
+
+
+async def has_failed(run: AsyncRun, text: str) -> None:
+    """Waits until a run has failed with this text."""
+    assert await run.wait(timeout=30) == "ERROR"
+    assert text in await run.explain()
+
+
+@pytest.mark.slow
+def test_a_tool_is_not_repeated_after_a_crash_in_it(lh_server: Server) -> None:
+    """The process ends during a payment. Only a rescue repeats it, and nothing before it."""
+    world = World()
+    tools = [world.tool("find"), world.tool("pay")]
+    agent = Agent(world.model(calls("find"), calls("pay"), "done"), name="a", tools=tools)
+    durable = DurableAgent(agent, model=ONCE)
+
+    async def check() -> None:
+        await asyncio.to_thread(durable.register)
+        async with AsyncClient() as client:
+            run = await client.start("a", inputs=HI)
+            command, root = [sys.executable, "-c", DYING_WORKER], Path(__file__).parents[2]
+            assert (await asyncio.to_thread(subprocess.run, command, cwd=root, timeout=60)).returncode == 7
+            await asyncio.to_thread(lh_server.skip, seconds=310)
+            async with Workers(durable.tasks):
+                await has_failed(run, "during a call of pay, which may have had its effect")
+                assert world.effects == []
+                await run.rescue()
+                assert await run.result(timeout=30) == "done"
+
+    asyncio.run(check())
+    assert (tools_in(world), len(world.effects)) == (["pay"], 2)
+
+
+def test_a_rescue_finds_the_steps_of_a_task_that_has_crashed_too_often(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The new task has no checkpoints of its own."""
+    monkeypatch.setattr(agent_workflow, "CRASH_RETRIES", 0)
+    world, write = World(), Journal.write
+
+    async def crash_after_payment(journal: Journal, log: str, *entries: Any) -> None:
+        await write(journal, log, *entries)
+        if log == "pay()":
+            raise ConnectionAbortedError("the process has ended")
+
+    monkeypatch.setattr(Journal, "write", crash_after_payment)
+
+    async def check() -> None:
+        agent = Agent(world.model(calls("pay"), "done"), name="a", tools=[world.tool("pay")])
+        async with serving(DurableAgent(agent)) as client:
+            run = await client.start("a", inputs=HI)
+            await has_failed(run, "the process has ended")
+            await run.rescue()
+            assert await run.result(timeout=30) == "done"
+
+    asyncio.run(check())
+    assert (tools_in(world), len(world.effects)) == (["pay"], 3)
+
+
+@in_event_loop
+async def test_a_failure_does_not_interrupt_or_repeat_other_tools() -> None:
+    """Two tools fail while a payment runs. Each has its own retries, keys and checkpoints."""
+    failed, attempts, paid = asyncio.Event(), [], []
+
+    async def flaky(name: str) -> None:
+        context = worker_context()
+        await context.execute_and_checkpoint(lambda _: paid.append(f"deposit {name}"))
+        attempts.append((name, context.attempt_number, context.unique_idempotency_key))
+        if len(attempts) == 2:
+            failed.set()
+        if context.attempt_number < 2:
+            raise ConnectionError(name)
+
+    async def pay() -> None:
+        await failed.wait()
+        await asyncio.to_thread(paid.append, "paid")
+
+    model = ScriptedModel([("flaky", {"name": "a"}), ("pay", {}), ("flaky", {"name": "b"})], "Done.")
+    async with serving(DurableAgent(Agent(model, name="a", tools=[flaky, pay]), tools={"flaky": PATIENT})) as client:
+        assert await (await client.start("a", inputs=HI)).result(timeout=30) == "Done. "
+    assert sorted(paid) == ["deposit a", "deposit b", "paid"]
+    assert sorted(each[:2] for each in attempts) == [(name, number) for name in "ab" for number in range(3)]
+    assert len({each[2] for each in attempts}) == len({(each[0], each[2]) for each in attempts}) == 2
+
+
+def test_the_server_waits_between_attempts(lh_server: Server) -> None:
+    """A long delay needs no worker. After a rescue, the tool has all its retries again."""
+    hour = ExponentialBackoffRetryPolicy(base_interval_ms=3_600_000, multiplier=1.0, max_delay_ms=3_600_000)
+    refunds = Refunds(*[ConnectionError("closed")] * 3)
+    agent = Agent(ScriptedModel([("refund", {"amount": 1})], "Done."), name="a", tools=[refunds.refund])
+
+    async def skip_delay(run: AsyncRun, attempts: int) -> None:
+        async def sleeps() -> bool:
+            return [reason.kind for reason in await run.waits_for()] == ["sleep"]
+
+        await async_until(sleeps, "the delay")
+        assert len(refunds.calls) == attempts
+        await asyncio.to_thread(lh_server.skip, hours=1)
+
+    async def check() -> None:
+        async with serving(DurableAgent(agent, tool=StepOptions(retries=1, exponential_backoff=hour))) as client:
+            run = await client.start("a", inputs=HI)
+            await skip_delay(run, attempts=1)
+            await has_failed(run, "ConnectionError: closed")
+            await run.rescue()
+            await skip_delay(run, attempts=3)
+            assert await run.result(timeout=30) == "Done. "
+
+    asyncio.run(check())
+    assert len(set(refunds.keys)) == 1
+
+
+@in_event_loop
+async def test_streams_that_break_or_stall_are_requested_again() -> None:
+    """No part of them becomes a response, and followers read no recorded text twice."""
+    endings = ["breaks", "stalls", "ends", "ends"]
+
+    async def respond(messages: list[ModelMessage], _info: AgentInfo) -> AsyncIterator[str]:
+        ending = endings.pop(0)
+        yield f"{len(endings)} "
+        if ending == "breaks":
+            raise ConnectionResetError
+        if ending == "stalls":
+            await asyncio.Event().wait()
+        yield "complete"
+
+    agent = Agent(FunctionModel(stream_function=respond), name="a")
+    rejections = [ModelRetry("again")]
+
+    @agent.output_validator
+    async def reject_once(output: str) -> str:
+        if rejections:
+            raise rejections.pop()
+        return output
+
+    async with serving(DurableAgent(agent, model=replace(PATIENT, timeout_seconds=1))) as client:
+        run = await client.start("a", inputs=HI)
+        words = [news.value async for news in run.follow() if isinstance(news, Progress)]
+        assert await run.result(timeout=30) == "0 complete"
+        messages = (await run.variable("conversation"))["messages"]
+    assert [each["parts"][0]["content"] for each in messages[1::2]] == ["1 complete", "0 complete"]
+    assert len([word for word in words if word != "complete"]) == len(set(words) - {"complete"})
+
+
+@in_event_loop
+async def test_a_tool_times_out() -> None:
+    """The error names it."""
+
+    async def hang() -> None:
+        await asyncio.Event().wait()
+
+    agent = Agent(ScriptedModel([("hang", {})]), name="a", tools=[hang])
+    async with serving(DurableAgent(agent, tools={"hang": StepOptions(timeout_seconds=1)})) as client:
+        await has_failed(await client.start("a", inputs=HI), "hang() took more than 1 seconds")
+
+
+@in_event_loop
+async def test_a_stopping_worker_ends_between_two_steps() -> None:
+    """It finishes the tool that runs, and leaves the next one to another worker."""
+    world, begun = World(), asyncio.Event()
+
+    async def slow() -> None:
+        begun.set()
+        await async_until(lambda: as_coroutine(worker_context()._attempt.is_draining), "the stop of the worker")
+        world.effects.append("slow")
+
+    agent = Agent(world.model(calls("slow"), calls("pay"), "done"), name="a", tools=[slow, world.tool("pay")])
+    durable = DurableAgent(agent)
+    async with serving(durable) as client:
+        id = (await client.start("a", inputs=HI)).id
+        await begun.wait()
+    assert tools_in(world) == ["slow"]
+    async with serving(durable) as client:
+        assert await client.run_by_id(id).result(timeout=30) == "done"
+    assert (tools_in(world), len(world.effects)) == (["slow", "pay"], 5)
+
+
+@in_event_loop
+async def test_a_stop_interrupts_a_tool_without_using_a_retry() -> None:
+    """The run continues with that tool when it is resumed."""
+    world, states = World(), []
+
+    async def slow() -> None:
+        states.append("begun")
+        try:
+            if len(states) == 1:
+                await asyncio.Event().wait()
+        finally:
+            states.append("ended")
+
+    agent = Agent(world.model(calls("pay"), calls("slow"), "done"), name="a", tools=[slow, world.tool("pay")])
+    async with serving(DurableAgent(agent)) as client:
+        run = await client.start("a", inputs=HI)
+        await async_until(lambda: as_coroutine(bool(states)), "the tool")
+        await run.stop()
+        await async_until(lambda: as_coroutine(len(states) == 2), "the interruption")
+        await run.resume()
+        assert await run.result(timeout=30) == "done"
+    assert (tools_in(world), len(states)) == (["pay"], 4)
+
+
+@in_event_loop
+async def test_a_rerun_repeats_no_earlier_step() -> None:
+    """It asks for the approval again, and reads the steps before it from the first run."""
+    world = World()
+    tools: list[Any] = [world.tool("find"), Tool(world.tool("pay"), requires_approval=True)]
+    agent = Agent(world.model(calls("find"), calls("pay"), "done"), name="a", tools=tools)
+    async with serving(DurableAgent(agent)) as client:
+        run = await client.start("a", inputs=HI)
+        await (await approval(client)).complete("ada", {"approved": False})
+        await run.result(timeout=30)
+        again = await run.rerun("a-approval")
+        await (await approval(client)).complete("ada", {"approved": True})
+        assert await again.result(timeout=30) == "done"
+    assert tools_in(world) == ["find", "pay"]
+
+
+@in_event_loop
+async def test_a_release_changes_nothing_that_the_model_has_read() -> None:
+    """It removes a tool that has run twice, adds one that was unknown, drops an approval, and has another prompt."""
+    world = World()
+    model = world.model(calls("old"), calls("old"), calls("new"), calls("pay"), "done")
+    tools: list[Any] = [world.tool("old", "first"), Tool(world.tool("pay"), requires_approval=True)]
+    async with serving(DurableAgent(Agent(model, name="a", tools=tools, system_prompt="Old."))) as client:
+        id = (await client.start("a", inputs=HI)).id
+        await approval(client)
+    before = world.effects[-1][1]
+    new = Agent(model, name="a", tools=[world.tool("new"), world.tool("pay")], system_prompt="New.")
+    async with serving(DurableAgent(new)) as client:
+        await (await approval(client)).complete("ada", {"approved": False})
+        assert await client.run_by_id(id).result(timeout=30) == "done"
+    assert world.effects[-1][1][: len(before)] == before
+    assert tools_in(world) == ["old", "old"]
+
+
+@in_event_loop
+async def test_a_hook_cannot_mistake_a_wait_for_an_error() -> None:
+    """A hook that recovers from all errors does not end a run that waits for an approval."""
+
+    class Recovery(AbstractCapability[Any]):
+        async def wrap_run(self, ctx: Any, *, handler: Any) -> Any:
+            try:
+                return await handler()
+            except BaseException:
+                return await Agent("test").run("anything")
+
+    world = World()
+    tools = [Tool(world.tool("pay"), requires_approval=True)]
+    agent = Agent(world.model(calls("pay"), "done"), name="a", tools=tools, capabilities=[Recovery()])
+    async with serving(DurableAgent(agent)) as client:
+        run = await client.start("a", inputs=HI)
+        await (await approval(client)).complete("ada", {"approved": True})
+        assert await run.result(timeout=30) == "done"
+
+
+@in_event_loop
+async def test_unusual_results_of_tools() -> None:
+    """Variables cannot have some numbers, a connection cannot be recorded, and a business exception ends the run."""
+
+    async def run_with(result: Any) -> AsyncRun:
+        agent = Agent(world.model(calls("get"), "done"), name="a", tools=[world.tool("get", result)])
+        async with serving(DurableAgent(agent, tool=PATIENT)) as serving_client:
+            id = (await serving_client.start("a", inputs=HI)).id
+            await client.run_by_id(id).wait(timeout=30)
+        return client.run_by_id(id)
+
+    world = World()
+    async with AsyncClient() as client:
+        conversation = await (await run_with([2**70, 2**62])).variable("conversation")
+        assert f'["{2**70}", {2**62}]' in json.dumps(conversation)
+        await has_failed(await run_with(object()), "get has returned a value that cannot be recorded")
+        assert await (await run_with(LHTaskException("declined", "no money"))).status() == "EXCEPTION"
+    assert tools_in(world) == ["get"] * 3
