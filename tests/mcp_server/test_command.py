@@ -20,6 +20,8 @@ from littlehorse.cli.main import main
 COMMAND = ["-m", "littlehorse.cli.main", "mcp"]
 TOKEN = "a-token-of-this-test"
 PING = {"jsonrpc": "2.0", "id": 1, "method": "ping"}
+CLIENT = {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "test", "version": "1"}}
+HELLO = PING | {"method": "initialize", "params": CLIENT}
 HEADERS = {"Accept": "application/json, text/event-stream"}
 
 
@@ -52,8 +54,8 @@ def test_an_assistant_starts_the_command(mode: str) -> None:
 
 @pytest.mark.usefixtures("workflows")
 def test_an_assistant_connects_over_http() -> None:
-    """Programs and pages of this machine may send requests, other web sites may not."""
-    with serving("--origin", "https://chat.example.com") as line:
+    """Without a token, programs and pages of this machine may send requests, other web sites may not."""
+    with serving("--no-token", "--origin", "https://chat.example.com") as line:
         url = line.rpartition(" ")[2]
         assert url.startswith("http://127.0.0.1:")
         assert asyncio.run(start_echo(url)) == asyncio.run(start_echo(url, "legacy")) == {"paid": True}
@@ -77,14 +79,29 @@ def test_requests_need_the_token(lh_server: object, tmp_path: Path) -> None:
         assert httpx.post(url, json=PING, headers=HEADERS).status_code == 401
         wrong = HEADERS | {"Authorization": "Bearer another"}
         assert httpx.post(url, json=PING, headers=wrong).status_code == 401
-        right = HEADERS | {"Authorization": f"Bearer {TOKEN}"}
-        assert httpx.post(url, json=PING, headers=right).status_code != 401
+        assert httpx.post(url, json=PING, headers=HEADERS | {"Authorization": f"Basic {TOKEN}"}).status_code == 401
+        for scheme in ("Bearer", "bearer", "BEARER "):
+            right = HEADERS | {"Authorization": f"{scheme} {TOKEN}"}
+            assert httpx.post(url, json=HELLO, headers=right).status_code == 200
+
+
+def test_a_local_address_needs_a_token_and_works_behind_a_proxy(lh_server: object) -> None:
+    """A proxy passes on the Host of its client, or replaces it. Other web sites are still refused."""
+    with serving(lines=2) as text:
+        url, token = (line.rpartition(" ")[2] for line in text.splitlines())
+        for host in ({}, {"Host": "mcp.example.com"}):
+            assert httpx.post(url, json=HELLO, headers=HEADERS | host).status_code == 401
+            right = HEADERS | host | {"Authorization": f"Bearer {token}"}
+            assert httpx.post(url, json=HELLO, headers=right).status_code == 200
+            assert httpx.post(f"{url}/", json=HELLO, headers=right).status_code == 200
+            assert httpx.post(url, json=HELLO, headers=right | {"Origin": "https://a.example"}).status_code == 403
 
 
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
         ("--origin https://a.example", "need --http"),
+        ("--http --no-token --token-file a", "not allowed with"),
         ("--http 8090", "is not HOST:PORT"),
         ("--http --origin a.example", "is not the address of a web site"),
         ("--http --token-file /dev/null", "16 or more characters"),

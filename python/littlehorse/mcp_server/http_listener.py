@@ -30,7 +30,7 @@ LOCAL_ORIGINS = rf"http://({'|'.join(map(re.escape, LOCAL_HOSTS))}):\d+"
 
 @dataclass(frozen=True, slots=True)
 class HttpOptions:
-    """Where to listen, and which requests to accept. `token` is empty if all local programs may send requests.
+    """Where to listen, and which requests to accept. `token` is empty if requests need none.
 
     `origins` are the web sites that may send requests, besides those on this machine.
     """
@@ -57,6 +57,7 @@ class HttpListener:
         app: ASGIApp = self._server.streamable_http_app(
             streamable_http_path=PATH, transport_security=_header_checks(self._options)
         )
+        app = _ignoring_final_slash(app)
         if self._options.token:
             app = TokenCheck(app, self._options.token)
         # Outside the token check: browsers ask for permission without a token.
@@ -77,13 +78,14 @@ class TokenCheck:
 
     def __init__(self, app: ASGIApp, token: str) -> None:
         self._app = app
-        self._expected = f"Bearer {token}".encode()
+        self._token = token.encode()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handles a request."""
         if scope["type"] == "http":
-            given = Headers(scope=scope).get("authorization", "").encode("latin-1")
-            if not hmac.compare_digest(given, self._expected):
+            scheme, _, given = Headers(scope=scope).get("authorization", "").partition(" ")
+            # The scheme has any case, and any number of spaces follow it (RFC 9110, section 11.4).
+            if scheme.lower() != "bearer" or not hmac.compare_digest(given.lstrip(" ").encode("latin-1"), self._token):
                 text = "Send the access token of lh mcp in the header Authorization: Bearer TOKEN"
                 rejection = PlainTextResponse(text, 401, {"WWW-Authenticate": "Bearer"})
                 await rejection(scope, receive, send)
@@ -91,15 +93,24 @@ class TokenCheck:
         await self._app(scope, receive, send)
 
 
+def _ignoring_final_slash(app: ASGIApp) -> ASGIApp:
+    """Serves `/mcp/` like `/mcp`. Behind a proxy, a redirect would lead to an address without TLS, or a local one."""
+
+    async def serve(scope: Scope, receive: Receive, send: Send) -> None:
+        await app({**scope, "path": PATH} if scope.get("path") == f"{PATH}/" else scope, receive, send)
+
+    return serve
+
+
 def _header_checks(options: HttpOptions) -> TransportSecuritySettings:
     """Returns the checks of Host and Origin.
 
-    Other machines may know this one by any name, so Host is checked only if no other machine can connect. A web site
-    that resolves its own name to this machine still sends its own Origin.
+    Other machines and proxies may use any name for this one, so Host is checked only if nothing else protects a local
+    address. A web site that resolves its own name to this machine lacks the token, and still sends its own Origin.
     """
     sites = [urlsplit(origin).netloc for origin in options.origins]
     return TransportSecuritySettings(
         allowed_hosts=[*(f"{host}:*" for host in LOCAL_HOSTS), *LOCAL_HOSTS, *sites],
         allowed_origins=[*(f"http://{host}:*" for host in LOCAL_HOSTS), *options.origins],
-        validate_host=is_loopback(options.address),
+        validate_host=not options.token and is_loopback(options.address),
     )

@@ -16,7 +16,9 @@ from littlehorse.client import ClientError
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.config import LHConfig
 from littlehorse.mcp_server.catalog import Catalog, Workflow
+from littlehorse.mcp_server.names import tool_name
 from littlehorse.mcp_server.run_state import WAIT_SECONDS
+from littlehorse.mcp_server.tool_changes import ToolChanges
 from littlehorse.mcp_server.tools import State, Tools, start_schema
 
 INSTRUCTIONS = """\
@@ -43,8 +45,11 @@ class WorkflowServer(MCPServer[Any]):
         version: str = "",
         wait_seconds: float = WAIT_SECONDS,
     ) -> None:
-        super().__init__("littlehorse", instructions=INSTRUCTIONS, version=version, log_level=None)
         self._catalog = Catalog(AsyncConnection(config), workflows)
+        self._changes = ToolChanges(self._catalog)
+        super().__init__(
+            "littlehorse", instructions=INSTRUCTIONS, version=version, log_level=None, subscriptions=self._changes
+        )
         self._tools = tools = Tools(config, self._catalog, wait_seconds)
         reading = ToolAnnotations(read_only_hint=True, open_world_hint=False)
         for read in (tools.wait_for_run, tools.explain_run, tools.search_runs, tools.search_user_tasks):
@@ -54,9 +59,11 @@ class WorkflowServer(MCPServer[Any]):
     async def list_tools(self) -> list[Tool]:
         """Returns the general tools and one for each workflow."""
         try:
-            workflows = await self._catalog.workflows()
+            versions = await self._catalog.versions(warns=True)
+            workflows = await self._catalog.workflows(versions)
         except ClientError as error:
             raise MCPError(code=INTERNAL_ERROR, message=error.message) from error
+        self._changes.on_listed(versions)
         return [*await super().list_tools(), *map(_tool_of, workflows)]
 
     async def call_tool(
@@ -66,8 +73,8 @@ class WorkflowServer(MCPServer[Any]):
         try:
             if "_" in name:
                 result = await super().call_tool(name, arguments, context)
-            elif self._catalog.offers(name):
-                result = _result(await self._tools.start(name, arguments))
+            elif (workflow := await self._catalog.of_tool(name)) is not None:
+                result = _result(await self._tools.start(workflow, arguments))
             else:
                 raise ToolError(f"Unknown tool: {name}")
         except UnexpectedToolError as error:
@@ -84,7 +91,7 @@ class WorkflowServer(MCPServer[Any]):
 def _tool_of(workflow: Workflow) -> Tool:
     id = workflow.wf_spec.id
     return Tool(
-        name=workflow.name,
+        name=tool_name(workflow.name),
         description=f"Start a run of the workflow {id.name} (version {id.major_version}.{id.revision}), wait up to 30 "
         "seconds for its end, and return its result or what it waits for.",
         input_schema=start_schema(workflow),

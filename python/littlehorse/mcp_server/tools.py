@@ -27,7 +27,7 @@ from littlehorse.client.forms import answers_for
 from littlehorse.client.keys import user_task_id_of
 from littlehorse.client.values import read, timestamp
 from littlehorse.config import LHConfig
-from littlehorse.mcp_server.catalog import Catalog, Workflow
+from littlehorse.mcp_server.catalog import KEY, Catalog, Workflow
 from littlehorse.mcp_server.run_state import describe, describe_user_task, field_type, summary, wait_for_end
 from littlehorse.mcp_server.schemas import Schema, from_json
 from littlehorse.model import CompleteUserTaskRunRequest, SearchWfRunRequest, VariableMatch, WfRunId
@@ -35,9 +35,6 @@ from littlehorse.run_ids import run_name
 
 RESULTS_MAX = 100
 """Maximum number of results of a search."""
-
-KEY = "run_key"
-"""The argument that makes a start safe to repeat. A workflow with an input of this name has no such argument."""
 
 RunId = Annotated[str, Field(description="id of the run", min_length=1)]
 Limit = Annotated[int, Field(description="maximum number of results", ge=1, le=RESULTS_MAX)]

@@ -20,7 +20,6 @@ from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.own_version import own_version
 from littlehorse.config import LHConfig
-from littlehorse.loopback import is_loopback
 
 DEFAULT_ADDRESS = "127.0.0.1:8090"
 TOKEN_LENGTH_MIN = 16
@@ -47,11 +46,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=_parse_address,
         help=f"serve HTTP until Ctrl-C (default address: {DEFAULT_ADDRESS})",
     )
-    parser.add_argument(
+    token = parser.add_mutually_exclusive_group()
+    token.add_argument(
         "--token-file",
         type=Path,
         metavar="FILE",
-        help="with --http: file with the token that requests must contain (default: a new one, if one is necessary)",
+        help="with --http: file with the token that requests must contain (default: a new one, which is printed)",
+    )
+    token.add_argument(
+        "--no-token",
+        action="store_true",
+        help="with --http: accept requests without a token; every program that can connect then has your rights",
     )
     parser.add_argument(
         "--origin",
@@ -68,8 +73,8 @@ def serve(connection: Connection, arguments: argparse.Namespace) -> NoReturn:
 
     Then ends the process, because a printed result would be an invalid message of the protocol.
     """
-    if arguments.http is None and (arguments.token_file or arguments.origin):
-        raise CliError("--token-file and --origin need --http.", exit_code=2)
+    if arguments.http is None and (arguments.token_file or arguments.no_token or arguments.origin):
+        raise CliError("--token-file, --no-token and --origin need --http.", exit_code=2)
     if find_spec("mcp") is None:
         raise CliError("lh mcp needs another package: pip install 'mcp>=2.4,<3'.")
     from littlehorse.mcp_server.server import WorkflowServer
@@ -86,7 +91,7 @@ def serve(connection: Connection, arguments: argparse.Namespace) -> NoReturn:
         sys.exit()
     from littlehorse.mcp_server.http_listener import HttpListener, HttpOptions
 
-    token = _token(connection, arguments)
+    token = _token(arguments)
     try:
         listener = HttpListener(server, HttpOptions(arguments.http, token, arguments.origin))
     except OSError as error:
@@ -106,11 +111,10 @@ async def _until_closed(serving: Coroutine[Any, Any, None], config: LHConfig) ->
         await config.aclose()
 
 
-def _token(connection: Connection, arguments: argparse.Namespace) -> str:
-    """Returns the token that requests must contain; empty if none is necessary.
+def _token(arguments: argparse.Namespace) -> str:
+    """Returns the token that requests must contain; empty with --no-token.
 
-    It is necessary if requests could otherwise use the certificate or login of this user, or if other machines can
-    connect.
+    A local address needs one, too: a proxy makes the requests of other machines look like local ones.
     """
     if arguments.token_file is not None:
         try:
@@ -120,9 +124,7 @@ def _token(connection: Connection, arguments: argparse.Namespace) -> str:
         if len(token) < TOKEN_LENGTH_MIN or not token.isprintable():
             raise CliError(f"{arguments.token_file} must contain one line with {TOKEN_LENGTH_MIN} or more characters.")
         return str(token)
-    settings = connection.settings
-    is_open = settings.client_cert is None and not settings.has_token and is_loopback(arguments.http)
-    return "" if is_open else secrets.token_urlsafe()
+    return "" if arguments.no_token else secrets.token_urlsafe()
 
 
 def _parse_address(text: str) -> str:
