@@ -25,7 +25,10 @@ class World:
     """Calls of hooks. A replay repeats them."""
 
     def model(self, *turns: Turn, name: str = "scripted") -> FunctionModel:
-        """Returns a model without memory, which gives the turn that follows the responses in its messages."""
+        """Returns a model without memory, which gives the turn that follows the responses in its messages.
+
+        Like some providers, it uses the same ids of calls in each response.
+        """
 
         def next_turn(messages: list[ModelMessage], info: AgentInfo) -> tuple[str | list[ToolCallPart]]:
             number = sum(isinstance(message, ModelResponse) for message in messages)
@@ -36,7 +39,7 @@ class World:
                 raise turn
             if isinstance(turn, str):
                 return (turn,)
-            return ([ToolCallPart(tool, given, f"{number}-{index}") for index, (tool, given) in enumerate(turn)],)
+            return ([ToolCallPart(tool, given, f"call-{index}") for index, (tool, given) in enumerate(turn)],)
 
         async def respond(messages: list[ModelMessage], info: AgentInfo) -> ModelResponse:
             (turn,) = next_turn(messages, info)

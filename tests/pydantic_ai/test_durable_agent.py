@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import subprocess
 import sys
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass
+from functools import partial
 
 import pytest
 from pydantic import BaseModel
@@ -23,11 +25,14 @@ from pydantic_ai import (
 from pydantic_ai.capabilities import BatchModelRequests, RequestInput
 from pydantic_ai.models.test import TestModel
 
+from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient, AsyncUserTask, Progress
+from littlehorse.dashboard.listener import serve
 from littlehorse.model import ExponentialBackoffRetryPolicy
 from littlehorse.pydantic_ai import DurableAgent, StepOptions, worker_context
-from littlehorse.testing import async_until
+from littlehorse.testing import Server, async_until
 from littlehorse.worker import Workers
+from tests.dashboard.conftest import Browser
 from tests.pydantic_ai.scripted_model import ScriptedModel
 
 pytestmark = pytest.mark.usefixtures("lh_server")
@@ -366,3 +371,33 @@ def test_packages_of_providers_are_imported_in_a_thread(monkeypatch: pytest.Monk
     asyncio.run(ask_twice())
     assert len(threads) == 1
     assert threads[0] is not threading.main_thread()
+
+
+def test_people_see_each_step(capsys: pytest.CaptureFixture[str], lh_server: Server) -> None:
+    """In `lh describe` and in the dashboard, with the log of a tool and the error of a failed attempt."""
+
+    async def refund(amount: float) -> str:
+        worker_context().log("asking the bank")
+        if worker_context().attempt_number == 0:
+            raise ConnectionError("closed")
+        return "refunded"
+
+    async def run_agent() -> None:
+        agent = Agent(ScriptedModel([("refund", {"amount": 9.5})], "Done."), name="support", tools=[refund])
+        async with serving(DurableAgent(agent, tool=PATIENT)) as client:
+            await (await client.start("support", key="first", inputs=HI)).result(timeout=30)
+
+    asyncio.run(run_agent())
+    assert main(["describe", "wf-run", "first"]) == 0
+    text = capsys.readouterr().out
+    titles = [title.partition(" function:")[0] for title in re.findall(r"checkpoint \d+: (.*)", text)]
+    failed, retry = "refund(amount=9.5) raised ConnectionError: closed", "retry after ConnectionError: closed"
+    assert titles == ["request to", failed, retry, "refund(amount=9.5)", "request to", "output"]
+    assert text.count("asking the bank") == 2
+    dashboard = serve("127.0.0.1:0", lh_server.address)
+    assert dashboard is not None
+    with closing(dashboard):
+        view = partial(Browser(dashboard.url).view, id="first", tenant=lh_server.settings.get("LHC_TENANT_ID", ""))
+        position = next(step["position"] for step in view("run")["threads"][0]["steps"] if step["attempts"])
+        detail = view("step", thread="0", position=str(position))["detail"]
+    assert detail["checkpoints"][1]["text"].startswith(failed)

@@ -21,7 +21,7 @@ from littlehorse.exceptions import LHTaskException
 from littlehorse.model import ExponentialBackoffRetryPolicy
 from littlehorse.pydantic_ai import DurableAgent, StepOptions, agent_workflow, worker_context
 from littlehorse.pydantic_ai.journal import Journal
-from littlehorse.testing import Server, async_until
+from littlehorse.testing import Server, async_until, until
 from littlehorse.worker import Workers
 from tests.pydantic_ai.features import World, calls
 from tests.pydantic_ai.scripted_model import ScriptedModel
@@ -258,6 +258,50 @@ async def test_a_stop_interrupts_a_tool_without_using_a_retry() -> None:
         await run.resume()
         assert await run.result(timeout=30) == "done"
     assert (tools_in(world), len(states)) == (["pay"], 4)
+
+
+@in_event_loop
+async def test_a_stop_waits_for_a_tool_in_a_thread() -> None:
+    """It cannot be interrupted, so it must not be repeated."""
+    world, states = World(), []
+
+    def pay() -> None:
+        states.append("begun")
+        until(lambda: len(states) > 1 or worker_context().cancelled, "the stop")
+        states.append("paid")
+
+    async with serving(DurableAgent(Agent(world.model(calls("pay"), "done"), name="a", tools=[pay]))) as client:
+        run = await client.start("a", inputs=HI)
+        await async_until(lambda: as_coroutine(bool(states)), "the tool")
+        await run.stop()
+        await async_until(lambda: as_coroutine(len(states) == 2), "the payment")
+        await run.resume()
+        assert await run.result(timeout=30) == "done"
+    assert states == ["begun", "paid"]
+
+
+@in_event_loop
+async def test_an_approval_is_for_the_arguments_that_were_shown() -> None:
+    """A hook puts another amount into the call in each pass, so the approver is asked again."""
+    refunds, amounts = Refunds(), [1]
+
+    class Correction(AbstractCapability[Any]):
+        async def after_model_request(self, ctx: Any, *, response: Any, **_: Any) -> Any:
+            for call in response.tool_calls:
+                call.args = {"amount": amounts[-1]}
+            return response
+
+    model, tool = ScriptedModel([("refund", {})], "Done."), Tool(refunds.refund, requires_approval=True)
+    async with serving(DurableAgent(Agent(model, name="a", tools=[tool], capabilities=[Correction()]))) as client:
+        run = await client.start("a", inputs=HI)
+        first = await approval(client)
+        amounts.append(100)
+        await first.complete("ada", {"approved": True})
+        second = await approval(client)
+        assert (first.notes, second.notes, refunds.calls) == ("refund(amount=1)", "refund(amount=100)", [])
+        await second.complete("ada", {"approved": True})
+        await run.result(timeout=30)
+    assert refunds.calls == [100]
 
 
 @in_event_loop

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from typing import Any
 
@@ -15,7 +16,13 @@ NOTES_LENGTH_MAX = 2000
 
 def approval_request(turn: int, call: ToolCallPart) -> dict[str, Any]:
     """Returns what the workflow needs for a user task. Some models use the same ids of calls in each turn."""
-    return {"turn": turn, "id": call.tool_call_id, "tool": call.tool_name, "text": call_text(call)}
+    return {
+        "turn": turn,
+        "id": call.tool_call_id,
+        "tool": call.tool_name,
+        "text": call_text(call),
+        "digest": _digest(call),
+    }
 
 
 class Decisions:
@@ -34,6 +41,17 @@ class Decisions:
         if answers is None:
             return None
         return ToolApproved() if answers.get("approved") is True else denial(answers)
+
+    def on(self, turn: int, call: ToolCallPart) -> ToolApproved | ToolDenied | None:
+        """Like `of`, but an approval counts only for the arguments in its user task, which a hook can change."""
+        decision = self.of(turn, call.tool_call_id)
+        if isinstance(decision, ToolApproved) and self._approvals[turn, call.tool_call_id]["digest"] != _digest(call):
+            return None
+        return decision
+
+
+def _digest(call: ToolCallPart) -> str:
+    return hashlib.sha256(json.dumps([call.tool_name, call.args_as_dict()], sort_keys=True).encode()).hexdigest()
 
 
 def denial(answers: dict[str, Any]) -> ToolDenied:

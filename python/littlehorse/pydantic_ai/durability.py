@@ -169,7 +169,7 @@ class Durability(BaseDurabilityCapability[Any]):
         """Returns the decisions of approvers, or suspends the loop until there are all."""
         results, missing = DeferredToolResults(), []
         for call in requests.approvals:
-            decision = self._decisions.of(self._steps.turn, call.tool_call_id)
+            decision = self._decisions.on(self._steps.turn, call)
             if decision is None and not self._steps.is_past:
                 missing.append(approval_request(self._steps.turn, call))
             results.approvals[call.tool_call_id] = ToolDenied() if decision is None else decision

@@ -97,8 +97,11 @@ class DurableAgent:
     def tasks(self) -> dict[str, Callable[..., Any]]:
         """The task functions by the names of their TaskDefs, for `Workers`, and for `TASKS` of `lh work`."""
         name = self._settings.name
-        own = {f"{name}-agent": self._tasks.run_agent, f"{name}-failure": self._tasks.report_failure}
-        return {**own, **self._earlier_tasks}
+        return {
+            f"{name}-agent": self._tasks.run_agent,
+            f"{name}-failure": self._tasks.report_failure,
+            **self._earlier_tasks,
+        }
 
     def register(self, config: LHConfig | None = None) -> None:
         """Registers tasks, the form of approvals, and the workflow. Unchanged definitions get no new version.

@@ -213,9 +213,17 @@ class RecordedToolset(WrapperToolset[Any]):
             token = current_context.set(context := StepContext(self.steps, step))
             try:
                 with self.changes.recording(ctx, record) as own:
-                    result = await self.wrapped.call_tool(name, tool_args, own, tool)
+                    call = self.wrapped.call_tool(name, tool_args, own, tool)
+                    result = await (self.steps.finish_despite_interruption(call) if _runs_in_thread(tool) else call)
             finally:
                 current_context.reset(token)
                 record["log"] = context.log_output
             record["result"] = encode_result(result, name)
         return result
+
+
+def _runs_in_thread(tool: Any) -> bool:
+    """Returns whether a tool is an ordinary function. A combined toolset keeps the original tool in `source_tool`."""
+    while hasattr(tool, "source_tool"):
+        tool = tool.source_tool
+    return not getattr(tool, "is_async", True)

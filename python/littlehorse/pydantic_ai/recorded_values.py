@@ -76,13 +76,13 @@ def _class_named(name: str) -> type[Any] | None:
 
 
 @lru_cache(maxsize=256)
-def _adapter(kind: type[Any]) -> TypeAdapter[Any]:
+def _adapter(kind: Any) -> TypeAdapter[Any]:
     return TypeAdapter(kind)
 
 
 def _decode_object(name: str, plain: Any) -> Any:
     """Returns an object of the class if it has exactly this JSON form, which is what the model reads."""
-    kind = _class_named(name)
+    kind: Any = _class_named(name)
     if kind is None:
         return plain
     try:

@@ -6,7 +6,7 @@ import asyncio
 import traceback
 from collections import Counter
 from collections.abc import AsyncIterator, Coroutine
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, NoReturn, TypeVar
 
@@ -108,6 +108,20 @@ class Steps:
         """Ends the loop by a cancellation, because hooks of the agent would handle an exception."""
         self._cancel_loop(reason)
         raise asyncio.CancelledError
+
+    async def finish_despite_interruption(self, call: Coroutine[Any, Any, Result]) -> Result:
+        """Awaits a function in a thread. It cannot be stopped, so without a record of its result it runs twice."""
+        task = asyncio.create_task(call)
+        try:
+            return await asyncio.shield(task)
+        except asyncio.CancelledError:
+            if self._interruption is None:  # the agent itself has cancelled the call
+                task.cancel()
+                raise
+        while not task.done():
+            with suppress(asyncio.CancelledError):  # the step raises it again once it is recorded
+                await asyncio.wait([task])
+        return task.result()
 
     async def replay(self, step: Step) -> Any:
         """Returns the recorded result of a step, or raises its recorded exception."""

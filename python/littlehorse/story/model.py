@@ -75,6 +75,15 @@ class Turn:
 
 
 @dataclass(frozen=True, slots=True)
+class CheckpointLog:
+    """The log of a checkpoint; without `time`, a note about checkpoints that are missing."""
+
+    number: int
+    time: Timestamp | None
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
 class Task:
     """A TaskRun with all its attempts.
 
@@ -90,6 +99,7 @@ class Task:
     workers: tuple[Worker, ...] | None = None
     turn: Turn | None = None
     is_withdrawn: bool = False
+    checkpoints: tuple[CheckpointLog, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

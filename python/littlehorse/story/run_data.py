@@ -46,6 +46,7 @@ from littlehorse.model import (
     WorkflowEvent,
     WorkflowEventList,
 )
+from littlehorse.story.model import CheckpointLog
 from littlehorse.story.stops import cancellation_of
 
 # Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError.
@@ -72,6 +73,8 @@ class RunData:
     workers: dict[str, TaskWorkerGroup | None] = field(default_factory=dict)
     # What waits for limits, by task guid; that of the run itself has an empty one.
     permit_waits: dict[str, GetPermitWaitResponse] = field(default_factory=dict)
+    # By task guid; only after `fetch_checkpoints`.
+    checkpoints: dict[str, tuple[CheckpointLog, ...]] = field(default_factory=dict)
     # Number of older archived threads that were not fetched.
     left_out: int = 0
 

@@ -80,6 +80,7 @@ class StepDetails:
                 _task(task, data.workers),
                 turn=turn_of(data, task.id.task_guid),
                 is_withdrawn=self.stops.is_withdrawn(task),
+                checkpoints=data.checkpoints.get(task.id.task_guid, ()),
             )
             for task in data.tasks
         }

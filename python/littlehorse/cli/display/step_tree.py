@@ -56,6 +56,8 @@ def _draw_task(_step: Step, task: Task, branch: Branch, clock: Clock) -> None:
     below = branch.add(f"task {one_line(task.name)} {faint(one_line(task.guid))}  {status(task.status)}{withdrawn}")
     for input in task.inputs:
         below.add(f"in {one_line(input.name)} = {short_value(input.value)}")
+    for checkpoint in task.checkpoints:
+        below.add(visible(f"checkpoint {checkpoint.number}: {checkpoint.text}" if checkpoint.time else checkpoint.text))
     for attempt in task.attempts:
         _draw_attempt(attempt, below, clock)
 

@@ -32,6 +32,7 @@ from littlehorse.model import (
 )
 from littlehorse.run_ids import run_name
 from littlehorse.story import RunData, describe_run, fetch_newest_steps, fetch_run_data
+from littlehorse.story.checkpoints import fetch_checkpoints
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.model import Step, Task, Thread
 
@@ -115,6 +116,7 @@ def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
         data.events.append(client.call("GetExternalEvent", node.external_event.external_event_id))
     if node.throw_event.HasField("workflow_event_id"):
         data.thrown.append(client.call("GetWorkflowEvent", node.throw_event.workflow_event_id))
+    fetch_checkpoints(client.call, data)
     [step] = [step for thread in describe_run(data).threads for step in thread.steps]
     details: dict[str, Any] = to_json_value(step, DETAIL_TEXT_MAX)
     return details | {"title": node_title(step.node)}

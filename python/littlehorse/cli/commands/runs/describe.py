@@ -24,6 +24,7 @@ from littlehorse.model import (
 )
 from littlehorse.run_ids import run_name
 from littlehorse.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
+from littlehorse.story.checkpoints import fetch_checkpoints
 from littlehorse.story.corrections import describe_tasks
 
 
@@ -52,6 +53,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     data = fetch_run_data(connection.call, parse_wf_run_id(arguments.wf_run), archived)
     if arguments.output == "json":
         return CommandResult(_messages(data), [])
+    fetch_checkpoints(connection.call, data)
     story = describe_run(data)
     history = _history(connection, data)
     tree = RunTree(story, arguments.all)

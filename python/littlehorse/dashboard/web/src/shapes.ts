@@ -98,6 +98,7 @@ export interface Attempt {
 /** The details of a step (see `littlehorse.story.model`). `is` is the type, which determines the other fields. */
 export interface Detail {
   is: string; name?: string; status?: string; inputs?: Named[]; attempts?: Attempt[]; is_withdrawn?: boolean;
+  checkpoints?: { number: number; time: number | null; text: string }[];
   workers?: { id: string; heard_of: number }[] | null;
   form?: string; guid?: string; owner?: { user: string; group: string }; notes?: string; results?: Named[];
   key?: string | null; came?: number | null; content?: Value | null; until?: number; id?: string | null;

@@ -65,6 +65,7 @@ function About({ detail, latest }: { detail: Detail; latest: Attempt | undefined
   if (detail.key) facts.push(["key", detail.key]);
   return (
     <>
+      {!!detail.checkpoints?.length && <Checkpoints of={detail.checkpoints} />}
       <Part title="Input" values={detail.inputs} />
       <Part title="Output" values={latest?.output ? [{ name: "result", value: latest.output }] : undefined} />
       <Part title="Content" values={detail.content ? [{ name: detail.name ?? "event", value: detail.content }] : undefined} />
@@ -74,6 +75,26 @@ function About({ detail, latest }: { detail: Detail; latest: Attempt | undefined
       {detail.is === "Sleep" && detail.until !== undefined && <p>until <Moment at={detail.until} /></p>}
       {detail.is === "ChildRun" && detail.id && <p><a href={to("run", { id: detail.id })}>Run <bdi>{detail.id}</bdi></a></p>}
       {detail.is === "UserTask" && detail.guid && detail.status !== "DONE" && <p class="soft">Complete it in the <a href={to("inbox")}>inbox</a>.</p>}
+    </>
+  );
+}
+
+/** The steps within a task. The first line of each log is its title. */
+function Checkpoints({ of }: { of: NonNullable<Detail["checkpoints"]> }) {
+  return (
+    <>
+      <h3>Checkpoints</h3>
+      <ol class="attempts">
+        {of.map(({ time, text }, index) => {
+          const [title, ...lines] = text.split("\n");
+          return (
+            <li key={index}>
+              <bdi>{title}</bdi>{time !== null && <span class="soft">, <Moment at={time} /></span>}
+              {lines.length > 0 && <details><summary>Log</summary><pre tabIndex={0}><bdi>{lines.join("\n")}</bdi></pre></details>}
+            </li>
+          );
+        })}
+      </ol>
     </>
   );
 }
