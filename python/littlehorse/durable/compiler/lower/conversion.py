@@ -1,0 +1,196 @@
+"""Converts values: constants to their stored form, stored values to other types, and to and from tasks."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from littlehorse.converter import UnsupportedAnnotation, codec_for
+from littlehorse.converter.json_values import json_text
+from littlehorse.converter.unions import WRAPPER, UnionCodec
+from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, variable
+from littlehorse.durable.compiler.lower import aliases
+from littlehorse.durable.compiler.lower.flow import Callee, Path
+from littlehorse.durable.compiler.lower.lowering import Lowering
+from littlehorse.durable.compiler.lower.scopes import Frame
+from littlehorse.durable.compiler.lower.steps import builtin, compute
+from littlehorse.durable.compiler.lower.value import NO_VALUE, NONE_VALUE, Share, Value
+from littlehorse.durable.values.annotations import type_of, type_of_value
+from littlehorse.durable.values.encoding import TAG, Unstorable
+from littlehorse.durable.values.types import (
+    ANY,
+    NONE,
+    SEQUENCES,
+    SETS,
+    STATIC,
+    Kind,
+    Type,
+    fits,
+    has_kind,
+    is_plain,
+    join,
+)
+
+
+def constant(code: Lowering, thing: Any, is_global: bool = False) -> Value:
+    """Returns the value of an object. It is STATIC if a run cannot store it."""
+    for find_type in (type_of_value, lambda thing: ANY):
+        try:
+            type = find_type(thing)
+            data = code.encoding.encode(thing, type)
+            if not isinstance(data, float):
+                json_text(data)
+        except (ValueError, RecursionError):
+            continue
+        if not inspect.isclass(thing):
+            shares = {Share(aliases.GLOBAL, type, True)} if is_global and aliases.mutable_parts(type) else ()
+            return Value(literal(data), type, frozenset(shares), not is_global, thing)
+    return Value(NULL, STATIC, static=thing)
+
+
+def storable(code: Lowering, value: Value) -> Value:
+    """Returns a value that a variable or a container can hold."""
+    if value.type.kind is not Kind.STATIC:
+        return value
+    if not callable(value.static):
+        what = (
+            "an integer of more than 64 bits"
+            if isinstance(value.static, int)
+            else f"this {type(value.static).__name__}"
+        )
+        raise code.refusal(f"a run cannot store {what}: use it in a task")
+    return function_value(code, value.static, None, [], {})
+
+
+def function_value(
+    code: Lowering, target: Any, frame: Frame | None, arguments: Sequence[Value], keywords: Mapping[str, Value]
+) -> Value:
+    """Returns a function with bound arguments as a value. Its tag is its text, which edits of other code preserve."""
+    key = (id(target) if frame is None and not inspect.ismethod(target) else target, frame, len(arguments), *keywords)
+    if key not in code.facts.tags:
+        is_lambda = isinstance(target, ast.Lambda)
+        tag = text = (
+            ast.unparse(target) if is_lambda else getattr(target, "name", getattr(target, "__name__", "function"))
+        )
+        while tag in code.facts.callees:
+            tag = f"{text} #{code.numbered(f'tag {text}') + 1}"
+        code.facts.tags[key] = tag
+        code.facts.callees[tag] = Callee(target, frame, tuple(keywords))
+    tag, bound = code.facts.tags[key], [storable(code, each) for each in (*arguments, *keywords.values())]
+    type = Type(Kind.FUNCTION, (Type(Kind.CASE, tuple(each.type for each in bound), tag),))
+    expr = call("list", literal(tag), *(each.expr for each in bound)) if bound else literal([tag])
+    return aliases.built(code.path.state, bound, expr, type)
+
+
+def convert(code: Lowering, value: Value, target: Type) -> Value:
+    """Returns the same value in the stored form of a type that includes it."""
+    if fits(value.type, target):
+        return value._replace(type=target)
+    if has_kind(value.type, Kind.ERROR, Kind.FUNCTION):
+        raise code.refusal("a function or an exception cannot share a variable or a container with other types")
+    if target.kind is Kind.ANY:
+        tagged = call("dict", literal(TAG), call("list", literal(code.encoding.describe(value.type)), value.expr))
+        expr = _unless_none(value.expr, tagged) if value.type.may_be_none else tagged
+    else:
+        expr = compute(code, builtin("operator.same"), [value], target).expr
+    return Value(expr, target, value.shares, value.is_new)
+
+
+def _unless_none(expr: Expr, otherwise: Expr) -> Expr:
+    return call("if", call("is_none", expr), NULL, otherwise)
+
+
+def merge(code: Lowering, outcomes: Sequence[tuple[Path, Value]], content: str = "value") -> Value:
+    """Continues where several places meet, and returns the value of the one from which a run comes."""
+    reached = [(path, value) for path, value in outcomes if path.edges]
+    code.path = Path()
+    if len(reached) <= 1 or all(value.type == NONE for _, value in reached):
+        code.join(*(path for path, _ in reached))
+        return NONE_VALUE if len(reached) > 1 else reached[0][1] if reached else NO_VALUE
+    values = [storable(code, value) for _, value in reached]
+    type = join(*(value.type for value in values))
+    name, ends = code.temporary(content, type), []
+    for (path, _), value in zip(reached, values, strict=True):
+        code.path = path
+        code.assign(name, convert(code, value, type).expr)
+        aliases.assign(code.path.state, name, value)
+        ends.append(code.take())
+    code.join(*ends)
+    return aliases.of_variable(name, variable(name), type)._replace(is_new=all(value.is_new for value in values))
+
+
+def guarded(code: Lowering, fast: Value, slow: Callable[[], Value]) -> Value:
+    """Returns `fast` where the server can evaluate it. Otherwise `slow` adds a step, which has Python's exception."""
+    declined = code.branch(call("ok", fast.expr))
+    evaluated = code.switch(declined)
+    computed = fast._replace(expr=slow().expr)
+    return merge(code, [(evaluated, fast._replace(expr=fast.expr._replace(may_fail=False))), (code.take(), computed)])
+
+
+def _is_accepted(source: Type, target: Type, at_boundary: bool) -> bool:
+    """Returns whether a value can be used unchanged where a type is declared, trusting the program as Python does."""
+    if fits(source, target) or (source.kind is Kind.JSON and (at_boundary or is_plain(target))):
+        return True
+    if source.kind is Kind.UNION:
+        return any(fits(member, target) for member in source.args)
+    if at_boundary and target.kind is Kind.JSON:
+        return not has_kind(source, Kind.ANY, Kind.ERROR, Kind.FUNCTION)
+    if at_boundary and target.kind is Kind.LIST and source.kind in (*SEQUENCES, *SETS):
+        return all(_is_accepted(each, target.args[0], True) for each in source.args)
+    if (source.kind, source.cls, len(source.args)) != (target.kind, target.cls, len(target.args)):
+        return False
+    return all(_is_accepted(*pair, at_boundary) for pair in zip(source.args, target.args, strict=True))
+
+
+def as_declared(code: Lowering, value: Value, target: Type, what: str, at_boundary: bool = False) -> Value:
+    """Returns a value for a field, a parameter or a result that has an annotation. `what` names it in a refusal."""
+    value = storable(code, value)
+    if _is_accepted(value.type, target, at_boundary):
+        return value._replace(type=target)
+    if not has_kind(value.type, Kind.ANY, Kind.JSON):
+        raise code.refusal(
+            f"{what} is declared as {target}, but gets {value.type}: convert the value, or change the annotation"
+        )
+    operation = "operator.json" if at_boundary and has_kind(target, Kind.JSON) and is_plain(target) else "operator.same"
+    return value._replace(expr=compute(code, builtin(operation), [value], target).expr, type=target)
+
+
+def declared_type(code: Lowering, annotation: Any, what: str) -> Type:
+    """Returns the type of an annotation. `what` names its place in a refusal."""
+    if annotation is inspect.Signature.empty:
+        raise code.refusal(f"{what} has no annotation: add one")
+    if isinstance(annotation, str):
+        raise code.refusal(f"{what} has the type {annotation}, which its module does not define at run time: import it")
+    try:
+        return type_of(annotation)
+    except (UnsupportedAnnotation, Unstorable) as error:
+        raise code.refusal(f"{what}: {error}") from error
+
+
+def _is_wrapped(annotation: Any) -> bool:
+    codec = codec_for(annotation)
+    return isinstance(codec, UnionCodec) and not codec.stands_alone
+
+
+def to_contract(code: Lowering, value: Value, annotation: Any, what: str) -> Expr:
+    """Returns a value as the input of a task or a run, or as a result. The server converts it to native containers."""
+    target = declared_type(code, annotation, what)
+    expr = as_declared(code, value, target, what, at_boundary=True).expr
+    if annotation is not None and _is_wrapped(annotation):
+        return _unless_none(expr, call("dict", literal(WRAPPER), expr))
+    if value.type.kind is Kind.BOOL and target.kind in (Kind.INT, Kind.FLOAT):
+        return _unless_none(expr, call("int", expr))
+    return call("json", expr) if target.args and value.type.present != target.present else expr
+
+
+def from_contract(code: Lowering, expr: Expr, annotation: Any, what: str) -> Value:
+    """Returns the value of an input, or of the output of a node."""
+    type = declared_type(code, annotation, what)
+    if type == NONE:
+        return NONE_VALUE
+    if _is_wrapped(annotation):
+        unwrapped = call("get", expr, literal(WRAPPER), expr)
+        expr = call("if", call("ok", unwrapped), unwrapped, expr)._replace(may_fail=False)
+    return Value(expr, type)

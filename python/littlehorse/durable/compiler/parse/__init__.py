@@ -1,0 +1,1 @@
+"""Reads functions: `source.py` finds their syntax trees, `names.py` their variables, `changes.py` what they change."""

@@ -1,0 +1,63 @@
+"""Finds the names that a function binds, by Python's rules of scope."""
+
+from __future__ import annotations
+
+import ast
+import functools
+from collections.abc import Iterator
+
+FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
+COMPREHENSIONS = (ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
+
+
+def own_nodes(node: ast.AST) -> Iterator[ast.AST]:
+    """Yields the nodes below this one, except the bodies of inner functions and the targets of comprehensions."""
+    pending = list(ast.iter_child_nodes(node))
+    while pending:
+        child = pending.pop()
+        yield child
+        if isinstance(child, ast.comprehension):
+            pending += [child.iter, *child.ifs]
+        elif not isinstance(child, FUNCTIONS):
+            pending.extend(ast.iter_child_nodes(child))
+
+
+@functools.lru_cache(maxsize=1024)
+def assigned_names(function: ast.AST) -> frozenset[str]:
+    """Returns the local names that the body of a function assigns or deletes."""
+    names: set[str | None] = set()
+    outer: set[str] = set()
+    for node in own_nodes(function):
+        match node:
+            case ast.Name(ctx=ast.Store() | ast.Del()):
+                names.add(node.id)
+            case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ExceptHandler() | ast.MatchAs() | ast.MatchStar():
+                names.add(node.name)
+            case ast.MatchMapping():
+                names.add(node.rest)
+            case ast.Nonlocal() | ast.Global():
+                outer.update(node.names)
+    return frozenset(name for name in names - outer if name)
+
+
+@functools.lru_cache(maxsize=1024)
+def rebound_names(function: ast.AST) -> frozenset[str]:
+    """Returns the names that a function or one of its inner functions may assign."""
+    inner = (name for node in ast.walk(function) if isinstance(node, ast.Nonlocal) for name in node.names)
+    return assigned_names(function).union(inner)
+
+
+def parameter_names(arguments: ast.arguments) -> list[str]:
+    """Returns the names of all parameters."""
+    every = (*arguments.posonlyargs, *arguments.args, arguments.vararg, *arguments.kwonlyargs, arguments.kwarg)
+    return [each.arg for each in every if each is not None]
+
+
+def names_in(node: ast.AST) -> frozenset[str]:
+    """Returns all names that occur in a node."""
+    return frozenset(each.id for each in ast.walk(node) if isinstance(each, ast.Name))
+
+
+def has_effects(node: ast.AST) -> bool:
+    """Returns whether evaluating an expression may change a variable."""
+    return any(isinstance(each, (ast.Call, ast.Await, ast.NamedExpr)) for each in ast.walk(node))

@@ -1,0 +1,136 @@
+"""Lists the operations of the standard library that built-in steps execute. Open runs refer to them by name."""
+
+from __future__ import annotations
+
+import base64
+import builtins
+import dataclasses
+import json
+import math
+import operator
+import random
+import re
+import statistics
+import string
+import time
+import uuid
+from collections.abc import Callable
+from datetime import date, datetime, timedelta, timezone
+from datetime import time as time_of_day
+from decimal import Decimal
+from typing import Any
+from zoneinfo import ZoneInfo
+
+from littlehorse.converter.json_values import to_json_value
+
+Function = Callable[..., Any]
+
+
+def _named(prefix: str, owner: Any, names: str) -> dict[str, Function]:
+    return {prefix + name: getattr(owner, name) for name in names.split()}
+
+
+PURE: dict[str, Function] = {
+    **_named("", builtins, "abs all any ascii bin bool bytes chr dict divmod float format frozenset hex int"),
+    **_named("", builtins, "isinstance len list max min oct ord pow repr round set sorted str sum tuple"),
+    **_named("math.", math, "ceil floor trunc comb factorial gcd isqrt lcm perm isclose isfinite isinf isnan"),
+    **_named("math.", math, "acos asin atan atan2 copysign cos degrees dist exp fabs fmod fsum hypot log log10"),
+    **_named("math.", math, "log2 pow prod radians sin sqrt tan"),
+    **_named("statistics.", statistics, "fmean mean median mode pstdev stdev"),
+    **_named("json.", json, "dumps loads"),
+    **_named("re.", re, "escape findall split sub"),
+    **_named("base64.", base64, "b64decode b64encode urlsafe_b64decode urlsafe_b64encode"),
+    **_named("uuid.", uuid, "UUID uuid5"),
+    **_named("datetime.", datetime, "combine fromisoformat strptime"),
+    **_named("date.", date, "fromisoformat fromordinal"),
+    **_named("time.", time_of_day, "fromisoformat"),
+    **_named("dict.", dict, "fromkeys"),
+    **_named("bytes.", bytes, "fromhex"),
+    **{cls.__name__: cls for cls in (Decimal, date, datetime, time_of_day, timedelta, timezone, ZoneInfo)},
+}
+"""Functions whose result depends only on their arguments."""
+
+IMPURE: dict[str, Function] = {
+    "print": print,
+    **_named("datetime.", datetime, "now utcnow today fromtimestamp"),
+    **_named("date.", date, "today fromtimestamp"),
+    **_named("time.", time, "time time_ns"),
+    **_named("uuid.", uuid, "uuid4"),
+    **_named("random.", random, "choice choices gauss randint random randrange sample shuffle uniform"),
+}
+"""Functions that are called in each run. The run records their results."""
+
+
+def _sort_by(items: list[Any], keys: list[Any], reverse: bool = False) -> list[Any]:
+    return [items[index] for index in sorted(range(len(items)), key=keys.__getitem__, reverse=reverse)]
+
+
+def _choose_by(choose: Function) -> Function:
+    def choose_by(items: list[Any], keys: list[Any], **default: Any) -> Any:
+        return items[choose(range(len(items)), key=keys.__getitem__)] if items else choose(items, **default)
+
+    return choose_by
+
+
+def _unpack(values: Any, before: int, after: int | None) -> list[Any]:
+    """Returns the values for the targets of an assignment. `after` is None if no target has a star."""
+    try:
+        items = list(values)
+    except TypeError:
+        raise TypeError(f"cannot unpack non-iterable {type(values).__name__} object") from None
+    if after is None and len(items) > before:
+        raise ValueError(f"too many values to unpack (expected {before})")
+    if len(items) < (least := before + (after or 0)):
+        expected = least if after is None else f"at least {least}"
+        raise ValueError(f"not enough values to unpack (expected {expected}, got {len(items)})")
+    return items
+
+
+def _set_slice(items: Any, start: Any, stop: Any, step: Any, *new: Any) -> None:
+    if new:
+        items[start:stop:step] = new[0]
+    else:
+        del items[start:stop:step]
+
+
+SYNTAX: dict[str, Function] = {
+    **_named("operator.", operator, "add sub mul truediv floordiv mod pow lshift rshift and_ or_ xor matmul"),
+    **_named("operator.", operator, "neg pos invert eq ne lt le gt ge contains getitem setitem delitem"),
+    **_named("operator.", operator, "index is_ iadd imul isub iand ior ixor"),
+    "operator.slice": lambda items, start, stop, step: items[start:stop:step],
+    "operator.setslice": _set_slice,
+    "operator.unpack": _unpack,
+    "operator.isinstance": lambda value, *classes: isinstance(value, classes),
+    "operator.class_name": lambda value: type(value).__name__,
+    "operator.asdict": dataclasses.asdict,
+    "operator.same": lambda value: value,
+    "operator.json": to_json_value,
+    "sorted.by": _sort_by,
+    "min.by": _choose_by(min),
+    "max.by": _choose_by(max),
+}
+"""Operations that the compiler uses for Python's syntax."""
+
+OPERATIONS = PURE | IMPURE | SYNTAX
+
+MODEL_METHODS = ("model_copy", "model_dump", "model_dump_json")
+"""The methods that a pydantic model inherits and a step may call."""
+
+
+def require_public(name: str, receiver: Any) -> None:
+    """Raises LookupError unless a step may use this attribute of a value, so that a WfSpec reaches no other code."""
+    is_private = name.startswith("__") or isinstance(receiver, type)
+    if not is_private and isinstance(receiver, str) and name in ("format", "format_map"):
+        is_private = _reads_private_attribute(receiver)
+    owner = next((cls for cls in type(receiver).__mro__ if name in vars(cls)), None)
+    is_inherited = owner is not None and owner.__module__.startswith("pydantic") and name not in MODEL_METHODS
+    if is_private or is_inherited:
+        raise LookupError(f"A step cannot use {name} of this {type(receiver).__name__}")
+
+
+def _reads_private_attribute(template: str) -> bool:
+    try:
+        fields = list(string.Formatter().parse(template))
+    except ValueError:  # `format` raises it, too, but only behind the fields before the mistake
+        return "._" in template
+    return any("._" in (name or "") or "._" in (spec or "") for _, name, spec, _ in fields)

@@ -1,0 +1,9 @@
+"""Describes how a run stores Python values. The compiler and the steps that workers execute share this folder.
+
+| File | Contents |
+|---|---|
+| `types.py` | the types that the compiler infers; a type determines the stored form of its values |
+| `annotations.py` | the type of an annotation, of a field, and of a constant |
+| `encoding.py` | converts between Python values and their stored form, without loss |
+| `failures.py` | the stored form of an exception |
+"""

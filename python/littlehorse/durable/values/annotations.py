@@ -1,0 +1,166 @@
+"""Finds the type of an annotation, of the fields of a class, and of a constant."""
+
+from __future__ import annotations
+
+import collections.abc as abc
+import dataclasses
+import functools
+import operator
+import types
+import typing
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from typing import Any, get_args, get_origin
+from uuid import UUID
+
+from littlehorse.converter import UnsupportedAnnotation, codec_for
+from littlehorse.converter.codec_builder import hints_of
+from littlehorse.converter.json_values import is_pydantic_model
+from littlehorse.durable.values.types import (
+    ANY,
+    BOOL,
+    FLOAT,
+    INT,
+    JSON,
+    NONE,
+    STR,
+    Kind,
+    Type,
+    container,
+    is_plain,
+    join,
+)
+from littlehorse.lh_struct import is_lh_struct
+
+TEXT_CLASSES = (Decimal, datetime, date, time, timedelta, UUID, bytes)
+
+_SINGLE: dict[Any, Type] = {None: NONE, types.NoneType: NONE, bool: BOOL, int: INT, float: FLOAT, str: STR}
+_SINGLE |= {cls: Type(Kind.TEXT, cls=cls) for cls in TEXT_CLASSES}
+_COLLECTIONS: dict[Any, Kind] = {
+    **dict.fromkeys((list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable), Kind.LIST),
+    **dict.fromkeys((set, abc.Set, abc.MutableSet), Kind.SET),
+    frozenset: Kind.FROZENSET,
+    tuple: Kind.TUPLE,
+}
+_QUALIFIERS = (typing.Annotated, typing.Final, typing.Required, typing.NotRequired)
+
+
+def type_of(annotation: Any, enclosing: tuple[type, ...] = ()) -> Type:
+    """Returns the type of an annotation. Raises UnsupportedAnnotation."""
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    kind = origin or annotation
+    if annotation is Any or annotation is object:
+        return JSON
+    if origin in _QUALIFIERS:
+        return type_of(arguments[0], enclosing)
+    if isinstance(annotation, typing.NewType):
+        return type_of(annotation.__supertype__, enclosing)
+    if type(annotation).__name__ == "TypeAliasType":
+        codec_for(annotation)  # refuses an alias that contains itself
+        return type_of(annotation.__value__, enclosing)
+    if origin is typing.Literal:
+        return _union([type_of_value(each) for each in arguments])
+    if origin in (typing.Union, types.UnionType):
+        return _union([type_of(each, enclosing) for each in arguments])
+    if kind in (dict, abc.Mapping, abc.MutableMapping):
+        key, item = (type_of(each, enclosing) for each in arguments or (str, Any))
+        return container(Kind.DICT, STR if key == JSON else key, item)
+    if kind is tuple and arguments and arguments[-1] is not Ellipsis:
+        return container(Kind.ROW, *(type_of(each, enclosing) for each in arguments))
+    if isinstance(kind, type) and kind in _COLLECTIONS:
+        return container(_COLLECTIONS[kind], type_of(arguments[0], enclosing) if arguments else JSON)
+    if annotation is None or (isinstance(annotation, type) and origin is None):
+        return _SINGLE.get(annotation) or _of_class(annotation, enclosing)
+    raise UnsupportedAnnotation(f"a workflow cannot store values of the type {annotation}")
+
+
+def _union(members: list[Type]) -> Type:
+    joined = join(*members)
+    present = tuple(member for member in members if member != NONE)
+    if is_plain(joined) or len(set(present)) == 1:
+        return joined
+    return Type(Kind.UNION, present, is_optional=NONE in members)
+
+
+def _of_class(cls: Any, enclosing: tuple[type, ...]) -> Type:
+    if issubclass(cls, Enum):
+        codec_for(cls)
+        return Type(Kind.ENUM, cls=cls)
+    if typing.is_typeddict(cls):
+        fields = () if cls in enclosing else hints_of(cls).values()
+        if not all(is_plain(type_of(each, (*enclosing, cls))) for each in fields):
+            raise UnsupportedAnnotation(f"the TypedDict {cls.__name__} has values that are not JSON: use a dataclass")
+        return container(Kind.DICT, STR, JSON)
+    if issubclass(cls, tuple) and hasattr(cls, "_fields") and cls not in enclosing:
+        hints = hints_of(cls)
+        return Type(Kind.ROW, tuple(type_of(hints.get(name, Any), (*enclosing, cls)) for name in cls._fields), cls)
+    is_model = is_pydantic_model(cls) and not cls.__pydantic_root_model__
+    if (is_model or dataclasses.is_dataclass(cls)) and not is_lh_struct(cls):
+        return Type(Kind.RECORD, cls=cls)
+    raise UnsupportedAnnotation(
+        f"a workflow cannot store values of the class {cls.__qualname__}: use a dataclass or a pydantic model"
+    )
+
+
+@functools.lru_cache(maxsize=1024)
+def fields_of(cls: Any) -> dict[str, Type]:
+    """Returns the fields of a record. Raises UnsupportedAnnotation.
+
+    A field of a pydantic model is ANY if only the model can read its stored form.
+    """
+    codec_for(cls)
+    hints = hints_of(cls)
+    if not is_pydantic_model(cls):
+        return {field.name: type_of(hints[field.name]) for field in dataclasses.fields(cls)}
+    decorators, config = cls.__pydantic_decorators__, cls.model_config
+    options = ("serialize_by_alias", "use_enum_values", "json_encoders", "ser_json_timedelta", "ser_json_temporal")
+    has_own_form = decorators.field_serializers or decorators.model_serializers or any(map(config.get, options))
+    return {name: ANY if has_own_form else _model_field(hints[name]) for name in cls.model_fields}
+
+
+def _model_field(annotation: Any) -> Type:
+    if any(mark in repr(annotation) for mark in ("Serializer", "bytes", "timedelta")):
+        return ANY
+    try:
+        return type_of(annotation)
+    except UnsupportedAnnotation:
+        return ANY
+
+
+def type_of_value(value: Any) -> Type:
+    """Returns the type of a value. Raises UnsupportedAnnotation."""
+    cls = type(value)
+    if cls is tuple and len(value) <= 16:  # longer tuples are tables, whose positions have no meaning
+        return container(Kind.ROW, *map(_type_of_item, value))
+    if cls is dict:
+        return container(Kind.DICT, join(*map(_type_of_item, value)), join(*map(_type_of_item, value.values())))
+    if cls in _COLLECTIONS:
+        return container(_COLLECTIONS[cls], join(*map(_type_of_item, value)))
+    return type_of(cls) if cls is not object else _of_class(cls, ())
+
+
+def _type_of_item(value: Any) -> Type:
+    return ANY if isinstance(value, type) else type_of_value(value)
+
+
+def annotation_of(type: Type) -> Any:
+    """Returns an annotation for a type that `type_of` has returned."""
+    if type.cls is not None:
+        return type.cls
+    arguments = tuple(map(annotation_of, type.args))
+    if type.kind is Kind.UNION:
+        return functools.reduce(operator.or_, arguments)
+    cls = class_of(type)
+    if cls is None:
+        return Any
+    return cls[(*arguments, ...) if type.kind is Kind.TUPLE else arguments] if arguments else cls
+
+
+_CLASSES: dict[Kind, Any] = {kind: cls for cls, kind in _COLLECTIONS.items() if cls.__module__ == "builtins"}
+_CLASSES |= {Kind.ROW: tuple, Kind.DICT: dict, Kind.BOOL: bool, Kind.INT: int, Kind.FLOAT: float, Kind.STR: str}
+
+
+def class_of(type: Type) -> Any:
+    """Returns the class of the values that are not None; None if there is not one."""
+    return type.cls or _CLASSES.get(type.kind)

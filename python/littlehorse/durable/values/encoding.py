@@ -1,0 +1,207 @@
+"""Converts between Python values and their stored form. A value that would not come back unchanged is refused.
+
+A value of the type ANY is stored as `{"$python": [description of its type, data]}`, unless it is a number, a text, None
+or a list.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Callable
+from datetime import datetime, time, timedelta, timezone
+from typing import Any, Protocol
+from zoneinfo import ZoneInfo
+
+from littlehorse.converter import UnsupportedAnnotation, codec_for
+from littlehorse.converter.json_values import is_pydantic_model, to_json_value
+from littlehorse.durable.values.annotations import TEXT_CLASSES, annotation_of, class_of, fields_of, type_of_value
+from littlehorse.durable.values.types import ANY, JSON, NUMBERS, SETS, Kind, Type
+
+TAG = "$python"
+
+_STANDARD_CLASSES: dict[str, Any] = {
+    cls.__name__: cls for cls in (*TEXT_CLASSES, bool, int, float, str, list, tuple, set, frozenset, dict, type(None))
+}
+_INTS = range(-(2**63), 2**63)
+
+
+class Unstorable(ValueError):
+    """A value that does not have its type, or that has no stored form."""
+
+
+class Names(Protocol):
+    """Gives the user's classes and functions the names by which a worker finds them."""
+
+    def name_of(self, thing: Any) -> str:
+        """Returns the name."""
+
+    def find(self, name: str) -> Any:
+        """Returns the class or function. Raises LookupError."""
+
+
+class Encoding:
+    """Converts values and types, which may refer to the classes of `names`."""
+
+    def __init__(self, names: Names) -> None:
+        self._names = names
+
+    def describe(self, type: Type) -> list[Any]:
+        """Returns a type as JSON."""
+        name = self._name(type.cls) if type.cls is not None and type.kind is not Kind.ERROR else None
+        return [type.kind.value, name, *map(self.describe, type.args)]
+
+    def read_type(self, description: list[Any]) -> Type:
+        """Returns the type that `describe` has described."""
+        kind, name, *args = description
+        return Type(Kind(kind), tuple(map(self.read_type, args)), name and self._class(name))
+
+    def _name(self, cls: type) -> str:
+        return f":{cls.__name__}" if _STANDARD_CLASSES.get(cls.__name__) is cls else self._names.name_of(cls)
+
+    def _class(self, name: str) -> Any:
+        found = _STANDARD_CLASSES[name[1:]] if name.startswith(":") else self._names.find(name)
+        if not isinstance(found, type):
+            raise LookupError(f"{name} is not a class")
+        return found
+
+    def encode(self, value: Any, expected: Type) -> Any:
+        """Returns the stored form of a value. Raises Unstorable."""
+        kind, cls = expected.kind, type(value)
+        if value is None:
+            return None
+        if cls is int and value not in _INTS:
+            raise Unstorable("the integer has more than 64 bits")
+        if kind in NUMBERS and cls in (bool, int, float)[: NUMBERS.index(kind) + 1]:
+            return value
+        if kind is Kind.ANY:
+            return self._encode_any(value)
+        if kind is Kind.JSON:
+            if cls in (bool, int, float, str):
+                return value
+            if cls in (list, dict):
+                return self.encode(value, Type(Kind.LIST, (JSON,)) if cls is list else _JSON_OBJECT)
+        elif kind is Kind.UNION or (cls is expected.cls and is_pydantic_model(cls)):
+            return _checked(value, codec_for(annotation_of(expected)).from_json)
+        elif cls is class_of(expected) and (kind is not Kind.ROW or len(value) == len(expected.args)):
+            return self._encode_instance(value, expected)
+        raise Unstorable(f"a value of the class {cls.__qualname__} is where the annotations promise {expected}")
+
+    def _encode_instance(self, value: Any, expected: Type) -> Any:
+        kind, args = expected.kind, expected.args
+        if kind is Kind.RECORD:
+            fields = fields_of(expected.cls)
+            extras = (name for name in getattr(value, "__dict__", ()) if name not in fields)
+            if extra := next((name for name in extras if not hasattr(expected.cls, name)), None):
+                raise Unstorable(f"{expected} has the attribute {extra}, which is not a field")
+            return {name: self.encode(getattr(value, name), field) for name, field in fields.items()}
+        if kind is Kind.DICT:
+            keys = (self.encode(key, args[0]) for key in value)
+            texts = (key if isinstance(key, str) else json.dumps(key) for key in keys)
+            return {text: self.encode(item, args[1]) for text, item in zip(texts, value.values(), strict=True)}
+        if kind is Kind.ROW:
+            return list(map(self.encode, value, args))
+        if args:
+            items = [self.encode(item, args[0]) for item in value]
+            # Sorted, because the order of a set differs between processes, and a deployment must be repeatable.
+            return sorted(items, key=repr) if kind in SETS else items
+        if _has_named_zone(value):
+            raise Unstorable(f"only the offset of the time zone {value.tzinfo} would be stored: use astimezone(UTC)")
+        return to_json_value(value)
+
+    def _encode_any(self, value: Any) -> Any:
+        cls = type(value)
+        if cls in (bool, int, float, str):
+            return value
+        if cls is list:
+            return [self.encode(item, ANY) for item in value]
+        if cls is dict:
+            return {TAG: ["dict", [self.encode([key, item], ANY) for key, item in value.items()]]}
+        if cls in (tuple, set, frozenset):
+            return {TAG: [self.describe(known := Type(Kind(cls.__name__), (ANY,))), self.encode(value, known)]}
+        if isinstance(value, type):
+            return {TAG: ["class", self._name(value)]}
+        if cls is timezone or cls is ZoneInfo:
+            return {TAG: ["zone", value.key if cls is ZoneInfo else value.utcoffset(None).total_seconds()]}
+        if cls is datetime and isinstance(value.tzinfo, ZoneInfo):
+            return {TAG: ["zoned", [value.replace(tzinfo=None).isoformat(), value.tzinfo.key, value.fold]]}
+        try:
+            known = type_of_value(value)
+            return {TAG: [self.describe(known), self.encode(value, known)]}
+        except UnsupportedAnnotation as error:
+            raise Unstorable(str(error)) from error
+
+    def decode(self, data: Any, expected: Type) -> Any:
+        """Returns the value of stored data. Raises ValueError, LookupError or TypeError if they do not match."""
+        kind, args = expected.kind, expected.args
+        if data is None:
+            return None
+        if kind is Kind.ANY:
+            return self._decode_any(data)
+        if kind in (Kind.TEXT, Kind.ENUM, Kind.UNION) or is_pydantic_model(expected.cls):
+            return codec_for(annotation_of(expected)).from_json(data)
+        if kind is Kind.RECORD:
+            return self._decode_dataclass(data, expected.cls)
+        if kind is Kind.DICT:
+            is_text = args[0].kind not in NUMBERS and not _has_number_values(args[0])
+            keys = (self.decode(key if is_text else json.loads(key), args[0]) for key in data)
+            return {key: self.decode(item, args[1]) for key, item in zip(keys, data.values(), strict=True)}
+        if kind is Kind.ROW:
+            items = map(self.decode, data, args)
+            return expected.cls(*items) if expected.cls else tuple(items)
+        return class_of(expected)(self.decode(item, args[0]) for item in data) if args else data
+
+    def _decode_dataclass(self, data: dict[str, Any], cls: Any) -> Any:
+        """Restores an instance without calling its constructor, which has run before."""
+        if not data.keys() >= fields_of(cls).keys():  # data of another program, or from before a field was added
+            return codec_for(cls).from_json(data)
+        instance = object.__new__(cls)
+        for name, field in fields_of(cls).items():
+            object.__setattr__(instance, name, self.decode(data[name], field))
+        return instance
+
+    def _decode_any(self, data: Any) -> Any:
+        if isinstance(data, list):
+            return [self._decode_any(item) for item in data]
+        if not isinstance(data, dict):
+            return data
+        match data[TAG]:
+            case ["dict", pairs]:
+                return dict(self._decode_any(pairs))
+            case ["class", name]:
+                return self._class(name)
+            case ["zone", zone]:
+                return ZoneInfo(zone) if isinstance(zone, str) else timezone(timedelta(seconds=zone))
+            case ["zoned", [text, zone, fold]]:
+                return datetime.fromisoformat(text).replace(tzinfo=ZoneInfo(zone), fold=fold)
+        description, content = data[TAG]
+        return self.decode(content, self.read_type(description))
+
+
+_JSON_OBJECT = Type(Kind.DICT, (Type(Kind.STR), JSON))
+
+
+def _has_number_values(key: Type) -> bool:
+    return key.kind is Kind.ENUM and all(isinstance(member.value, int) for member in key.cls)
+
+
+def _has_named_zone(value: Any) -> bool:
+    return isinstance(value, (datetime, time)) and value.tzinfo is not None and value.tzinfo.utcoffset(None) is None
+
+
+def _checked(value: Any, read: Callable[[Any], Any]) -> Any:
+    """Returns the form that the converter gives a value, if it reads that as the same value."""
+    try:
+        data = to_json_value(value)
+        again = read(data)
+    except (TypeError, ValueError) as error:
+        raise Unstorable(str(error)) from error
+    is_same = _content(again) == _content(value)
+    if type(again) is not type(value) or not is_same:
+        raise Unstorable(f"this {type(value).__qualname__} would be another value after it was stored")
+    return data
+
+
+def _content(value: Any) -> Any:
+    """Returns what is compared of a value. A dataclass may be declared without equality."""
+    return dataclasses.astuple(value) if dataclasses.is_dataclass(value) and not isinstance(value, type) else value
