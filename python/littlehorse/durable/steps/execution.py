@@ -60,10 +60,10 @@ def execute(operation: dict[str, Any], data: list[Any], code: UserCode) -> dict[
     try:
         types = [encoding.read_type(each) for each in operation["types"]]
         values = list(map(encoding.decode, data, types))
-        function = _function(*operation["call"], values, code)
+        function = _function(operation["call"], values, code)
     except (LookupError, TypeError, ValueError) as error:
         return _fatal(error)
-    changed, changed_type = operation["changes"] or (None, None)
+    changed, changed_type = operation["changes"] or (None, [])
     positional = len(values) - len(operation["keywords"])
     before = list(map(repr, values)) if operation["raises"] else []
     try:
@@ -87,7 +87,8 @@ def execute(operation: dict[str, Any], data: list[Any], code: UserCode) -> dict[
     return output
 
 
-def _function(kind: str, name: str, values: list[Any], code: UserCode) -> Callable[..., Any]:
+def _function(call: list[str], values: list[Any], code: UserCode) -> Callable[..., Any]:
+    kind, name = call
     if kind in ("builtin", "code"):
         found: Callable[..., Any] = OPERATIONS[name] if kind == "builtin" else code.find(name)
         return found

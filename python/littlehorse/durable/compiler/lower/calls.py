@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-import dataclasses
 import inspect
 from enum import Enum
 from typing import Any
@@ -37,7 +36,11 @@ def _await(code: Lowering, node: ast.Await) -> Value:
 
 
 @hooks.expression(ast.Call)
-def _call(code: Lowering, node: ast.Call, is_awaited: bool = False) -> Value:
+def _plain_call(code: Lowering, node: ast.Call) -> Value:
+    return _call(code, node, is_awaited=False)
+
+
+def _call(code: Lowering, node: ast.Call, is_awaited: bool) -> Value:
     if isinstance(node.func, ast.Attribute):
         owner = code.static(node.func.value)
         if owner is UNKNOWN or constant(code, owner).type.kind is not Kind.STATIC:
@@ -144,7 +147,7 @@ def _fields(code: Lowering, cls: Any, arguments: Arguments) -> dict[str, Value] 
     """Returns the fields of a new dataclass or NamedTuple; None if its constructor does more than to assign them."""
     if issubclass(cls, tuple):
         return bind(code, inspect.signature(cls), arguments, cls.__name__)
-    if is_pydantic_model(cls) or not dataclasses.is_dataclass(cls) or hasattr(cls, "__pydantic_validator__"):
+    if is_pydantic_model(cls) or not hasattr(cls, "__dataclass_fields__") or hasattr(cls, "__pydantic_validator__"):
         return None
     signature = inspect.signature(cls)
     bind(code, signature, arguments, cls.__name__)

@@ -209,4 +209,5 @@ def _is_assigned(cls: type, name: str) -> bool:
 
 
 def _subclasses(cls: type) -> list[type]:
-    return [each for direct in cls.__subclasses__() for each in (direct, *_subclasses(direct))]
+    children: list[type] = cls.__subclasses__()
+    return [each for child in children for each in (child, *_subclasses(child))]

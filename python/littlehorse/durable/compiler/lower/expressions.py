@@ -88,12 +88,10 @@ def _display(code: Lowering, node: ast.List | ast.Tuple | ast.Set) -> Value:
         whole = sequence(code, Kind.LIST, [])
         for each in node.elts:
             whole = code.hold(whole)
-            is_spread = isinstance(each, ast.Starred)
-            part = (
-                builtin_call(code, list, each, each.value)
-                if is_spread
-                else sequence(code, Kind.LIST, [code.value(each)])
-            )  # type: ignore[attr-defined]
+            if isinstance(each, ast.Starred):
+                part = builtin_call(code, list, each, each.value)
+            else:
+                part = sequence(code, Kind.LIST, [code.value(each)])
             whole = binary(code, "add", whole, part)
     if isinstance(node, ast.List):
         return whole

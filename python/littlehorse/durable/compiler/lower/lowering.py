@@ -166,7 +166,10 @@ class Lowering:
         return aliases.of_variable(name, variable(name), value.type)._replace(is_new=value.is_new)
 
     def new_frame(self, at: ast.AST, title: str, tree: ast.AST, names: frozenset[str], outer: Frame | Source) -> Frame:
-        """Returns the frame for the call or comprehension `at`. `outer` is the enclosing frame, or a global function."""
+        """Returns the frame of the call or comprehension at a node.
+
+        `outer` is the enclosing frame, or the source of a global function.
+        """
         key = (
             self.frame,
             position_of(at),

@@ -185,9 +185,9 @@ def _owner(code: Lowering, place: ast.expr) -> Value:
     return whole
 
 
-def _guards_fields(cls: type) -> bool:
+def _guards_fields(cls: Any) -> bool:
     if hasattr(cls, "model_config"):
-        has_frozen_field = any(field.frozen for field in cls.model_fields.values())  # type: ignore[attr-defined]
+        has_frozen_field = any(field.frozen for field in cls.model_fields.values())
         return aliases.is_frozen(cls) or has_frozen_field or bool(cls.model_config.get("validate_assignment"))
     return cls.__setattr__ is not object.__setattr__
 

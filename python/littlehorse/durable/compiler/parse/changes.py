@@ -60,7 +60,7 @@ def _changed_parameters(tree: Definition) -> frozenset[str]:
                 ]
     while found := {origin for name, origin in origins if name in changed} - changed:
         changed |= found
-    return frozenset(changed.intersection(parameter_names(tree.args)))
+    return frozenset(name for name in parameter_names(tree.args) if name in changed)
 
 
 @functools.lru_cache(maxsize=64)
