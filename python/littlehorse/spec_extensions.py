@@ -31,6 +31,9 @@ AT_ONCE = "_@at-once"
 INDEX_VARIABLE = "_@index"
 """Prefix of the INT variables that give a thread of a START_MULTIPLE_THREADS node the index of its item."""
 
+EXCLUSIVE = "@exclusive"
+"""`specific_failure` of a handler that only marks its node: no other thread takes a step while one is at this node."""
+
 _STORE = "@store:"
 _CANCEL = "@cancel:"
 
@@ -69,7 +72,6 @@ def cancel_by(variable: str) -> str:
     return _CANCEL + variable
 
 
-@functools.lru_cache(maxsize=1024)
 def class_name(cls: type) -> str:
     """Returns the name of an exception class in failures: `ValueError`, `shop.payments.CardDeclined`.
 
@@ -80,6 +82,12 @@ def class_name(cls: type) -> str:
     file = getattr(sys.modules.get(cls.__module__), "__file__", None)
     if file is None or cls.__module__.partition(".")[0] in sys.stdlib_module_names:
         return f"{cls.__module__}.{cls.__qualname__}"
+    return f"{_module_name(file)}.{cls.__qualname__}"
+
+
+@functools.cache
+def _module_name(file: str) -> str:
+    """Returns the name of a file with those of the packages around it."""
     path = Path(file).absolute()
     stem = path.name.partition(".")[0]
     parts = [] if stem == "__init__" else [stem]
@@ -87,7 +95,7 @@ def class_name(cls: type) -> str:
         if not (folder / "__init__.py").exists():
             break
         parts.insert(0, folder.name)
-    return ".".join([*parts, cls.__qualname__])
+    return ".".join(parts)
 
 
 def class_names(cls: type) -> list[str]:

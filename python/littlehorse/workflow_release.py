@@ -25,6 +25,12 @@ def release_of(spec: WfSpec | PutWfSpecRequest) -> int | None:
     return next((int(match[1]) for match in matches if match), None)
 
 
+def is_outdated(release: int | None, stored: WfSpec) -> bool:
+    """Returns whether the server has kept this version of a newer release, instead of the one that was registered."""
+    in_force = release_of(stored)
+    return release is not None and in_force is not None and in_force > release
+
+
 def set_release(spec: WfSpec | PutWfSpecRequest, release: int | None) -> None:
     """Sets the release of a workflow that this SDK has compiled; other workflows stay unchanged."""
     nodes = _entrypoint_nodes(spec)

@@ -26,6 +26,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.TaskState.limits").boxed(".lhinternal.QueueEntry.order");
     config.boxed(".lhinternal.TaskState.corrected");
     config.boxed(".lhinternal.ThreadState.limits").boxed(".lhinternal.RunHistory.start");
+    config.boxed(".lhinternal.TaskState.described").boxed(".lhinternal.ChildRun.cause");
+    config.boxed(".lhinternal.ThreadState.cause").boxed(".lhinternal.ThreadState.origin");
+    config.boxed(".lhinternal.RunHistory.cancellation");
     config.compile_fds(descriptors).map_err(io::Error::other)?;
     Ok(())
 }

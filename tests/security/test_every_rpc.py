@@ -44,6 +44,8 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("FollowWfRun", "GetPermitWait", "GetWfRunHistory", "GetWfRunMoment"), ("ACL_WORKFLOW", "READ")),
     "ListLimitUse": ("ACL_TASK", "READ"),
     "TestNotificationChannel": None,
+    "GetWfSpecSource": ("ACL_WORKFLOW", "READ"),
+    "PutWfSpecSource": ("ACL_WORKFLOW", "WRITE_METADATA"),
     **dict.fromkeys(("CancelWfRun", "RerunWfRun", "SetVariable"), ("ACL_WORKFLOW", "RUN")),
     **dict.fromkeys(("ReportProgress", "WatchTaskAttempt"), ("ACL_TASK", "RUN")),
 }

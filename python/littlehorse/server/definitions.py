@@ -52,11 +52,14 @@ class Kind(IntEnum):
     SAVED_VIEW = 21
     SLOT_TABLE = 20
     ARCHIVE = 22
+    WF_SPEC_SOURCE = 23
 
     @property
     def version_numbers(self) -> int:
         """Number of version numbers that follow the name."""
-        return {Kind.WF_SPEC: 2, Kind.STRUCT_DEF: 1, Kind.USER_TASK_DEF: 1, Kind.REPAIR_RESULTS: 1}.get(self, 0)
+        if self in (Kind.WF_SPEC, Kind.WF_SPEC_SOURCE):
+            return 2
+        return {Kind.STRUCT_DEF: 1, Kind.USER_TASK_DEF: 1, Kind.REPAIR_RESULTS: 1}.get(self, 0)
 
 
 # Tenants, principals and servers belong to no tenant (08/T-7).

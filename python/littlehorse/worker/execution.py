@@ -21,6 +21,7 @@ from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.type_hints import to_typed_value
 from littlehorse.utils import sendable
 from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.reports import (
@@ -77,7 +78,7 @@ async def _execute(
         result = await task.call(arguments, threads, attempt)
     except BusinessException as exception:
         _log.about(scheduled_task).info("it raised the business exception %s", exception.exception_name)
-        return _report_exception(scheduled_task, exception)
+        return _with_details(_report_exception(scheduled_task, exception), exception)
     except ReportTooLarge:  # the result of a checkpoint; a retry would only repeat its work
         return _failure(scheduled_task, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     except GeneratorExit:
@@ -88,7 +89,7 @@ async def _execute(
         is_cancelled = current is not None and current.cancelling() and not isinstance(error, BaseExceptionGroup)
         if attempt.is_interrupted or is_cancelled:
             raise
-        return _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR)
+        return _with_details(_failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR), error)
 
     report = new_report(scheduled_task)
     try:
@@ -96,6 +97,13 @@ async def _execute(
     except Exception:  # conversions execute code of the function's author
         return _failure(scheduled_task, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     report.status = TaskStatus.TASK_SUCCESS
+    return report
+
+
+def _with_details(report: ReportTaskRun, error: BaseException) -> ReportTaskRun:
+    """Adds the classes, the text and the attributes of an exception, in a field that other servers ignore."""
+    cause = error.__cause__
+    report.MergeFromString(cause.details if isinstance(cause, RemoteTraceback) else describe(error))
     return report
 
 

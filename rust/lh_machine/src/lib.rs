@@ -19,6 +19,7 @@ pub mod check;
 pub mod command;
 pub mod cron;
 pub mod effects;
+pub mod extensions;
 pub mod index;
 pub mod key;
 pub mod limits;

@@ -6,6 +6,7 @@ use std::{
 };
 
 use crate::{
+    extensions,
     next_tasks::{self, NextTaskDefs},
     pb,
 };
@@ -38,6 +39,10 @@ pub struct CompiledWfSpec {
     pub sets_child_ids: bool,
     /// Whether a node is a USER_TASK.
     pub uses_user_tasks: bool,
+    /// Whether its threads behave like the tasks of asyncio (03/E-1004).
+    pub has_python_rules: bool,
+    /// Whether the exceptions behind its failures may be read.
+    pub reads_failures: bool,
     /// Description of a feature that the WfSpec uses and this server does not support;
     /// `None` if it supports all of them.
     pub unsupported_feature: Option<String>,
@@ -83,6 +88,9 @@ impl CompiledWfSpec {
             );
         let inherits_variables =
             access_levels.values().any(|level| *level == pb::WfRunVariableAccessLevel::InheritedVar);
+        let has_python_rules = wf_spec.thread_specs.contains_key(extensions::PYTHON_RULES);
+        let reads_failures =
+            has_python_rules || variable_types.keys().any(|name| name.starts_with(extensions::FAILURE_VARIABLE));
         Self {
             uid,
             wf_spec,
@@ -95,6 +103,8 @@ impl CompiledWfSpec {
             inherits_variables,
             sets_child_ids,
             uses_user_tasks,
+            has_python_rules,
+            reads_failures,
             unsupported_feature,
         }
     }
@@ -246,6 +256,7 @@ pub(crate) fn collect_input_references(node: &pb::Node, found: &mut UsedValues) 
         _ => vec![],
     };
     assignments.into_iter().for_each(|assignment| collect(assignment, found));
+    found.variables.extend(node.failure_handlers.iter().filter_map(extensions::cancelling_variable).map(str::to_owned));
 }
 
 fn user_task_assignments(node: &pb::UserTaskNode) -> Vec<&pb::VariableAssignment> {

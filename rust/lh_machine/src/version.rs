@@ -298,6 +298,28 @@ impl MachineVersion {
         self.0 >= 9
     }
 
+    /// Returns whether the names of [`crate::extensions`] have a meaning, and workers can describe their exceptions. Before
+    /// version 9, they had none (03/E-1001).
+    pub fn knows_extensions(self) -> bool {
+        self.0 >= 9
+    }
+
+    /// Returns whether JSON is converted to Arrays, Maps and Structs, and back. Before version 9, the node failed
+    /// (01/CST-7).
+    pub fn converts_json(self) -> bool {
+        self.0 >= 9
+    }
+
+    /// Returns whether a format string can have the placeholder `{0,exact}`. Before version 9, the node failed (01/ASG-5a).
+    pub fn formats_exactly(self) -> bool {
+        self.0 >= 9
+    }
+
+    /// Returns whether a loop that makes progress continues in later commands. Before version 9, it failed (03/E-307).
+    pub fn slices_computations(self) -> bool {
+        self.0 >= 9
+    }
+
     /// Returns whether the store contains the machine version that it was written with, so that no older program opens
     /// it. Programs up to version 6 do not check it.
     pub fn is_stored(self) -> bool {

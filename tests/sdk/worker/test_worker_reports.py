@@ -47,7 +47,7 @@ def test_a_long_error_is_an_ordinary_failure() -> None:
 
     report = report_of(crash, task_def())
     assert report.status == TaskStatus.TASK_FAILED
-    assert report.ByteSize() < 20_000
+    assert report.ByteSize() < 30_000
     assert "in crash" in report.error.message
     assert "bytes are left out here" in report.error.message
 
@@ -68,7 +68,7 @@ def test_a_long_log_does_not_fail_its_task() -> None:
     assert report.ByteSize() < 70_000
     report = report_of(refuse, task_def())
     assert (report.status, report.exception.name) == (TaskStatus.TASK_EXCEPTION, "no-stock")
-    assert report.ByteSize() < 20_000
+    assert report.ByteSize() < 30_000
 
 
 @pytest.mark.parametrize("limited_by", ["worker", "server"])

@@ -50,6 +50,7 @@ def add_cancel_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh cancel`."""
     parser.add_argument("wf_run", metavar="WFRUN", help="id of the WfRun; for a child run PARENT_CHILD")
     parser.add_argument("--reason", default="", metavar="TEXT", help="why; the history of the WfRun keeps it")
+    parser.add_argument("--force", action="store_true", help="do not run the `finally` blocks of a Python workflow")
 
 
 def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
@@ -123,9 +124,13 @@ def _stopped_threads(run: WfRun) -> list[int]:
 
 def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls CancelWfRun, and says whether a worker still has a task of the run."""
-    request = CancelWfRunRequest(wf_run_id=parse_wf_run_id(arguments.wf_run), reason=arguments.reason)
+    request = CancelWfRunRequest(
+        wf_run_id=parse_wf_run_id(arguments.wf_run), reason=arguments.reason, force=arguments.force
+    )
     reply: WfRun = connection.call_admin("CancelWfRun", request)
     notes = [f"Next: lh describe wf-run {arguments.wf_run}"]
+    if reply.status != EXCEPTION:
+        notes[:0] = ["It ends after its `finally` blocks. With --force, it ends at once."]
     if arguments.output != "json":
         notes[:0] = if_permitted(lambda: _work_of_children(connection, reply.id), otherwise=list[str]())
     return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), "\n".join(notes))

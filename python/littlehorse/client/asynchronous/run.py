@@ -334,16 +334,18 @@ class AsyncRun(Generic[R]):
         request = ResumeWfRunRequest(wf_run_id=self.wf_run_id)
         await self._connection.call(self._connection.rpcs.ResumeWfRun, request)
 
-    async def cancel(self, reason: str = "") -> None:
+    async def cancel(self, reason: str = "", *, force: bool = False) -> None:
         """Ends the run for good, with its child runs, and keeps its history. Has no effect if it was cancelled before.
 
-        The run ends with the exception `cancelled`, which none of its handlers catches. A running task is cancelled as
-        by `stop`. Raises Conflict if the run has completed, or has ended with a business exception.
+        The run ends with the exception `cancelled`, which none of its handlers catches. A Python workflow first runs
+        its `finally` blocks. A running task is cancelled as by `stop`. Raises Conflict if the run has completed, or
+        has ended with a business exception.
 
         Args:
             reason: Text for people, which `explain` and the history show; at most 1,000 bytes.
+            force: Ends the run at once, without the `finally` blocks, or the rest of them.
         """
-        request = CancelWfRunRequest(wf_run_id=self.wf_run_id, reason=reason)
+        request = CancelWfRunRequest(wf_run_id=self.wf_run_id, reason=reason, force=force)
         await self._connection.fetch_with(lambda call: call("CancelWfRun", request))
 
     async def delete(self) -> None:

@@ -53,8 +53,10 @@ def failure_of(wf_run: WfRun, nodes: list[NodeRun]) -> FailurePoint | None:
             for thread in wf_run.thread_runs
             if thread.HasField("parent_thread_id") and thread.parent_thread_id == number and thread.status == ERROR
         ]
-        if node.WhichOneof("node_type") not in ("wait_for_threads", "exit") or not failed:
-            last = node.failures[-1]
+        last = node.failures[-1]
+        # An EXIT node that raises a failure again may have children whose errors were handled (03/E-1003).
+        is_own = node.HasField("exit") and last.failure_name != "CHILD_FAILURE"
+        if node.WhichOneof("node_type") not in ("wait_for_threads", "exit") or not failed or is_own:
             return FailurePoint(run_name(wf_run.id), number, node.node_name, last.failure_name, reason_of(last.message))
         number = failed[0]
 

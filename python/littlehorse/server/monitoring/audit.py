@@ -50,7 +50,7 @@ AUDITED_FIELDS = frozenset([
 # The same for administrative RPCs, by JSON names.
 AUDITED_ADMIN_FIELDS = frozenset([
     "directory", "server", "shard", "address", "name", "task", "workflow",
-    "id", "wf_spec", "does", "node", "failure", "skips", "rate", "state",
+    "id", "wf_spec", "wf_spec_id", "force", "does", "node", "failure", "skips", "rate", "state",
 ])  # fmt: skip
 
 

@@ -42,6 +42,7 @@ from littlehorse.server.rpc.definitions import (
     task_def,
     user_task_def,
     wf_spec,
+    wf_spec_source,
     workflow_event_def,
 )
 from littlehorse.server.rpc.definitions.unknown_fields import UnknownFields
@@ -156,6 +157,7 @@ ADMIN_TABLE = {
     "GetArchive": RpcEntry(admin.GetArchiveRequest, backup.get_archive),
     "GetLimit": RpcEntry(admin.GetLimitRequest, limit.get),
     "GetRepair": RpcEntry(admin.GetRepairRequest, repair.get),
+    "GetWfSpecSource": RpcEntry(admin.GetWfSpecSourceRequest, wf_spec_source.get),
     "Join": RpcEntry(admin.JoinRequest, cluster.join),
     "ListBackups": RpcEntry(admin.ListBackupsRequest, backup.list_all),
     "ListLimits": RpcEntry(admin.ListLimitsRequest, limit.list_all),
@@ -172,6 +174,7 @@ ADMIN_TABLE = {
     "PutNotificationChannel": RpcEntry(admin.PutNotificationChannelRequest, notification_channel.put, is_strict=True),
     "PutSavedView": RpcEntry(admin.PutSavedViewRequest, saved_view.put, is_strict=True),
     "PutWebhook": RpcEntry(admin.PutWebhookRequest, changes.put_webhook, is_strict=True),
+    "PutWfSpecSource": RpcEntry(admin.PutWfSpecSourceRequest, wf_spec_source.put),
     "ReadChanges": RpcEntry(admin.ReadChangesRequest, changes.read, is_strict=True),
     "RemoveServer": RpcEntry(admin.RemoveServerRequest, cluster.remove_server),
     "SetArchive": RpcEntry(admin.SetArchiveRequest, backup.set_archive, is_strict=True),

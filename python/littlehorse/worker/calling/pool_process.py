@@ -26,6 +26,7 @@ from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
 from littlehorse.worker.calling.hooks import Hook, call_with_hooks
 
@@ -87,7 +88,7 @@ def _serve_task(pipe: Connection) -> None:
         with contextlib.suppress(AttributeError, ValueError, OSError):  # it is missing or closed
             stream.flush()
     if failure is None:
-        packed, failure = _outcome(partial(pickle.dumps, (result, None, "")))
+        packed, failure = _outcome(partial(pickle.dumps, (result, None, "", b"")))
     pipe.send_bytes(packed if failure is None else _pack_error(failure))
 
 
@@ -104,14 +105,14 @@ def _pack_error(error: BaseException) -> bytes:
     frames = error.__traceback__
     while frames is not None and frames.tb_frame.f_code.co_filename.startswith(_OWN_FOLDER):
         frames = frames.tb_next
-    text = "".join(traceback.format_exception(type(error), error, frames))
+    text, details = "".join(traceback.format_exception(type(error), error, frames)), describe(error)
     try:
         if isinstance(error, LHTaskException):  # a subclass may have another constructor
             error = LHTaskException(error.exception_name, error.message, error.content)
-        packed = pickle.dumps((None, error, text))
+        packed = pickle.dumps((None, error, text, details))
         pickle.loads(packed)
     except Exception:  # exception classes can define their own pickling
-        return pickle.dumps((None, RuntimeError(type(error).__name__), text))  # the report has only the text
+        return pickle.dumps((None, RuntimeError(type(error).__name__), text, details))
     return packed
 
 

@@ -36,6 +36,11 @@ _CHECK_SECONDS = 0.02
 class RemoteTraceback(Exception):
     """The formatted traceback of an exception in another process, as the cause of that exception."""
 
+    def __init__(self, text: str, details: bytes = b"") -> None:
+        super().__init__(text)
+        self.details = details
+        """Description of the original exception, whose class may not have survived the transfer."""
+
 
 def check_for_process(function: Callable[..., Any], hooks: Sequence[Hook]) -> None:
     """Raises ValueError for a function or a hook that cannot run in another process."""
@@ -142,9 +147,9 @@ class ProcessPool:
             process.receive(lambda: _must_kill(attempt))  # the function has ended
             outcome = process.receive()
             process.is_idle = True
-        result, error, traceback = pickle.loads(outcome)
+        result, error, traceback, details = pickle.loads(outcome)
         if error is not None:
-            raise error from RemoteTraceback(traceback)
+            raise error from RemoteTraceback(traceback, details)
         return result
 
     def _wait_for_turn(self, attempt: RunningAttempt) -> bool:

@@ -289,7 +289,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 50] = [
+pub const ADMIN_ROUTES: [Route; 52] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CancelWfRun", ADMIN_WRITE, Hot(CancelWfRun), grant(AclWorkflow, Run)),
@@ -313,6 +313,7 @@ pub const ADMIN_ROUTES: [Route; 50] = [
     row("GetRepair", READ, Cold, grant(AclWorkflow, Read)),
     row("GetWfRunHistory", READ, Hot(GetWfRunHistory), grant(AclWorkflow, Read)),
     row("GetWfRunMoment", READ, Hot(GetWfRunMoment), grant(AclWorkflow, Read)),
+    row("GetWfSpecSource", READ, Cold, grant(AclWorkflow, Read)),
     row("Join", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("ListBackups", READ, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("ListLimitUse", READ, Hot(ListLimitUse), grant(AclTask, Read)),
@@ -330,6 +331,7 @@ pub const ADMIN_ROUTES: [Route; 50] = [
     row("PutNotificationChannel", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("PutSavedView", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("PutWebhook", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
+    row("PutWfSpecSource", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),
     row("ReadChanges", READ, Cold, grant(AclAllResources, Read)),
     row("RemoveServer", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     // Progress is not stored, so it is no write.
@@ -345,7 +347,7 @@ pub const ADMIN_ROUTES: [Route; 50] = [
 ];
 
 /// RPCs in Python that no released program calls at [`STRUCT_ADMIN_PATH`].
-const TYPED_ONLY: &[&str] = &["TestNotificationChannel"];
+const TYPED_ONLY: &[&str] = &["GetWfSpecSource", "PutWfSpecSource", "TestNotificationChannel"];
 
 /// The RPCs at [`STRUCT_ADMIN_PATH`], except that those in Rust and in [`TYPED_ONLY`] are not available there.
 const STRUCT_ADMIN_ROUTES: [Route; ADMIN_ROUTES.len()] = {
@@ -469,6 +471,7 @@ mod tests {
             "PutNotificationChannel",
             "PutSavedView",
             "PutWebhook",
+            "PutWfSpecSource",
             "RerunWfRun",
             "SetVariable",
         ];

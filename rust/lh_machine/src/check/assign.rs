@@ -24,7 +24,10 @@ pub(super) fn require(
         }
     }
     let before = static_type::before_cast(view, assignment)?;
-    let Some(cast) = &assignment.target_type else { return require_type(before.as_ref(), target) };
+    let Some(cast) = &assignment.target_type else {
+        let is_converted = before.as_ref().is_some_and(|before| value::json_conversion::exists(before, target));
+        return if is_converted && view.has_python_rules() { Ok(()) } else { require_type(before.as_ref(), target) };
+    };
     require_castable(before.as_ref(), cast)?;
     if value::types::assignable(target, cast) {
         return Ok(());
@@ -59,7 +62,7 @@ pub(super) fn require_castable(source: Option<&pb::TypeDefinition>, target: &pb:
     let Some(source) = source else { return Ok(()) };
     let castable = match (value::types::primitive_of(source), value::types::primitive_of(target)) {
         (Some(source), Some(target)) => value::types::castable(source, target),
-        _ => value::types::assignable(target, source),
+        _ => value::types::assignable(target, source) || value::json_conversion::exists(source, target),
     };
     if castable {
         return Ok(());

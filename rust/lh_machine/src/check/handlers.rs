@@ -4,7 +4,10 @@
 use std::collections::BTreeMap;
 
 use super::Reason;
-use crate::pb::{self, node::Node as Kind};
+use crate::{
+    extensions,
+    pb::{self, node::Node as Kind},
+};
 
 /// Rejects ThreadSpecs that are, directly or indirectly, failure or interrupt handlers of themselves.
 pub(super) fn require_acyclic(threads: &BTreeMap<String, pb::ThreadSpec>) -> Result<(), Reason> {
@@ -40,7 +43,7 @@ fn of_thread(thread: &pb::ThreadSpec) -> impl Iterator<Item = &str> {
             Some(Kind::WaitForThreads(wait)) => &wait.per_thread_failure_handlers[..],
             _ => &[],
         };
-        node.failure_handlers.iter().chain(of_children).map(|handler| handler.handler_spec_name.as_str())
+        extensions::handler_threads(node).chain(of_children.iter().map(|handler| handler.handler_spec_name.as_str()))
     });
     thread.interrupt_defs.iter().map(|interrupt| interrupt.handler_spec_name.as_str()).chain(of_nodes)
 }

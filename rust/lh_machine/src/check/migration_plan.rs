@@ -130,7 +130,7 @@ fn started_by(thread: &pb::ThreadSpec) -> impl Iterator<Item = &str> {
 }
 
 fn started_by_node(node: &pb::Node) -> Vec<&str> {
-    let mut started: Vec<&str> = node.failure_handlers.iter().map(|it| it.handler_spec_name.as_str()).collect();
+    let mut started: Vec<&str> = crate::extensions::handler_threads(node).collect();
     match &node.node {
         Some(Kind::StartThread(start)) => started.push(&start.thread_spec_name),
         Some(Kind::StartMultipleThreads(start)) => started.push(&start.thread_spec_name),

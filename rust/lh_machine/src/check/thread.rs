@@ -9,7 +9,7 @@ use super::shape::ReferencesByNode;
 use super::variables::INPUT;
 use super::view::{ThreadSpecView, WfSpecView};
 use super::{Reason, edge, handlers, name, nodes, static_type};
-use crate::{pb, value};
+use crate::{extensions, pb, value};
 
 /// The output of a thread that completes without a failure.
 #[derive(Clone, Debug, PartialEq)]
@@ -112,9 +112,11 @@ fn disagreement(one: &str, one_output: &Output, other: &str, other_output: &Outp
 
 /// Checks the failure handlers of a node (X-20, N-5).
 fn require_handlers(view: &ThreadSpecView<'_>, node: &pb::Node) -> Result<(), Reason> {
-    let invalid: Vec<&str> = node
-        .failure_handlers
-        .iter()
+    let handlers =
+        node.failure_handlers.iter().filter(|it| !view.has_python_rules() || !extensions::is_exclusive_mark(it));
+    let invalid: Vec<&str> = handlers
+        .clone()
+        .filter(|handler| !view.has_python_rules() || extensions::cancelling_variable(handler).is_none())
         .filter_map(|handler| match &handler.failure_to_catch {
             Some(FailureToCatch::SpecificFailure(failure)) => Some(failure.as_str()),
             _ => None,
@@ -124,7 +126,16 @@ fn require_handlers(view: &ThreadSpecView<'_>, node: &pb::Node) -> Result<(), Re
     if !invalid.is_empty() {
         return Err(format!("Invalid names for exception handlers: {}", invalid.join(", ")));
     }
-    node.failure_handlers.iter().try_for_each(|handler| require_handler_thread(view, handler))
+    for handler in handlers {
+        if let Some(variable) = extensions::cancelling_variable(handler) {
+            view.variable_type(variable)?;
+        }
+        match extensions::stored_variable(&handler.handler_spec_name).filter(|_| view.has_python_rules()) {
+            Some(variable) => drop(view.variable_type(variable)?),
+            None => require_handler_thread(view, handler)?,
+        }
+    }
+    Ok(())
 }
 
 /// Rejects a handler thread that does not exist: the run would be stuck as soon as it needs the handler.
@@ -151,7 +162,7 @@ fn require_interrupt(view: &ThreadSpecView<'_>, interrupt: &pb::InterruptDef) ->
         (Some((_, only)), None) => only.name == INPUT,
         _ => false,
     };
-    if !takes_only_input {
+    if !takes_only_input && !view.has_python_rules() {
         return inside(format!("handler thread {handler_name} should only have '{INPUT}' var"));
     }
     Ok(())

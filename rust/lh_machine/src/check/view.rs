@@ -148,6 +148,11 @@ impl<'a> ThreadSpecView<'a> {
         self.spec.definitions
     }
 
+    /// Returns whether the WfSpec has Python rules (03/E-1004).
+    pub fn has_python_rules(&self) -> bool {
+        self.spec.threads.contains_key(crate::extensions::PYTHON_RULES)
+    }
+
     /// Returns the declared type of a variable as this thread sees it. It is unknown if this thread does not declare
     /// the variable and others declare it with different types.
     ///

@@ -84,7 +84,7 @@ fn permit_pool(command: &internal::FireTimer) -> Option<&str> {
 /// Returns the time at which the command takes effect: that of the earliest deadline, however late it is
 /// processed (03/E-230), but not before the latest progress of the run and its ancestors. Later deadlines have
 /// timers of their own. Deadlines that only archive or delete data are ignored here, because they set no visible
-/// times; they are processed together.
+/// times; they are processed together. So is the next slice of a computation, during which time passes.
 fn command_time(state: &State, run: &Run, now_ms: i64) -> i64 {
     let mut advanced_ms = run.advanced_ms;
     let id = run.id();
@@ -93,7 +93,8 @@ fn command_time(state: &State, run: &Run, now_ms: i64) -> i64 {
         advanced_ms = advanced_ms.max(state.run(&key::run(&run.tenant, id)).map_or(0, |run| run.advanced_ms));
         above = id.parent_wf_run_id.as_deref();
     }
-    let sets_time = |kind: &Option<Kind>| !matches!(kind, Some(Kind::Archive(_) | Kind::EventRetention(_)));
+    let sets_time =
+        |kind: &Option<Kind>| !matches!(kind, Some(Kind::Archive(_) | Kind::EventRetention(_) | Kind::Continue(_)));
     let relevant = run.deadlines.iter().filter(|deadline| sets_time(&deadline.kind));
     let due_ms = relevant.map(|deadline| deadline.due_ms).min().unwrap_or(now_ms);
     due_ms.max(advanced_ms).min(now_ms)
@@ -164,7 +165,8 @@ fn handle(run: &mut Run, due: &internal::Deadline, was_missed: bool, context: &m
         Some(Kind::UserTaskTrigger(due_trigger)) => {
             trigger::run_action(run, node_ref, due_trigger, due.due_ms, context)
         }
-        Some(Kind::Retention(_) | Kind::Delete(_) | Kind::Archive(_)) | None => {}
+        Some(Kind::Retention(_) | Kind::Delete(_) | Kind::Archive(_) | Kind::Continue(_) | Kind::Abandon(_)) | None => {
+        }
     }
 }
 

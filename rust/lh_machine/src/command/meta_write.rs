@@ -54,8 +54,11 @@ impl CommandBehavior for internal::MetaWrite {
                 }
             }
         }
+        let is_source =
+            |write: &&internal::meta_write::Write| write.key.first() == Some(&(MetaKind::WfSpecSource as u8));
+        let writes: Vec<_> = self.writes.iter().filter(|write| !is_source(write)).cloned().collect();
         for target_shard in 0..state.slots.shards() {
-            let arrived = internal::ApplyDefinitions { sequence, writes: self.writes.clone() };
+            let arrived = internal::ApplyDefinitions { sequence, writes: writes.clone() };
             let command = internal::Command { tenant: tenant.to_owned(), kind: Some(Kind::ApplyDefinitions(arrived)) };
             outbox::enqueue(state, target_shard, sequence, command, effects);
         }

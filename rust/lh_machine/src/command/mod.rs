@@ -62,6 +62,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
     match kind {
         Kind::RunWf(command) => command,
         Kind::ReportTask(command) => command,
+        Kind::DescribeFailure(command) => command,
         Kind::ClaimTask(command) => command,
         Kind::UnclaimTask(command) => command,
         Kind::FireTimer(command) => command,

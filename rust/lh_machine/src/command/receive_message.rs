@@ -44,6 +44,7 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
         Message::UsePermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::ReturnPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::CountPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
+        Message::CancelWfRun(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
         Message::ContinueRescue(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
     }
 }
@@ -65,9 +66,10 @@ impl CommandBehavior for internal::ReceiveMessage {
     fn records(&self, state: &State, tenant: &str, claims_before: usize) -> Vec<Vec<u8>> {
         let is_replaced =
             matches!(&self.message, Some(Message::PermitDecision(it)) if it.kind() == permit_decision::Kind::Replaced);
+        let is_cancelled = matches!(self.message, Some(Message::CancelWfRun(_)));
         match target(self) {
             Some(MessageTarget::Correlation(id)) => vec![correlated_event::record_key(tenant, id)],
-            Some(MessageTarget::Run(id)) if is_replaced => family_records(state, tenant, Some(id)),
+            Some(MessageTarget::Run(id)) if is_replaced || is_cancelled => family_records(state, tenant, Some(id)),
             Some(MessageTarget::Run(id)) => ancestor_records(tenant, Some(id)),
             Some(MessageTarget::Start(run_wf)) => run_wf.records(state, tenant, claims_before),
             Some(MessageTarget::Schedule(id)) => vec![scheduled_wf_run::record_key(tenant, id)],
@@ -122,6 +124,8 @@ impl CommandBehavior for internal::ReceiveMessage {
                     scheduled_wf_run::send_refusal(state, tenant, message, refused, effects);
                 }
             }
+            // It is refused if the run has ended or was deleted meanwhile.
+            Some(Message::CancelWfRun(message)) => drop(message.apply(state, stamp, tenant, effects)),
             Some(Message::StartRefused(message)) => {
                 scheduled_wf_run::record_refusal(state, stamp, tenant, message, effects);
             }

@@ -1,14 +1,15 @@
-//! Executes ReportTask: processes a worker's report on its attempt (spec 04 section 6).
+//! Executes ReportTask, which processes a worker's report on its attempt (spec 04 section 6), and DescribeFailure, which
+//! may precede it.
 
 use crate::{
-    Effects, Rejection, Reply, Stamp, State,
+    Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
-    key,
+    internal, key,
     missing_records::{ancestor_records, spilled_task},
     mutants::{self, Mutant},
     node::task,
     pb::{self, TaskStatus, report_task_run, task_attempt},
-    run::{Run, TaskRunRef, advance, edge, milliseconds, scope::masking, size_limit, task_run_ref, timestamp},
+    run::{Run, TaskRunRef, advance, cause, edge, milliseconds, scope::masking, size_limit, task_run_ref, timestamp},
     value,
 };
 
@@ -58,6 +59,57 @@ impl CommandBehavior for pb::ReportTaskRun {
         let run = advance::advance(run, &mut context);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
+        Ok(Reply::Done)
+    }
+}
+
+/// Maximum size of the description of an exception, in bytes. It is copied to each thread and run that it ends.
+const CAUSE_BYTES_MAX: usize = 32 << 10;
+
+impl CommandBehavior for internal::DescribeFailure {
+    fn properties(&self) -> CommandProperties<'_> {
+        CommandProperties::new("DescribeFailure", AdmissionClass::ExistingWork)
+    }
+
+    fn records(&self, _state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
+        ancestor_records(tenant, self.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref()))
+    }
+
+    /// Stores the exception if its attempt is RUNNING and a handler may read it (04/TW-57b).
+    fn apply(
+        &self,
+        state: &mut State,
+        stamp: &Stamp,
+        tenant: &str,
+        _effects: &mut Effects,
+    ) -> Result<Reply, Rejection> {
+        let version = MachineVersion::from_stamp(stamp);
+        if !version.knows_extensions() {
+            return Err(super::empty_command());
+        }
+        let (Some(id), Some(mut cause)) = (&self.task_run_id, self.cause.clone()) else { return Ok(Reply::Done) };
+        let (Some(wf_run_id), Some(at)) = (&id.wf_run_id, TaskRunRef::parse(&id.task_guid)) else {
+            return Ok(Reply::Done);
+        };
+        if prost::Message::encoded_len(&cause) > CAUSE_BYTES_MAX {
+            return Err(Rejection::invalid(format!("An exception can have {CAUSE_BYTES_MAX} bytes.")));
+        }
+        let is_running = |task_run: &pb::TaskRun| {
+            task_run.id == self.task_run_id
+                && task_run.status() == TaskStatus::TaskRunning
+                && task_run.attempts.len() as i64 - 1 == i64::from(self.attempt_number)
+        };
+        let run_key = key::run(tenant, wf_run_id);
+        let is_needed =
+            state.run(&run_key).is_some_and(|it| cause::is_kept(it, version) && it.task(at).is_some_and(is_running));
+        let Some(mut run) = is_needed.then(|| state.take_run(&run_key)).flatten() else { return Ok(Reply::Done) };
+        run.add_grown_bytes(prost::Message::encoded_len(&cause));
+        if let Some((task_run, task_state)) = run.task_mut(at) {
+            masking::mask_cause(&task_run.input_variables, &mut cause);
+            let described = Self { task_run_id: None, attempt_number: self.attempt_number, cause: Some(cause) };
+            task_state.described = Some(Box::new(described));
+        }
+        state.put_run(run);
         Ok(Reply::Done)
     }
 }

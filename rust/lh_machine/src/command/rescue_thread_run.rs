@@ -5,7 +5,7 @@ use super::stop_wf_run;
 use crate::{
     Effects, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
-    internal::{RescuedThread, deadline::Kind},
+    internal::{FailureOrigin, RescuedThread, deadline::Kind},
     key,
     limits::delayed_rescue,
     missing_records::ancestor_records,
@@ -82,7 +82,7 @@ pub(crate) fn check(run: &Run, number: i32) -> Result<(), Rejection> {
     }
     let mut below = thread;
     while let Some(above) = below.parent_thread_id.and_then(|parent| run.thread(parent)) {
-        if above.handled_failed_children.contains(&below.number) {
+        if above.handled_failed_children.contains(&below.number) && !has_raised_again(run, above, below.number) {
             return Err(failed_precondition(format!(
                 "The failure of thread {} was handled by thread {}.",
                 below.number, above.number
@@ -141,11 +141,14 @@ fn rescue_copy(
     for thread in failed_threads.into_iter().rev() {
         let could_not = |message: &str| failed_precondition(format!("Could not rescue threadRun: {message}"));
         let Some(node_ref) = rescued.current_node_ref(thread) else { continue };
-        let node = if skip && thread == number {
-            edge::sink(&rescued, node_ref, context).map_err(|error| could_not(&error.message))?
-        } else {
-            rescued.node_run(node_ref).map(|node_run| node_run.node_name.clone()).unwrap_or_default()
+        let current = rescued.node_run(node_ref).map(|node_run| node_run.node_name.clone()).unwrap_or_default();
+        let node = match (origin(run, thread), skip && thread == number) {
+            (None, false) => Ok(current),
+            (None, true) => edge::sink(&rescued, node_ref, context),
+            (Some(origin), false) => Ok(origin.node_name.clone()),
+            (Some(origin), true) => edge::sink_of_node(&rescued, thread, &origin.node_name, context),
         };
+        let node = node.map_err(|error| could_not(&error.message))?;
         advance::enter(&mut rescued, thread, &node, context).map_err(|failure| could_not(&failure.message))?;
         // A thread below a halted one may have started threads on its arrival.
         let is_halting = rescued.thread(thread).is_some_and(|thread| thread.status() == LhStatus::Halting);
@@ -181,9 +184,9 @@ fn waiting_parent<'a>(run: &Run, related_runs: &'a RelatedRuns) -> Result<Option
     let Some((parent, waiting)) = found else { return Ok(None) };
     let node_ref = NodeRunRef::new(waiting.thread_run_number, waiting.position);
     let failure = parent.node_run(node_ref).and_then(|node_run| node_run.failures.last());
-    if failure.is_some_and(|failure| failure.was_properly_handled)
-        || parent.current_node_ref(node_ref.thread) != Some(node_ref)
-    {
+    let is_handled = failure.is_some_and(|failure| failure.was_properly_handled)
+        || parent.current_node_ref(node_ref.thread) != Some(node_ref);
+    if is_handled && origin(parent, node_ref.thread).is_none_or(|origin| origin.position != node_ref.position) {
         return Err(failed_precondition("The failure of the WfRun was handled by its parent WfRun."));
     }
     if parent.thread(node_ref.thread).is_some_and(|thread| thread.status() == LhStatus::Halted) {
@@ -224,7 +227,23 @@ fn failed_because_of(run: &Run, number: i32) -> Option<i32> {
     let node_run = run.node_run(NodeRunRef::current(parent))?;
     let waits = matches!(node_run.node_type, Some(NodeType::WaitForThreads(_) | NodeType::Exit(_)));
     let is_cause = node_run.failures.last().is_some_and(|failure| failure.failure_name == "CHILD_FAILURE");
-    (parent.status() == LhStatus::Error && waits && is_cause).then_some(parent.number)
+    let is_affected = match origin(run, parent.number) {
+        Some(origin) => origin.child == Some(number),
+        None => waits && is_cause,
+    };
+    (parent.status() == LhStatus::Error && is_affected).then_some(parent.number)
+}
+
+/// Returns the node whose failure a thread has raised again, and which a rescue therefore retries (03/E-1003). After a
+/// migration, the ThreadSpec may lack it.
+fn origin(run: &Run, number: i32) -> Option<&FailureOrigin> {
+    let (origin, thread) = (run.threads.get(&number)?.origin.as_deref()?, run.thread(number)?);
+    run.spec_of(number).node(&thread.thread_spec_name, &origin.node_name).map(|_| origin)
+}
+
+/// Returns whether a thread has ended with the error of this child, after it had handled it.
+fn has_raised_again(run: &Run, parent: &pb::ThreadRun, child: i32) -> bool {
+    parent.status() == LhStatus::Error && origin(run, parent.number).is_some_and(|origin| origin.child == Some(child))
 }
 
 /// Sets the thread to RUNNING and removes all data about its end (03/E-734, E-737).
@@ -233,7 +252,9 @@ fn failed_because_of(run: &Run, number: i32) -> Option<i32> {
 /// reverts. Otherwise EXIT would treat them as failed children (03/E-430), and no rescue could ever lead to COMPLETED.
 /// The specification does not define this. To retry a handler, rescue the handler itself first.
 fn revive(run: &mut Run, number: i32) {
+    let raised_child = origin(run, number).and_then(|origin| origin.child);
     let Some(thread) = run.thread_mut(number) else { return };
+    thread.handled_failed_children.retain(|child| Some(*child) != raised_child);
     thread.set_status(LhStatus::Running);
     thread.end_time = None;
     thread.error_message = None;
@@ -243,7 +264,7 @@ fn revive(run: &mut Run, number: i32) {
     let handlers: Vec<i32> = children.into_iter().filter(|child| is_failed_handler(run, *child)).collect();
     handler::add_handled_children(run, number, handlers);
     if let Some(state) = run.threads.get_mut(&number) {
-        state.failure = None;
+        (state.failure, state.cause, state.origin) = (None, None, None);
     }
     if number == 0 {
         run.wf_run.set_status(LhStatus::Running);

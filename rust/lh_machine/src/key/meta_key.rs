@@ -50,6 +50,8 @@ pub enum MetaKind {
     SlotTable = 20,
     /// Where the servers archive their logs: a single entry without a name.
     Archive = 22,
+    /// The program of a WfSpec: the same key as that one. Run shards do not get it.
+    WfSpecSource = 23,
 }
 
 impl MetaKind {
@@ -60,7 +62,7 @@ impl MetaKind {
         let kinds = [
             TaskDef, WfSpec, StructDef, ExternalEventDef, WorkflowEventDef, UserTaskDef, Tenant, Principal, Quota, Server,
             BulkJob, MigrationPlan, Repair, Webhook, Acknowledgement, RepairResults, Placement, Limit,
-            NotificationChannel, SlotTable, SavedView, Archive,
+            NotificationChannel, SlotTable, SavedView, Archive, WfSpecSource,
         ];
         kinds.into_iter().find(|kind| *kind as u8 == byte)
     }

@@ -3,8 +3,9 @@
 
 use super::NodeProgress;
 use crate::{
+    extensions,
     pb::{self, LhStatus, exit_node::Result as ExitResult},
-    run::{NodeRunRef, Run, failure, interrupt, scope::RunScope},
+    run::{NodeRunRef, Run, cause, failure, interrupt, scope::RunScope},
     state::Context,
     value,
 };
@@ -20,8 +21,10 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_
     if !matches!(exit.result, Some(ExitResult::FailureDef(_))) {
         match children(run, node_ref.thread) {
             ChildrenState::Running => return NodeProgress::Waiting,
-            ChildrenState::Failed(failure) => return NodeProgress::Failed(failure),
-            ChildrenState::Done => {}
+            ChildrenState::Failed(failure) if !run.has_python_rules(node_ref.thread, context.machine_version) => {
+                return NodeProgress::Failed(failure);
+            }
+            ChildrenState::Failed(_) | ChildrenState::Done => {}
         }
     }
     match &exit.result {
@@ -35,6 +38,19 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_
             }
             Err(error) => NodeProgress::Failed(failure::value_failure("VAR_ERROR", error)),
         },
+        Some(ExitResult::FailureDef(pb::FailureDef { failure_name, content: Some(content), .. }))
+            if failure_name == extensions::RAISE && context.machine_version.knows_extensions() =>
+        {
+            NodeProgress::Failed(match cause::raise(content, &scope) {
+                Ok(raised) => {
+                    if let Some(state) = run.threads.get_mut(&node_ref.thread) {
+                        (state.cause, state.origin) = (Some(Box::new(raised.cause)), raised.origin.map(Box::new));
+                    }
+                    raised.failure
+                }
+                Err(error) => failure::value_failure("VAR_ERROR", error),
+            })
+        }
         Some(ExitResult::FailureDef(definition)) => NodeProgress::Failed(defined_failure(definition, &scope)),
     }
 }

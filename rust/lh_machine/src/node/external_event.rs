@@ -80,6 +80,9 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Contex
         let message = format!("ExternalEvent {definition} did not arrive in time.");
         return NodeProgress::Failed(failure::technical("TIMEOUT", message));
     }
+    if run.has_python_rules(node_ref.thread, context.machine_version) && is_older_event_awaited(run, node_ref) {
+        return NodeProgress::Waiting;
+    }
     let Some(event) = events::claim_for_node(run, &definition, node_ref) else { return NodeProgress::Waiting };
     if let Some(waiting) = waiting_mut(run, node_ref) {
         waiting.timed_out = false;
@@ -88,6 +91,19 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Contex
     }
     deadline::clear(run, node_ref);
     NodeProgress::Finished { output: Some(event.content.unwrap_or_default()), end_ms: context.now_ms }
+}
+
+/// Returns whether another running thread can claim an event that arrived before the one of this node (03/E-1009).
+fn is_older_event_awaited(run: &Run, node_ref: NodeRunRef) -> bool {
+    let sequence = |node_ref: NodeRunRef| {
+        let record = run.nodes.get(&node_ref).filter(|record| !record.is_abandoned)?;
+        let node_run = record.node_run.as_ref().filter(|node_run| node_run.failures.is_empty())?;
+        let Some(pb::node_run::NodeType::ExternalEvent(waiting)) = &node_run.node_type else { return None };
+        run.events.eligible_sequence(&waiting.external_event_def_id.as_ref()?.name, node_ref)
+    };
+    let Some(own) = sequence(node_ref) else { return false };
+    let running = run.wf_run.thread_runs.iter().filter(|thread| thread.status() == pb::LhStatus::Running);
+    running.filter_map(|thread| sequence(NodeRunRef::current(thread))).any(|other| other < own)
 }
 
 /// Returns whether the next event for a node that has timed out arrived before that, while its thread was halted.

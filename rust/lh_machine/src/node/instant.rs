@@ -2,6 +2,11 @@
 
 /// Returns milliseconds since the epoch; `None` if the text is not an instant (a date alone is not).
 pub fn parse_ms(text: &str) -> Option<i64> {
+    parse(text).as_ref().map(crate::run::milliseconds)
+}
+
+/// Does the same with all digits of the fraction, down to nanoseconds.
+pub fn parse(text: &str) -> Option<prost_types::Timestamp> {
     let text = text.trim();
     if !text.is_ascii() || text.len() < 20 {
         return None;
@@ -26,9 +31,9 @@ pub fn parse_ms(text: &str) -> Option<i64> {
     if !valid || (clock.contains('.') && fraction.is_empty()) || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let milliseconds: i64 = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
+    let nanos = format!("{fraction:0<9}").get(..9)?.parse().ok()?;
     let seconds = days_since_epoch(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second - offset_seconds;
-    Some(seconds * 1000 + milliseconds)
+    Some(prost_types::Timestamp { seconds, nanos })
 }
 
 fn digits(text: &str, length: usize) -> Option<i64> {

@@ -3,7 +3,7 @@
 mod error_text;
 mod exit;
 pub mod external_event;
-mod instant;
+pub(crate) mod instant;
 pub mod run_child_wf;
 pub mod sleep;
 mod start_multiple_threads;
@@ -14,11 +14,11 @@ mod throw_event;
 pub mod user_task;
 mod wait_for_child_wf;
 mod wait_for_condition;
-mod wait_for_threads;
+pub(crate) mod wait_for_threads;
 
 use crate::{
     pb,
-    run::{NodeRunRef, Run},
+    run::{NodeRunRef, Run, control::abandonment},
     state::Context,
 };
 
@@ -52,6 +52,7 @@ impl NodeProgress {
 pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> Result<(), pb::Failure> {
     use pb::{node::Node, node_run::NodeType};
     let spec = run.spec_of(node_ref.thread).clone();
+    let is_abandoned = abandonment::on_arrival(run, node_ref, context);
     let Some(node_run) = run.nodes.get_mut(&node_ref).and_then(|record| record.node_run.as_mut()) else {
         return Ok(());
     };
@@ -68,11 +69,11 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
         }
         Some(Node::Task(task)) => {
             node_run.node_type = Some(NodeType::Task(pb::TaskNodeRun::default()));
-            task::arrive(run, node_ref, task, context)
+            if is_abandoned { Ok(()) } else { task::arrive(run, node_ref, task, context) }
         }
         Some(Node::Sleep(sleep)) => {
             node_run.node_type = Some(NodeType::Sleep(pb::SleepNodeRun::default()));
-            sleep::arrive(run, node_ref, sleep, context)
+            if is_abandoned { Ok(()) } else { sleep::arrive(run, node_ref, sleep, context) }
         }
         Some(Node::StartThread(start)) => {
             let thread_spec_name = start.thread_spec_name.clone();
@@ -104,7 +105,7 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
         }
         Some(Node::ExternalEvent(event)) => {
             node_run.node_type = Some(NodeType::ExternalEvent(external_event::node_run(event)));
-            external_event::arrive(run, node_ref, event, context)
+            if is_abandoned { Ok(()) } else { external_event::arrive(run, node_ref, event, context) }
         }
         Some(Node::ThrowEvent(throw)) => {
             node_run.node_type = Some(NodeType::ThrowEvent(pb::ThrowEventNodeRun::default()));
@@ -112,7 +113,7 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
         }
         Some(Node::UserTask(task)) => {
             node_run.node_type = Some(NodeType::UserTask(pb::UserTaskNodeRun::default()));
-            user_task::arrive(run, node_ref, task, context)
+            if is_abandoned { Ok(()) } else { user_task::arrive(run, node_ref, task, context) }
         }
         // RunWf rejects WfSpecs with other kinds, so the node of this NodeRun no longer exists in the definition.
         _ => Err(crate::run::failure::technical("INTERNAL_ERROR", "This kind of node is not built.")),

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use super::NodeProgress;
 use crate::{
+    extensions,
+    internal::ThreadGroup,
     pb::{self, node_run::NodeType, variable_value::Value},
     run::{
         NodeRunRef, Run, failure,
@@ -18,6 +20,12 @@ use crate::{
 /// Maximum number of threads that one node starts. Every pass of the run iterates over all of them.
 const STARTED_MAX: usize = 10_000;
 
+/// Number of the threads of one node with Python rules that run at the same time, unless the node has another one.
+const AT_ONCE_DEFAULT: i64 = 64;
+
+/// Maximum of that number. Each report of a task costs a pass over these threads.
+const AT_ONCE_MAX: i64 = 1_024;
+
 /// Evaluates the inputs of all children before the first one starts, so that an invalid element leaves no children
 /// behind.
 pub(super) fn arrive(
@@ -28,12 +36,13 @@ pub(super) fn arrive(
 ) -> Result<(), pb::Failure> {
     let (children, masked) =
         children(run, node_ref, node, context).map_err(|error| failure::value_failure("VAR_SUB_ERROR", error))?;
-    let kind = pb::ThreadType::Child;
+    let group = group(run, node_ref, node, children.len(), context);
+    let kind = (pb::ThreadType::Child, group.map_err(|error| failure::value_failure("VAR_SUB_ERROR", error))?);
     let spec = run.spec_for_children(node_ref.thread, context.machine_version);
     let mut numbers = Vec::with_capacity(children.len());
     for values in children {
         let number =
-            start::start_thread(run, (&spec, &node.thread_spec_name), kind, Some(node_ref.thread), values, context);
+            start::start_in_group(run, (&spec, &node.thread_spec_name), kind, Some(node_ref.thread), values, context);
         masking::mask_inputs(run, number, &masked, context);
         numbers.push(number);
     }
@@ -43,6 +52,28 @@ pub(super) fn arrive(
         started.child_thread_ids = numbers;
     }
     Ok(())
+}
+
+/// Returns the group of the threads that a node with Python rules is about to start (03/E-1005).
+fn group(
+    run: &Run,
+    node_ref: NodeRunRef,
+    node: &pb::StartMultipleThreadsNode,
+    count: usize,
+    context: &Context<'_>,
+) -> Result<Option<ThreadGroup>, VarSubError> {
+    if !run.has_python_rules(node_ref.thread, context.machine_version) {
+        return Ok(None);
+    }
+    let scope = RunScope::of(run, node_ref.thread, context);
+    let given = node.variables.get(extensions::AT_ONCE).map(|it| value::resolve::resolve(it, &scope)).transpose()?;
+    let at_once = match given.and_then(|given| given.value) {
+        None => AT_ONCE_DEFAULT,
+        Some(Value::Int(at_once @ 1..)) => at_once.min(AT_ONCE_MAX),
+        Some(_) => return Err(VarSubError::new("The number of threads that run at once must be an INT from 1.")),
+    };
+    let before = run.wf_run.greatest_threadrun_number;
+    Ok(Some(ThreadGroup { first: before + 1, last: before + count as i32, at_once: at_once as u32 }))
 }
 
 type Values = BTreeMap<String, pb::VariableValue>;
@@ -66,21 +97,33 @@ fn children(
     }
     let name = &node.thread_spec_name;
     let spec = run.spec_for_children(node_ref.thread, context.machine_version);
-    let start::ThreadInputs { values: inputs, mut masked } =
+    let start::ThreadInputs { values: mut inputs, mut masked } =
         start::evaluate_inputs(run, node_ref.thread, (&spec, name), &node.variables, context)?;
     masked.extend(list.is_masked.then(|| INPUT.to_owned()));
-    let takes_input = spec.thread(name).is_some_and(|thread| {
-        thread.variable_defs.iter().filter_map(|it| it.var_def.as_ref()).any(|variable| variable.name == INPUT)
-    });
+    let has_python_rules = run.has_python_rules(node_ref.thread, context.machine_version);
+    if has_python_rules {
+        inputs.remove(extensions::AT_ONCE);
+    }
+    let declared = spec.thread(name).into_iter().flat_map(|thread| &thread.variable_defs);
+    let names = declared.filter_map(|it| Some(&it.var_def.as_ref()?.name));
+    let indexes: Vec<_> = names.filter(|it| has_python_rules && it.starts_with(extensions::INDEX_VARIABLE)).collect();
     let definitions = context.definitions.of(&run.tenant);
-    let of_element = |element: pb::VariableValue| {
+    let of_element = |(index, element): (usize, pb::VariableValue)| {
         let mut inputs = inputs.clone();
-        if takes_input {
+        if let Some(declared) = spec.declared(name, INPUT) {
+            let had_masked_fields = value::mask::has_masked_fields(&element);
+            let element = value::json_conversion::convert(element, declared, &scope).map_err(|it| it.at(INPUT))?;
+            // The fields lose their masks when a struct becomes JSON.
+            if had_masked_fields && !value::mask::has_masked_fields(&element) && !masked.iter().any(|it| it == INPUT) {
+                masked.push(INPUT.to_owned());
+            }
             inputs.insert(INPUT.to_owned(), element);
         }
+        inputs.extend(indexes.iter().map(|name| ((*name).clone(), value::of(Value::Int(index as i64)))));
         start::initial_values(&spec, name, inputs, &definitions).map_err(|rejected| VarSubError::new(rejected.message))
     };
-    Ok((elements.into_iter().map(of_element).collect::<Result<_, _>>()?, masked))
+    let children = elements.into_iter().enumerate().map(of_element).collect::<Result<_, _>>()?;
+    Ok((children, masked))
 }
 
 /// Returns the elements: those of a JSON_ARR typed by their JSON type, those of an Array unchanged.

@@ -74,7 +74,16 @@ pub(super) fn new_task_run(
     let bytes = prost::Message::encoded_len(&task_run);
     size_limit::check_inputs(&task_run, bytes, context.machine_version)?;
     run.add_grown_bytes(bytes);
-    Ok((task_run, internal::TaskState { return_type: task_def.return_type.clone(), ..Default::default() }))
+    let masks_output = run.has_python_rules(at.node_run.thread, context.machine_version)
+        && task_def_name(&task_run).ends_with(crate::extensions::COMPUTING_TASK)
+        && task_run
+            .input_variables
+            .iter()
+            .any(|it| it.masked || it.value.as_ref().is_some_and(mask::has_masked_fields));
+    Ok((
+        task_run,
+        internal::TaskState { return_type: task_def.return_type.clone(), masks_output, ..Default::default() },
+    ))
 }
 
 pub(crate) fn task_def(
@@ -169,12 +178,23 @@ pub fn schedule_attempt(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>
 
 /// Ends a TaskRun whose corrected inputs cannot be evaluated. The error has no details, which could quote a masked value.
 fn fail_for_inputs(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
+    let message = "They cannot be evaluated with the corrected value of a variable.";
+    end_unstarted(run, at, (TaskStatus::TaskInputVarSubError, pb::LhErrorType::VarSubError), message, context);
+}
+
+/// Ends a TaskRun with an error of its last attempt, which no worker has.
+fn end_unstarted(
+    run: &mut Run,
+    at: TaskRunRef,
+    (status, kind): (TaskStatus, pb::LhErrorType),
+    message: &str,
+    context: &mut Context<'_>,
+) {
     let Some((task_run, _)) = run.task_mut(at) else { return };
-    task_run.set_status(TaskStatus::TaskInputVarSubError);
+    task_run.set_status(status);
     if let Some(attempt) = task_run.attempts.last_mut() {
-        let message = "They cannot be evaluated with the corrected value of a variable.".to_owned();
-        let error = pb::LhTaskError { r#type: pb::LhErrorType::VarSubError as i32, message };
-        attempt.set_status(TaskStatus::TaskInputVarSubError);
+        let error = pb::LhTaskError { r#type: kind as i32, message: message.to_owned() };
+        attempt.set_status(status);
         attempt.end_time = Some(timestamp(context.now_ms));
         attempt.result = Some(task_attempt::Result::Error(error));
     }
@@ -352,7 +372,8 @@ fn final_failure(status: TaskStatus, attempt: &pb::TaskAttempt, version: Machine
 /// ThreadRun of a WfRun, which is one object.
 const FAILURE_BYTES_MAX: usize = 8 << 10;
 
-fn truncate_message(words: &str) -> String {
+/// Truncates a text for a failure.
+pub(crate) fn truncate_message(words: &str) -> String {
     truncate_middle(words, FAILURE_BYTES_MAX).unwrap_or_else(|| words.to_owned())
 }
 
@@ -374,7 +395,7 @@ pub fn scheduled_task(task_run: &pb::TaskRun) -> pb::ScheduledTask {
 /// Returns whether the output of the task is masked.
 pub fn is_masked(state: &internal::TaskState) -> bool {
     let declared = state.return_type.as_ref().and_then(|returns| returns.return_type.as_ref());
-    declared.is_some_and(|declared| declared.masked)
+    state.masks_output || declared.is_some_and(|declared| declared.masked)
 }
 
 /// Returns the TaskRun as clients see it (04/TW-60).
@@ -394,4 +415,9 @@ pub fn masked_task_run(mut task_run: pb::TaskRun) -> pb::TaskRun {
         }
     }
     task_run
+}
+
+/// Ends the TaskRun of a cancelled node, whose last attempt was withdrawn (03/E-1007).
+pub(crate) fn end_withdrawn(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
+    end_unstarted(run, at, (TaskStatus::TaskFailed, pb::LhErrorType::TaskError), "The step was cancelled.", context);
 }

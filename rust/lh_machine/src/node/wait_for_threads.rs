@@ -8,7 +8,7 @@ use crate::{
         wait_for_threads_node::ThreadsToWaitForOneOf, wait_for_threads_run::WaitForThread,
         wait_for_threads_run::WaitingThreadStatus,
     },
-    run::{NodeRunRef, Run, failure, halt, handler, scope::RunScope, start},
+    run::{NodeRunRef, Run, cause, failure, halt, handler, scope::RunScope},
     spec::INPUT,
     state::Context,
     value::{self, VarSubError},
@@ -141,11 +141,11 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Contex
     let threads = entries(run, node_ref).to_vec();
     match decide(run, node.strategy(), &threads) {
         WaitOutcome::Waiting => NodeProgress::Waiting,
-        WaitOutcome::Done => NodeProgress::done(context),
+        WaitOutcome::Done => finish(run, node_ref, context),
         WaitOutcome::DoneHaltOthers => {
             let finished = halt_others(run, node_ref, &threads);
             handler::add_handled_children(run, node_ref.thread, finished);
-            NodeProgress::done(context)
+            finish(run, node_ref, context)
         }
         WaitOutcome::Failed(failure) => NodeProgress::Failed(failure),
         WaitOutcome::FailedHaltOthers(failure) => {
@@ -153,6 +153,31 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Contex
             NodeProgress::Failed(failure)
         }
     }
+}
+
+/// Finishes the node. With Python rules, it has an output if another node reads it (03/E-1005).
+fn finish(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> NodeProgress {
+    let is_read = run.node_run(node_ref).is_some_and(|node_run| {
+        let thread = run.spec_of(node_ref.thread).threads.get(&node_run.thread_spec_name);
+        thread.is_some_and(|thread| thread.referenced_outputs.contains(&node_run.node_name))
+    });
+    if !is_read || !run.has_python_rules(node_ref.thread, context.machine_version) {
+        return NodeProgress::done(context);
+    }
+    match output(run, entries(run, node_ref)) {
+        Ok(output) => NodeProgress::Finished { output: Some(output), end_ms: context.now_ms },
+        Err(error) => NodeProgress::Failed(failure::value_failure("VAR_SUB_ERROR", error.at("The results"))),
+    }
+}
+
+/// Returns the outputs of the threads as a JSON array.
+///
+/// # Errors
+/// An output has no JSON form, or all of them are too large.
+pub(crate) fn output(run: &Run, threads: &[WaitForThread]) -> Result<pb::VariableValue, VarSubError> {
+    let outputs = threads.iter().map(|entry| run.thread(entry.thread_run_number)?.output.as_ref());
+    let outputs = outputs.map(|output| value::json::from_value(output.unwrap_or(&value::NULL)));
+    value::json::to_value(&serde_json::Value::Array(outputs.collect::<Result<_, _>>()?))
 }
 
 fn entries(run: &Run, node_ref: NodeRunRef) -> &[WaitForThread] {
@@ -250,7 +275,7 @@ fn start_handler(
     let spec = run.spec_for_children(waiting, context.machine_version);
     let mut values = handler::values_with_input(&spec, name, None);
     if let Some(input) = values.get_mut(INPUT)
-        && let Some(content) = failure.content
+        && let Some(content) = failure.content.clone()
     {
         let declared = spec.declared(name, INPUT).cloned().unwrap_or_default();
         let definitions = context.definitions.of(&run.tenant);
@@ -259,8 +284,8 @@ fn start_handler(
             failure::technical("CHILD_FAILURE", message)
         })?;
     }
-    let kind = pb::ThreadType::FailureHandler;
-    let number = start::start_thread(run, (&spec, name), kind, Some(failed), values, context);
+    let value = |run: &Run| cause::thread_failure_value(run, failed, &failure);
+    let number = handler::start_thread(run, (&spec, name), (failed, values), value, context);
     entry.failure_handler_thread_run_id = Some(number);
     entry.set_waiting_status(WaitingThreadStatus::ThreadHandlingFailure);
     Ok(())
@@ -269,6 +294,13 @@ fn start_handler(
 /// Returns the failure that ended a thread.
 fn own_failure(run: &Run, number: i32) -> pb::Failure {
     run.threads.get(&number).and_then(|state| state.failure.clone()).unwrap_or_default()
+}
+
+/// Returns the first entry of a failed thread; with Python rules, that of the thread that has failed first.
+pub(crate) fn first_failed<'a>(run: &Run, threads: &'a [WaitForThread]) -> Option<&'a WaitForThread> {
+    let failed = threads.iter().filter(|entry| entry.waiting_status() == WaitingThreadStatus::ThreadUnsuccessful);
+    let end_ms = |entry: &WaitForThread| entry.thread_end_time.as_ref().map(crate::run::milliseconds);
+    failed.min_by_key(|entry| end_ms(entry).filter(|_| run.spec.has_python_rules))
 }
 
 enum WaitOutcome {
@@ -282,13 +314,12 @@ enum WaitOutcome {
 fn decide(run: &Run, strategy: WaitForThreadsStrategy, threads: &[WaitForThread]) -> WaitOutcome {
     use WaitingThreadStatus::{ThreadCompletedOrFailureHandled as Good, ThreadUnsuccessful as Bad};
     let all = |status| threads.iter().all(|entry| entry.waiting_status() == status);
-    let first_bad = || threads.iter().find(|entry| entry.waiting_status() == Bad);
     // An empty list completes at once under every strategy.
     if threads.is_empty() || (strategy == WaitForThreadsStrategy::WaitForAll && all(Good)) {
         return WaitOutcome::Done;
     }
     match strategy {
-        WaitForThreadsStrategy::WaitForAll => match first_bad() {
+        WaitForThreadsStrategy::WaitForAll => match first_failed(run, threads) {
             Some(entry) => WaitOutcome::Failed(failure_of(run, entry)),
             None => WaitOutcome::Waiting,
         },

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     State, admin,
-    internal::{CorrectedTask, RunHistory, ThreadState, VariableChange},
+    internal::{CorrectedTask, FailureCause, RunHistory, ThreadState, VariableChange},
     key, pb,
     run::{encoding::record, timestamp},
     value::mask,
@@ -84,7 +84,14 @@ fn public_history<'a>(
         origin,
         reruns: history.reruns.clone(),
         has_masked_output: entrypoint.is_some_and(|thread| thread.has_masked_output),
+        exception: entrypoint.and_then(|thread| thread.cause.as_deref()).cloned().map(public_exception),
     }
+}
+
+fn public_exception(cause: FailureCause) -> admin::ExceptionDetails {
+    let FailureCause { classes, text, fields, is_masked } = cause;
+    let (text, fields) = if is_masked { (mask::MASK.to_owned(), String::new()) } else { (text, fields) };
+    admin::ExceptionDetails { classes, text, fields }
 }
 
 fn public_task(task: CorrectedTask) -> admin::CorrectedTask {

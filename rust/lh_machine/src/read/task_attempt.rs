@@ -44,7 +44,7 @@ pub(super) fn task_attempt(
         let attempt_state = internal::TaskAttemptState {
             task_def_name: task_run.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default(),
             is_running: attempt.status() == TaskStatus::TaskRunning,
-            is_stopped: view.is_cancelled || is_returnable && is_stopped(),
+            is_stopped: view.is_cancelled || record.is_abandoned || is_returnable && is_stopped(),
             remaining_ms: due_ms.map_or(0, |due_ms| due_ms.saturating_sub(now_ms)),
             is_masked: task::is_masked(task_state) || task_run.input_variables.iter().any(|input| input.masked),
         };

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::{
-    NodeRunRef, Run, TaskRunRef, control::withdrawal, correlation, failure, finish, halt, handler, history,
-    inherited_variables, interrupt, loop_guard::LoopGuard, metric_events, migration, related_runs, thread_limit,
-    timestamp,
+    NodeRunRef, Run, TaskRunRef,
+    control::{abandonment, withdrawal},
+    correlation, failure, finish, halt, handler, history, inherited_variables, interrupt,
+    loop_guard::{self, LoopGuard},
+    metric_events, migration, related_runs, thread_limit, timestamp,
 };
 use crate::{
+    extensions::is_exclusive_mark,
     limits::run_start,
     node::{self, NodeProgress},
     pb,
@@ -40,21 +43,22 @@ pub fn advance(mut run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
 
 /// Advances one run until a pass changes nothing, then updates its timer, its metrics and its parent.
 fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) {
-    loop {
-        if guard.is_tight_loop(run, context.machine_version) {
-            failure::fail_tight_loop(run, context);
-            break;
-        }
+    context.work = std::mem::take(&mut guard.work);
+    while guard.allows_pass(run, context) {
         if !pass(run, context) {
+            loop_guard::end_computation(run);
             break;
         }
-        guard.record_pass(run);
+        guard.record_pass(run, &context.work);
         run.advanced_ms = run.advanced_ms.max(context.now_ms);
         if context.related_runs.has_due_below(&run.key) {
             context.related_runs.advance_again(run.key.clone());
+            guard.work = std::mem::take(&mut context.work);
             return;
         }
     }
+    guard.work = std::mem::take(&mut context.work);
+    abandonment::update_deadline(run, context);
     thread_limit::archive_expired(run, context.now_ms);
     node::user_task::cancel_orphaned(run, context);
     withdrawal::update_reminders(run, context);
@@ -91,13 +95,45 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
     changed |= thread_limit::start_queued(run, context);
     changed |= interrupt::start_pending(run, context);
     changed |= handler::start_pending(run, context);
+    let mut exclusive = exclusive_thread(run, run.wf_run.thread_runs.iter(), context);
     run.cursor = 0;
     while run.cursor < run.wf_run.thread_runs.len() {
         let index = run.cursor;
         run.cursor += 1;
-        changed |= step(run, index, context);
+        let thread = &run.wf_run.thread_runs[index];
+        let number = thread.number;
+        if thread.status() == pb::LhStatus::Running && exclusive.is_some_and(|holder| holder != number) {
+            continue;
+        }
+        if step(run, index, context) {
+            changed = true;
+            let holders = exclusive.into_iter().chain([number]).filter_map(|number| run.thread(number));
+            exclusive = exclusive_thread(run, holders, context);
+        }
     }
     changed
+}
+
+/// Returns the first of these threads that is at a node at which no other thread may take a step (03/E-1009). A thread
+/// with Python rules is at a NOP node only in the middle of a computation.
+fn exclusive_thread<'a>(
+    run: &Run,
+    mut threads: impl Iterator<Item = &'a pb::ThreadRun>,
+    context: &Context<'_>,
+) -> Option<i32> {
+    if run.wf_run.thread_runs.len() == 1 || !run.has_python_rules(0, context.machine_version) {
+        return None;
+    }
+    let is_exclusive = |node: &pb::Node| {
+        matches!(node.node, Some(pb::node::Node::Nop(_))) || node.failure_handlers.iter().any(is_exclusive_mark)
+    };
+    let holder = threads.find(|thread| {
+        let node_ref = NodeRunRef::current(thread);
+        thread.status() == pb::LhStatus::Running
+            && run.node_of(node_ref).is_some_and(is_exclusive)
+            && !abandonment::is_abandoned(run, node_ref)
+    });
+    holder.map(|thread| thread.number)
 }
 
 /// Executes one step of a ThreadRun (03/E-302), which activates at most one node.
@@ -116,7 +152,11 @@ fn step(run: &mut Run, thread_index: usize, context: &mut Context<'_>) -> bool {
     if migration::migrate_at_current_node(run, node_ref, context) {
         return true;
     }
-    match node::progress(run, node_ref, context) {
+    let progress = match run.has_python_rules(node_ref.thread, context.machine_version) {
+        true => abandonment::progress(run, node_ref, context),
+        false => node::progress(run, node_ref, context),
+    };
+    match progress {
         NodeProgress::Waiting => false,
         NodeProgress::Failed(failure) => {
             failure::fail_node(run, node_ref, failure, context);

@@ -50,6 +50,8 @@ fn started_ms(run: &Run, deadline: &Deadline) -> Option<i64> {
         | Kind::Retention(_)
         | Kind::Delete(_)
         | Kind::Archive(_)
+        | Kind::Continue(_)
+        | Kind::Abandon(_)
         | Kind::EventRetention(_)
         | Kind::CorrelatedEventTtl(_)
         | Kind::ScheduledStart(_) => None,

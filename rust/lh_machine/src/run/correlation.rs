@@ -56,7 +56,7 @@ fn waiting(run: &Run, machine_version: MachineVersion) -> Registrations {
         _ => false,
     });
     let waiting = threads.filter_map(|thread| {
-        let node_run = run.current_node(thread)?.node_run.as_ref()?;
+        let node_run = run.current_node(thread).filter(|record| !record.is_abandoned)?.node_run.as_ref()?;
         let Some(NodeType::ExternalEvent(waiting)) = &node_run.node_type else { return None };
         let key = waiting.correlation_key.as_ref().filter(|key| is_key(key, machine_version))?;
         if is_terminal(node_run.status()) || waiting.timed_out || waiting.external_event_id.is_some() {

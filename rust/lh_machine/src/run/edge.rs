@@ -8,6 +8,7 @@ use super::{
     encoding::archived_parts,
     failure,
     history::{self, VariableWriter},
+    migration,
     scope::{ComputedValue, RunScope, VariableLocation, masking},
 };
 use crate::{
@@ -23,13 +24,52 @@ use crate::{
 pub fn take_edge(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     match choose(run, node_ref, context) {
         Ok((sink, written)) => {
-            for (variable, value) in written {
-                write(run, VariableWriter::Edge(node_ref), variable, value, context);
-            }
+            write_all(run, node_ref, written, context);
+            let sink = pass_nop_nodes(run, node_ref, sink, context);
             advance::activate(run, node_ref.thread, &sink, context);
         }
         Err(error) => failure::fail_node(run, node_ref, failure::value_failure("VAR_SUB_ERROR", error), context),
     }
+}
+
+fn write_all(run: &mut Run, left: NodeRunRef, written: VariableWrites, context: &mut Context<'_>) {
+    for (variable, value) in written {
+        write(run, VariableWriter::Edge(left), variable, value, context);
+    }
+}
+
+/// Passes NOP nodes without NodeRuns, with Python rules and in long computations (03/E-307, E-1004). Their writes belong
+/// to the NodeRun that the thread has left. Returns the next node to enter, which is a NOP if its edges fail, if the
+/// thread migrates there, or if the slice has ended.
+fn pass_nop_nodes(run: &mut Run, left: NodeRunRef, mut name: String, context: &mut Context<'_>) -> String {
+    if run.history.computation.is_none() && !run.has_python_rules(left.thread, context.machine_version) {
+        return name;
+    }
+    let spec = run.spec_of(left.thread).clone();
+    let Some(thread) = run.thread(left.thread).and_then(|thread| spec.thread(&thread.thread_spec_name)) else {
+        return name;
+    };
+    let limit = context.work.limit();
+    while let Some(node) = thread.nodes.get(&name).filter(|node| matches!(node.node, Some(pb::node::Node::Nop(_)))) {
+        if migration::is_planned_at(run, left.thread, &name) || !context.work.record_node(limit) {
+            break;
+        }
+        let source = EdgeSource { thread: left.thread, name: &name, node, node_ref: None, mutates: true };
+        let Ok((sink, written)) = choose_from(run, &source, context) else { break };
+        write_all(run, left, written, context);
+        name = sink;
+    }
+    name
+}
+
+/// Returns the sink of the first edge of a node whose condition holds, without mutations (03/E-1003).
+///
+/// # Errors
+/// As [`sink`].
+pub fn sink_of_node(run: &Run, thread: i32, name: &str, context: &Context<'_>) -> Result<String, VarSubError> {
+    let node = run.thread(thread).and_then(|it| run.spec_of(thread).node(&it.thread_spec_name, name));
+    let node = node.ok_or_else(|| VarSubError::new(format!("Node {name} is gone from the WfSpec.")))?;
+    choose_from(run, &EdgeSource { thread, name, node, node_ref: None, mutates: false }, context).map(|(sink, _)| sink)
 }
 
 /// Returns the sink of the first edge whose condition holds (03/E-732). The mutations of a
@@ -42,6 +82,17 @@ pub fn sink(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Result<St
 }
 
 type VariableWrites = BTreeMap<VariableLocation, ComputedValue>;
+
+/// A node that a thread leaves.
+struct EdgeSource<'a> {
+    thread: i32,
+    name: &'a str,
+    node: &'a pb::Node,
+    /// Its NodeRun, if it has one.
+    node_ref: Option<NodeRunRef>,
+    /// Whether the mutations of the edge are evaluated.
+    mutates: bool,
+}
 
 /// Sets a variable of this run or, if it is inherited, of an ancestor, which is then advanced (03/E-805).
 pub(crate) fn write(
@@ -66,12 +117,14 @@ pub(crate) fn write(
         }
     }
     let is_seen_below = thread == 0 && owner.spec.access_level(&name) != Some(pb::WfRunVariableAccessLevel::PrivateVar);
-    owner.add_grown_bytes(prost::Message::encoded_len(&value));
+    let bytes = prost::Message::encoded_len(&value);
+    owner.add_grown_bytes(bytes);
     archived_parts::restore_thread(owner, thread);
     let variable_ref = VariableRef::new(thread, name);
     if let Some(variable) = owner.variables.get_mut(&variable_ref) {
         variable.masked |= is_masked && context.machine_version.masks_all_by_source();
         let correction = matches!(writer, VariableWriter::Client(_)).then(|| value.clone());
+        context.work.record_write(bytes, variable.value.as_ref() != Some(&value));
         let before = variable.value.replace(value).unwrap_or_default();
         history::record_write(owner, writer, variable_ref, (before, correction), now_ms);
     }
@@ -89,8 +142,20 @@ fn choose(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Result<(Str
     let node = spec
         .node(&node_run.thread_spec_name, &node_run.node_name)
         .ok_or_else(|| VarSubError::new(format!("Node {} is gone from the WfSpec.", node_run.node_name)))?;
-    let scope = RunScope::of(run, node_ref.thread, context);
-    for edge in &node.outgoing_edges {
+    // Mutations are skipped if the NodeRun had any failure, even a handled one (03/E-321).
+    let mutates = node_run.failures.is_empty();
+    let source =
+        EdgeSource { thread: node_ref.thread, name: &node_run.node_name, node, node_ref: Some(node_ref), mutates };
+    choose_from(run, &source, context)
+}
+
+fn choose_from(
+    run: &Run,
+    source: &EdgeSource<'_>,
+    context: &Context<'_>,
+) -> Result<(String, VariableWrites), VarSubError> {
+    let scope = RunScope::of(run, source.thread, context);
+    for edge in &source.node.outgoing_edges {
         let named = |error: VarSubError| {
             VarSubError::new(format!(
                 "Failed evaluating edge with sink node {}: {}",
@@ -100,27 +165,23 @@ fn choose(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Result<(Str
         if !value::condition::edge_holds(edge, &scope).map_err(|error| named(scope.mask_error(error)))? {
             continue;
         }
-        // Mutations are skipped if the NodeRun had any failure, even a handled one (03/E-321).
-        let written = if node_run.failures.is_empty() {
-            mutate(run, node_ref, edge, context).map_err(named)?
-        } else {
-            VariableWrites::new()
-        };
+        let written =
+            if source.mutates { mutate(run, source, edge, context).map_err(named)? } else { VariableWrites::new() };
         return Ok((edge.sink_node_name.clone(), written));
     }
-    Err(VarSubError::new(format!("No outgoing edges found from node {} whose condition holds.", node_run.node_name)))
+    Err(VarSubError::new(format!("No outgoing edges found from node {} whose condition holds.", source.name)))
 }
 
 fn mutate(
     run: &Run,
-    node_ref: NodeRunRef,
+    source: &EdgeSource<'_>,
     edge: &pb::Edge,
     context: &Context<'_>,
 ) -> Result<VariableWrites, VarSubError> {
     let mut written = VariableWrites::new();
-    let source_output = output_of(run, node_ref);
+    let source_output = source.node_ref.and_then(|node_ref| output_of(run, node_ref));
     for mutation in &edge.variable_mutations {
-        let scope = RunScope::of(run, node_ref.thread, context).with_written(&written);
+        let scope = RunScope::of(run, source.thread, context).with_written(&written);
         let name = &mutation.lhs_name;
         let operation = mutation.operation().as_str_name();
         let named = |error: VarSubError| {
@@ -136,13 +197,16 @@ fn mutate(
             .declared(owner_thread, name)
             .or_else(|| {
                 // The owner may have migrated to a version that no longer declares the variable.
-                let own = run.spec_of(node_ref.thread).declared(owner_thread, name);
+                let own = run.spec_of(source.thread).declared(owner_thread, name);
                 own.filter(|_| owner.0 == 0 && context.machine_version.preserves_migrated_runs())
             })
             .ok_or_else(|| named(VarSubError::new(format!("Variable {name} is not declared."))))?;
         let new = scope.track(|| {
             if matches!(mutation.rhs_value, Some(pb::variable_mutation::RhsValue::NodeOutput(_)))
-                && run.nodes.get(&node_ref).is_some_and(|it| masking::has_masked_output(run, it, context.definitions))
+                && source
+                    .node_ref
+                    .and_then(|at| run.nodes.get(&at))
+                    .is_some_and(|it| masking::has_masked_output(run, it, context.definitions))
             {
                 scope.on_masked_read();
             }

@@ -172,6 +172,12 @@ impl RunEvents {
         })
     }
 
+    /// Returns the place in the order of arrival of the event that [`Self::eligible`] returns.
+    pub fn eligible_sequence(&self, definition: &str, node_ref: NodeRunRef) -> Option<u64> {
+        let id = self.eligible(definition, node_ref)?.id.as_ref()?;
+        self.external_events.get(&names(id)).map(|posted| posted.sequence)
+    }
+
     /// Returns whether there is an event with the same definition, target and content.
     pub fn has_duplicate(&self, event: &pb::ExternalEvent) -> bool {
         let address = |event: &pb::ExternalEvent| (event.thread_run_number, event.node_run_position);

@@ -1,8 +1,8 @@
 //! Processes failures: starts a failure handler, or ends the ThreadRun, and the WfRun if it
 //! was thread 0 (spec 03 section 6).
 
-use super::{NodeRunRef, Run, finish, halt, handler, interrupt, is_terminal, loop_guard, timestamp};
-use crate::{pb, state::Context, value::VarSubError};
+use super::{NodeRunRef, Run, cause, control::cancellation, finish, halt, handler, interrupt, is_terminal, timestamp};
+use crate::{extensions, pb, state::Context, value::VarSubError};
 
 /// Creates a technical failure from an evaluation error.
 pub fn value_failure(name: &str, error: VarSubError) -> pb::Failure {
@@ -26,8 +26,16 @@ pub fn fail_node(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, cont
     let is_first = run.node_run(node_ref).is_some_and(|node_run| node_run.failures.is_empty());
     record(run, node_ref, failure.clone(), context);
     match is_first.then(|| handler::of_node(run, node_ref, &failure)).flatten() {
-        Some(handler_name) => handler::schedule_handler(run, node_ref, handler_name),
-        None => fail_thread(run, node_ref.thread, failure, context),
+        Some(handler_name) => match extensions::stored_variable(&handler_name) {
+            Some(variable) if run.has_python_rules(node_ref.thread, context.machine_version) => {
+                handler::store_failure(run, node_ref, variable, failure, context);
+            }
+            _ => handler::schedule_handler(run, node_ref, handler_name),
+        },
+        None => {
+            cause::keep(run, node_ref, &failure, context.machine_version);
+            fail_thread(run, node_ref.thread, failure, context);
+        }
     }
 }
 
@@ -44,6 +52,9 @@ pub fn record(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, context
 /// itself a handler, the thread that it serves fails as well (03/E-511, E-532, E-533). A thread that has already
 /// ended does not change (03/E-220).
 pub fn fail_thread(run: &mut Run, number: i32, failure: pb::Failure, context: &mut Context<'_>) {
+    if number == 0 && run.history.cancellation.is_some() {
+        return cancellation::finish_cleanup(run, Some(&failure), context);
+    }
     let status = status_of(&failure.failure_name);
     let Some(thread) = run.thread_mut(number) else { return };
     if is_terminal(thread.status()) {
@@ -65,9 +76,11 @@ pub fn fail_thread(run: &mut Run, number: i32, failure: pb::Failure, context: &m
         finish::end_run(run, status, context);
     }
     if let Some(interrupted) = interrupts {
+        cause::pass_on(run, number, interrupted);
         interrupt::handler_failed(run, interrupted, number, &failure, context);
     }
     if let Some(served) = serves {
+        cause::pass_on(run, number, served);
         fail_thread(run, served, failure, context);
     }
 }
@@ -82,11 +95,8 @@ pub fn report_loop(run: &Run, context: &mut Context<'_>) {
 
 /// Ends thread 0 of a run that loops with `INTERNAL_ERROR`, without a handler (03/E-307). Threads that continue
 /// although thread 0 has ended (03/E-452) end in the same way.
-pub fn fail_tight_loop(run: &mut Run, context: &mut Context<'_>) {
-    let message = format!(
-        "The WfSpec has a tight loop: it exceeded the maximum of {} iterations in one command.",
-        loop_guard::PASSES_MAX
-    );
+pub fn fail_tight_loop(run: &mut Run, reason: &str, context: &mut Context<'_>) {
+    let message = format!("The WfSpec has a tight loop: {reason}.");
     report_loop(run, context);
     let guilty: Vec<i32> = if run.is_terminal() {
         let running = |thread: &&pb::ThreadRun| thread.status() == pb::LhStatus::Running;

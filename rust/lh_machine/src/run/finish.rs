@@ -1,6 +1,9 @@
 //! Finishes NodeRuns, completes ThreadRuns and ends WfRuns (03/E-302, E-221).
 
-use super::{NodeRunRef, Run, edge, handler, is_terminal, migration, scope::masking, thread_limit, timestamp};
+use super::{
+    NodeRunRef, Run, control::cancellation, edge, handler, is_terminal, migration, scope::masking, thread_limit,
+    timestamp,
+};
 use crate::{
     internal::deadline::{Kind, Retention},
     mutants::{self, Mutant},
@@ -21,6 +24,9 @@ pub fn finish_node(
     node_run.end_time = Some(timestamp(end_ms));
     let is_exit = matches!(node_run.node_type, Some(pb::node_run::NodeType::Exit(_)));
     let node_name = node_run.node_name.clone();
+    if is_exit && node_ref.thread == 0 && run.history.cancellation.is_some() {
+        return cancellation::finish_cleanup(run, None, context);
+    }
     if is_exit {
         complete_thread(run, node_ref.thread, output, context);
         return;

@@ -1,9 +1,17 @@
 //! Selects, starts and completes failure handlers (03/E-503, E-520..532).
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use super::{NodeRunRef, Run, halt, start};
+use super::{
+    NodeRunRef, Run, cause,
+    control::cancellation::CANCELLED,
+    edge, failure, halt,
+    history::VariableWriter,
+    scope::{ComputedValue, RunScope, masking},
+    start,
+};
 use crate::{
+    extensions,
     mutants::{self, Mutant},
     pb::{self, failure_handler_def::FailureToCatch, node_run::NodeType, thread_halt_reason::Reason},
     spec::{CompiledWfSpec, INPUT},
@@ -16,11 +24,12 @@ pub fn catches(handler: &pb::FailureHandlerDef, failure_name: &str) -> bool {
         None => true,
         Some(FailureToCatch::SpecificFailure(name)) => {
             name == failure_name
+                || (failure_name == CANCELLED && extensions::cancelling_variable(handler).is_some())
                 || (name == "VAR_ERROR" && matches!(failure_name, "VAR_SUB_ERROR" | "VAR_MUTATION_ERROR"))
                 || (name == "TASK_ERROR" && matches!(failure_name, "TASK_FAILURE" | "TIMEOUT"))
         }
         Some(FailureToCatch::AnyFailureOfType(kind)) => {
-            let is_error = super::failure::status_of(failure_name) == pb::LhStatus::Error;
+            let is_error = failure::status_of(failure_name) == pb::LhStatus::Error;
             is_error == (*kind == pb::failure_handler_def::LhFailureType::FailureTypeError as i32)
         }
     }
@@ -28,9 +37,14 @@ pub fn catches(handler: &pb::FailureHandlerDef, failure_name: &str) -> bool {
 
 /// Returns the ThreadSpec name of the node's first handler, in list order, that catches the failure (03/E-503).
 pub(super) fn of_node(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) -> Option<String> {
-    let node_run = run.node_run(node_ref)?;
-    let node = run.spec_of(node_ref.thread).node(&node_run.thread_spec_name, &node_run.node_name)?;
-    let handler = node.failure_handlers.iter().find(|handler| catches(handler, &failure.failure_name))?;
+    let handlers = &run.node_of(node_ref)?.failure_handlers;
+    let cancelling = run.nodes.get(&node_ref)?.cancelling_handler.filter(|_| failure.failure_name == CANCELLED);
+    // The handler of a variable takes other cancellations only if no other handler does (03/E-1007).
+    let handler = cancelling.and_then(|index| handlers.get(index as usize)).or_else(|| {
+        let catching =
+            handlers.iter().filter(|it| catches(it, &failure.failure_name) && !extensions::is_exclusive_mark(it));
+        catching.min_by_key(|handler| extensions::cancelling_variable(handler).is_some())
+    })?;
     Some(handler.handler_spec_name.clone())
 }
 
@@ -40,6 +54,44 @@ pub(super) fn schedule_handler(run: &mut Run, node_ref: NodeRunRef, handler_spec
     run.wf_run.pending_failures.push(pending);
     let reason = pb::PendingFailureHandlerHaltReason { node_run_position: node_ref.position };
     halt::halt(run, node_ref.thread, Reason::PendingFailure(reason));
+}
+
+/// Handles a failure by writing it to a variable. The thread takes its edges in its next step (03/E-1006).
+pub(super) fn store_failure(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    variable: &str,
+    failure: pb::Failure,
+    context: &mut Context<'_>,
+) {
+    let Some(owner) = RunScope::of(run, node_ref.thread, context).owner(variable) else {
+        return failure::fail_thread(run, node_ref.thread, failure, context);
+    };
+    let value = cause::node_failure_value(run, node_ref, &failure);
+    edge::write(run, VariableWriter::Edge(node_ref), owner, value, context);
+    let NodeRunRef { thread: thread_run_number, position: node_run_position } = node_ref;
+    on_handler_completed(run, &pb::FailureBeingHandled { thread_run_number, node_run_position, failure_number: 0 });
+}
+
+/// Starts the thread of a handler below a failed thread. Its failure variables get the value of `failure` (03/E-1001).
+pub fn start_thread(
+    run: &mut Run,
+    handler: (&Arc<CompiledWfSpec>, &str),
+    (failed, mut values): (i32, BTreeMap<String, pb::VariableValue>),
+    failure: impl Fn(&Run) -> ComputedValue,
+    context: &mut Context<'_>,
+) -> i32 {
+    let mut masked = Vec::new();
+    for (name, value) in &mut values {
+        if name.starts_with(extensions::FAILURE_VARIABLE) && context.machine_version.knows_extensions() {
+            let failure = failure(run);
+            *value = failure.value;
+            masked.extend(failure.is_masked.then(|| name.clone()));
+        }
+    }
+    let number = start::start_thread(run, handler, pb::ThreadType::FailureHandler, Some(failed), values, context);
+    masking::mask_inputs(run, number, &masked, context);
+    number
 }
 
 /// Starts the handlers whose thread is HALTED for no other reason. If the thread or its parent is halted for another
@@ -77,9 +129,9 @@ fn start_handler(run: &mut Run, pending: &pb::PendingFailureHandler, context: &m
     let Some((failure_number, failure)) = last else { return };
     let spec = run.spec_for_children(failed, context.machine_version);
     let values = values_with_input(&spec, &pending.handler_spec_name, failure.content.clone());
-    let name = &pending.handler_spec_name;
-    let kind = pb::ThreadType::FailureHandler;
-    let number = start::start_thread(run, (&spec, name), kind, Some(failed), values, context);
+    let failure = failure.clone();
+    let value = |run: &Run| cause::node_failure_value(run, node_ref, &failure);
+    let number = start_thread(run, (&spec, &pending.handler_spec_name), (failed, values), value, context);
     if let Some(thread) = run.thread_mut(number) {
         thread.failure_being_handled = Some(pb::FailureBeingHandled {
             thread_run_number: failed,

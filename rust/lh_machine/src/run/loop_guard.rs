@@ -1,15 +1,79 @@
-//! Detects runs that loop without waiting for anything, because such a run would occupy its shard for ever (03/E-307).
+//! Keeps runs that loop without waiting from occupying their shard (03/E-307).
+//!
+//! A loop that makes progress is divided into *slices*, each of which is a command. Any other loop fails its run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use super::Run;
-use crate::MachineVersion;
+use prost::Message;
 
-/// Number of passes per run and command after which it is checked for a loop. The next pass fails thread 0.
+use super::{Run, VariableRef, deadline, failure, is_terminal};
+use crate::{
+    internal::deadline::{Continue, Kind},
+    pb::{self, variable_value::Value},
+    state::Context,
+};
+
+/// Number of passes per run and command after which it is checked for a loop.
 pub const PASSES_MAX: usize = 512;
 
 /// Number of passes after which the visited nodes are observed. Nearly all commands need fewer.
 const OBSERVED_FROM: usize = PASSES_MAX / 2;
+
+/// Cost of a slice, in NOP nodes that are passed without NodeRuns. They take a few milliseconds.
+const SLICE_COST: u64 = 4_096;
+
+/// Cost that each thread may still have after the end of the slice, so that short computations are not divided.
+const THREAD_COST_MIN: u64 = 256;
+
+/// Number of bytes whose copying or parsing takes about as long as a node.
+const BYTES_PER_COST: usize = 512;
+
+/// Maximum number of slices without a wait: about 100 million nodes, or some minutes. It ends loops that count for ever.
+const SLICES_MAX: u32 = 25_000;
+
+/// Number of slices that one with [`PASSES_MAX`] passes counts as, because its NodeRuns need space.
+const PASSES_WEIGHT: u32 = 10;
+
+/// What a run has computed within one command.
+#[derive(Debug, Default)]
+pub struct Work {
+    cost: Cell<u64>,
+    /// Number of writes that have changed a variable.
+    changes: u64,
+    /// Whether a thread has stopped at a NOP node because the slice has ended.
+    is_interrupted: bool,
+}
+
+impl Work {
+    /// Returns the cost up to which a thread that starts to pass NOP nodes may continue.
+    pub(super) fn limit(&self) -> u64 {
+        SLICE_COST.max(self.cost.get() + THREAD_COST_MIN)
+    }
+
+    /// Records a NOP node. Returns false if the limit does not allow it.
+    pub(super) fn record_node(&mut self, limit: u64) -> bool {
+        let is_allowed = self.cost.get() < limit;
+        *self.cost.get_mut() += 1;
+        self.is_interrupted |= !is_allowed;
+        is_allowed
+    }
+
+    /// Records that a variable was read. Only text is parsed or searched as a whole each time.
+    pub(super) fn record_read(&self, value: &pb::VariableValue) {
+        if let Some(Value::JsonArr(text) | Value::JsonObj(text) | Value::Str(text)) = &value.value {
+            self.cost.set(self.cost.get() + (text.len() / BYTES_PER_COST) as u64);
+        }
+    }
+
+    /// Records that a value of this size was written.
+    pub(super) fn record_write(&mut self, bytes: usize, is_changed: bool) {
+        *self.cost.get_mut() += (bytes / BYTES_PER_COST) as u64;
+        self.changes += u64::from(is_changed);
+    }
+}
 
 /// The passes of a run within one command.
 #[derive(Debug)]
@@ -19,34 +83,69 @@ pub struct LoopGuard {
     next_check: usize,
     /// Position of each ThreadRun when the observation started.
     first_positions: BTreeMap<i32, i32>,
+    /// Numbers of changes, of claimed events and of queued threads when the observation started.
+    first_counts: (u64, usize, usize),
+    /// Whether the run has had its slice of this command.
+    has_yielded: bool,
+    /// The work of the run while related runs are advanced.
+    pub(super) work: Work,
 }
 
 impl Default for LoopGuard {
     fn default() -> Self {
-        Self { passes: 0, next_check: PASSES_MAX, first_positions: BTreeMap::new() }
+        Self {
+            passes: 0,
+            next_check: PASSES_MAX,
+            first_positions: BTreeMap::new(),
+            first_counts: (0, 0, 0),
+            has_yielded: false,
+            work: Work::default(),
+        }
     }
 }
 
 impl LoopGuard {
     /// Records a pass that changed something.
-    pub fn record_pass(&mut self, run: &Run) {
+    pub fn record_pass(&mut self, run: &Run, work: &Work) {
         self.passes += 1;
         if self.passes == OBSERVED_FROM {
             let threads = run.wf_run.thread_runs.iter();
             self.first_positions = threads.map(|thread| (thread.number, thread.current_node_position)).collect();
+            self.first_counts = counts(run, work);
         }
     }
 
-    /// Returns whether the next pass would exceed the limit. A run that visits new nodes in most passes does not loop.
-    pub fn is_tight_loop(&mut self, run: &Run, version: MachineVersion) -> bool {
-        if self.passes < self.next_check {
+    /// Returns whether the run may have another pass in this command. Otherwise it has failed, or continues later.
+    pub fn allows_pass(&mut self, run: &mut Run, context: &mut Context<'_>) -> bool {
+        if self.has_yielded {
             return false;
         }
-        if !version.limits_loops_only() || 2 * self.visited_nodes(run) <= self.passes - OBSERVED_FROM {
+        let version = context.machine_version;
+        let outcome = if context.work.is_interrupted {
+            continue_later(run, 1, context)
+        } else if self.passes < self.next_check {
             return true;
+        } else if version.limits_loops_only() && 2 * self.visited_nodes(run) > self.passes - OBSERVED_FROM {
+            // A run that visits new nodes in most passes does not loop.
+            self.next_check *= 2;
+            return true;
+        } else if version.slices_computations() && self.has_progress(run, &context.work) {
+            continue_later(run, PASSES_WEIGHT, context)
+        } else {
+            Err(format!("it exceeded the maximum of {PASSES_MAX} iterations in one command"))
+        };
+        self.has_yielded = outcome.is_ok();
+        if let Err(reason) = outcome {
+            end_computation(run);
+            failure::fail_tight_loop(run, &reason, context);
         }
-        self.next_check *= 2;
         false
+    }
+
+    /// Returns whether a variable has changed, an event was taken or a queued thread has started during the observation.
+    fn has_progress(&self, run: &Run, work: &Work) -> bool {
+        let ((changes, events, queued), first) = (counts(run, work), self.first_counts);
+        changes > first.0 || events > first.1 || queued < first.2
     }
 
     /// Returns the number of different nodes that were visited since the observation started. ThreadRuns of the same
@@ -59,4 +158,66 @@ impl LoopGuard {
         let nodes = node_runs.filter_map(|(_, record)| record.node_run.as_ref());
         nodes.map(|node_run| (&node_run.thread_spec_name, &node_run.node_name)).collect::<BTreeSet<_>>().len()
     }
+}
+
+fn counts(run: &Run, work: &Work) -> (u64, usize, usize) {
+    (work.changes, run.events.claimed_len(), run.queued_threads.len())
+}
+
+/// Ends a slice, and sets the deadline for the next one. Comparing the state with a sample whose distance doubles finds
+/// every cycle (Brent's algorithm).
+///
+/// # Errors
+/// The reason why the computation must end.
+fn continue_later(run: &mut Run, weight: u32, context: &Context<'_>) -> Result<(), String> {
+    // A child run may count in a variable of an ancestor.
+    let owners = std::iter::successors(Some(&*run), |it| context.related_runs.parent(&it.tenant, &it.id()));
+    let digest = owners.fold(0, |sum: u64, run| sum.rotate_left(1) ^ digest(run));
+    let is_first = run.history.computation.is_none();
+    let computation = run.history.computation.get_or_insert_default();
+    if !is_first && computation.digest == digest {
+        return Err("its iterations repeat with the same values, without a step that waits".to_owned());
+    }
+    computation.slices += weight;
+    if computation.slices > SLICES_MAX {
+        return Err("it exceeded the maximum number of iterations without a step that waits".to_owned());
+    }
+    if computation.slices >= computation.next_sample {
+        (computation.digest, computation.next_sample) = (digest, 2 * computation.slices);
+    }
+    if !run.deadlines.iter().any(is_continue) {
+        deadline::add(run, deadline::RUN_LEVEL, context.now_ms, Kind::Continue(Continue {}));
+    }
+    Ok(())
+}
+
+/// Records that the run waits or has ended.
+pub fn end_computation(run: &mut Run) {
+    if run.history.computation.take().is_some() {
+        run.deadlines.retain(|deadline| !is_continue(deadline));
+    }
+}
+
+fn is_continue(deadline: &crate::internal::Deadline) -> bool {
+    matches!(deadline.kind, Some(Kind::Continue(_)))
+}
+
+/// Returns the 64-bit FNV-1a digest of everything that decides how the live threads continue.
+fn digest(run: &Run) -> u64 {
+    let mut state = Vec::new();
+    state.extend((run.events.claimed_len() as u64).to_be_bytes());
+    state.extend((run.queued_threads.len() as u64).to_be_bytes());
+    for thread in run.wf_run.thread_runs.iter().filter(|thread| thread.number == 0 || !is_terminal(thread.status())) {
+        let node_run = run.current_node(thread).and_then(|record| record.node_run.as_ref());
+        state.extend(node_run.into_iter().flat_map(|node_run| node_run.node_name.bytes()));
+        let variables =
+            run.variables.range(VariableRef::new(thread.number, "")..VariableRef::new(thread.number + 1, ""));
+        let outputs = run.threads.get(&thread.number).into_iter().flat_map(|thread| thread.outputs.values());
+        for value in variables.filter_map(|(_, variable)| variable.value.as_ref()).chain(outputs) {
+            state.extend(value.encode_length_delimited_to_vec());
+        }
+    }
+    state
+        .iter()
+        .fold(0xcbf2_9ce4_8422_2325, |digest, byte| (digest ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
 }

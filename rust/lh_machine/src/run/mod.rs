@@ -1,6 +1,7 @@
 //! Represents a WfRun in memory, and advances it in passes and steps over its ThreadRuns (spec 03 section 4).
 
 pub mod advance;
+pub mod cause;
 pub mod clock_set_back;
 pub mod control;
 pub mod correlation;
@@ -39,7 +40,10 @@ pub use refs::{NodeRunRef, VariableRef};
 pub use task_run_ref::TaskRunRef;
 pub use tracked_map::TrackedMap;
 
-use crate::{internal, key, node::thread_waits::ThreadWaits, pb, spec::CompiledWfSpec, state::counts::RunContribution};
+use crate::{
+    MachineVersion, internal, key, node::thread_waits::ThreadWaits, pb, spec::CompiledWfSpec,
+    state::counts::RunContribution,
+};
 
 /// Estimated bytes of the maps and lists of a run without their values, including its entry in the cache.
 const FIXED_BYTES: usize = 3_584;
@@ -196,6 +200,17 @@ impl Run {
     pub fn adopt(&mut self, children: related_runs::Children) {
         self.has_early_events = related_runs::has_early_events(&children);
         self.children = children;
+    }
+
+    /// Returns whether a ThreadRun behaves like a task of asyncio (03/E-1004).
+    pub fn has_python_rules(&self, thread: i32, version: MachineVersion) -> bool {
+        self.spec_of(thread).has_python_rules && version.knows_extensions()
+    }
+
+    /// Returns the definition of the node of a NodeRun in the run's record.
+    pub fn node_of(&self, node_ref: NodeRunRef) -> Option<&pb::Node> {
+        let node_run = self.node_run(node_ref)?;
+        self.spec_of(node_ref.thread).node(&node_run.thread_spec_name, &node_run.node_name)
     }
 
     /// Returns whether the run has ended, so that only a rescue can advance it (03/E-220).

@@ -176,6 +176,7 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns) {
     child.output = output;
     child.has_masked_output = has_masked_output;
     child.failure = failure;
+    child.cause = run.threads.get(&0).and_then(|thread| thread.cause.clone());
     child.awaits_inherited_variable = watches;
 }
 

@@ -104,6 +104,18 @@ pub fn start_thread(
     values: BTreeMap<String, pb::VariableValue>,
     context: &mut Context<'_>,
 ) -> i32 {
+    start_in_group(run, (spec, thread_name), (kind, None), parent, values, context)
+}
+
+/// Does the same for a thread that may belong to a group, which has its own limit (03/E-1005).
+pub fn start_in_group(
+    run: &mut Run,
+    (spec, thread_name): (&Arc<CompiledWfSpec>, &str),
+    (kind, group): (pb::ThreadType, Option<internal::ThreadGroup>),
+    parent: Option<i32>,
+    values: BTreeMap<String, pb::VariableValue>,
+    context: &mut Context<'_>,
+) -> i32 {
     let number = run.wf_run.greatest_threadrun_number + 1;
     run.wf_run.greatest_threadrun_number = number;
     run.bind_new_thread(number, spec);
@@ -118,9 +130,13 @@ pub fn start_thread(
     if let Some(parent) = parent.and_then(|parent| run.thread_mut(parent)) {
         parent.child_thread_ids.push(number);
     }
-    if thread_limit::must_wait(run, kind) {
+    let must_wait = match group {
+        Some(group) => (number - group.first).unsigned_abs() >= group.at_once,
+        None => !run.has_python_rules(number, context.machine_version) && thread_limit::must_wait(run, kind),
+    };
+    if must_wait {
         thread.start_time = Some(timestamp(context.now_ms));
-        thread_limit::enqueue(run, thread, values);
+        thread_limit::enqueue(run, thread, values, group);
     } else {
         activate_thread(run, thread, values, context);
     }
@@ -137,7 +153,10 @@ pub(super) fn activate_thread(
     let number = thread.number;
     let now = timestamp(context.now_ms);
     create_variables(run, number, &thread.thread_spec_name, values, now);
-    run.threads.insert(number, internal::ThreadState { number, ..Default::default() });
+    let parent = thread.parent_thread_id.filter(|_| thread.r#type() == pb::ThreadType::Child);
+    let awaits_cancellation =
+        parent.and_then(|parent| run.threads.get(&parent)).is_some_and(|it| it.awaits_cancellation);
+    run.threads.insert(number, internal::ThreadState { number, awaits_cancellation, ..Default::default() });
     thread.start_time = Some(now);
     thread.current_node_position = -1;
     thread.set_status(pb::LhStatus::Running);
@@ -195,8 +214,15 @@ pub fn evaluate_inputs(
     let scope = RunScope::of(run, thread, context);
     let mut inputs = ThreadInputs::default();
     for (name, assignment) in assignments {
+        let declared = spec.declared(child, name);
         let input = scope
-            .track(|| value::resolve::resolve_for(assignment, spec.declared(child, name), &scope))
+            .track(|| {
+                let value = value::resolve::resolve_for(assignment, declared, &scope)?;
+                match declared {
+                    Some(declared) => value::json_conversion::convert(value, declared, &scope),
+                    None => Ok(value),
+                }
+            })
             .map_err(|error| error.at(format!("Variable {name}")))?;
         inputs.values.insert(name.clone(), input.value);
         inputs.masked.extend(input.is_masked.then(|| name.clone()));

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{NodeRunRef, Run, deadline, halt, milliseconds, scope::masking, start};
+use super::{NodeRunRef, Run, deadline, halt, is_terminal, milliseconds, scope::masking, start};
 use crate::{
-    internal::{self, deadline::Archive, deadline::Kind},
+    internal::{self, ThreadGroup, deadline::Archive, deadline::Kind},
     pb::{self, LhStatus, ThreadType, thread_retention_policy::ThreadGcPolicy},
     state::Context,
 };
@@ -24,7 +24,12 @@ pub(super) fn must_wait(run: &Run, kind: ThreadType) -> bool {
 }
 
 /// Queues a new thread. It has its final number, but neither Variables nor NodeRuns (03/E-911).
-pub(super) fn enqueue(run: &mut Run, mut thread: pb::ThreadRun, inputs: BTreeMap<String, pb::VariableValue>) {
+pub(super) fn enqueue(
+    run: &mut Run,
+    mut thread: pb::ThreadRun,
+    inputs: BTreeMap<String, pb::VariableValue>,
+    group: Option<ThreadGroup>,
+) {
     thread.set_status(LhStatus::Starting);
     thread.current_node_position = 0;
     run.wf_run.thread_run_queue.push(thread.number);
@@ -32,27 +37,30 @@ pub(super) fn enqueue(run: &mut Run, mut thread: pb::ThreadRun, inputs: BTreeMap
         run.spec_of(thread.number).declared(&thread.thread_spec_name, name).is_some_and(|it| it.masked)
     };
     let masked = inputs.keys().filter(is_masked).cloned().collect();
-    run.queued_threads.insert(thread.number, internal::QueuedThread { thread: Some(thread), inputs, masked });
+    run.queued_threads.insert(thread.number, internal::QueuedThread { thread: Some(thread), inputs, masked, group });
 }
 
 /// Starts queued threads in order while the limit allows. Halted ones do not block later ones (03/E-912, E-914).
 /// Returns whether anything changed.
 pub(super) fn start_queued(run: &mut Run, context: &mut Context<'_>) -> bool {
-    let has_capacity = |run: &Run| !run.is_terminal() && run.wf_run.thread_runs.len() < ACTIVE_THREADS_MAX;
     let is_halted =
         |queued: &internal::QueuedThread| queued.thread.as_ref().is_some_and(|it| it.status() == LhStatus::Halted);
     // Avoids iterating over a queue that may be long, in each of many passes.
     let any_halted = run.may_have_halted_in_queue && run.queued_threads.values().any(is_halted);
     run.may_have_halted_in_queue = any_halted;
-    if run.wf_run.thread_run_queue.is_empty() || !any_halted && !has_capacity(run) {
+    if run.wf_run.thread_run_queue.is_empty() {
         return false;
     }
     let mut changed = false;
     let mut at = 0;
     while let Some(&number) = run.wf_run.thread_run_queue.get(at) {
-        let has_capacity = has_capacity(run);
+        let group = run.queued_threads.get(&number).and_then(|queued| queued.group);
+        let has_capacity = has_capacity(run, group);
         if !any_halted && !has_capacity {
-            break;
+            let Some(group) = group else { break };
+            // The queue is in the order of numbers.
+            at = run.wf_run.thread_run_queue.partition_point(|number| *number <= group.last).max(at + 1);
+            continue;
         }
         changed |= halt::release_queued(run, number);
         let is_ready = run.thread(number).is_some_and(|thread| thread.status() == LhStatus::Starting);
@@ -60,7 +68,7 @@ pub(super) fn start_queued(run: &mut Run, context: &mut Context<'_>) -> bool {
             at += 1;
         } else {
             run.wf_run.thread_run_queue.remove(at);
-            if let Some(internal::QueuedThread { thread: Some(thread), inputs, masked }) =
+            if let Some(internal::QueuedThread { thread: Some(thread), inputs, masked, .. }) =
                 run.queued_threads.remove(&number)
             {
                 start::activate_thread(run, thread, inputs, context);
@@ -70,6 +78,16 @@ pub(super) fn start_queued(run: &mut Run, context: &mut Context<'_>) -> bool {
         }
     }
     changed
+}
+
+/// Returns whether a queued thread of this group, or one without a group, may start.
+fn has_capacity(run: &Run, group: Option<ThreadGroup>) -> bool {
+    let threads = &run.wf_run.thread_runs;
+    !run.is_terminal()
+        && group.map_or(threads.len() < ACTIVE_THREADS_MAX, |group| {
+            let members = threads.iter().filter(|thread| (group.first..=group.last).contains(&thread.number));
+            members.filter(|thread| !is_terminal(thread.status())).count() < group.at_once as usize
+        })
 }
 
 /// Schedules the archiving of a completed thread, if its ThreadSpec has a retention period.

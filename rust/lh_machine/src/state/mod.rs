@@ -126,6 +126,8 @@ pub struct Context<'a> {
     pub writes: &'a mut BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// Consequences to execute after the commit.
     pub effects: &'a mut Effects,
+    /// What the run that is being advanced has computed in this command.
+    pub work: crate::run::loop_guard::Work,
     run_cache: &'a mut run_cache::RunCache,
     flush: &'a mut flush::FlushProgress,
 }
@@ -435,6 +437,7 @@ impl State {
             slots: &self.slots,
             writes: &mut self.pending_writes,
             effects,
+            work: Default::default(),
             run_cache: &mut self.run_cache,
             flush: &mut self.flush_progress,
         }

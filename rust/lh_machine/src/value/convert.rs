@@ -90,6 +90,7 @@ pub fn convert_for_assign(
     if value.value.is_none() {
         return Ok(NULL);
     }
+    let value = super::json_conversion::convert(value, declared, defs)?;
     match types::kind(declared) {
         TypeKind::Primitive(target) => convert(&value, target),
         _ => {

@@ -67,7 +67,7 @@ fn fill_placeholders(
                 let placeholder = placeholder(&mut characters).ok_or_else(|| {
                     VarSubError::new(format!("unmatched braces in the format '{}'", text::excerpt(pattern)))
                 })?;
-                filled.push_str(&placeholder.text(arguments)?);
+                filled.push_str(&placeholder.text(arguments, version)?);
                 bounds::check_bytes(filled.len())?;
             }
             _ => filled.push(character),
@@ -113,15 +113,18 @@ fn placeholder(characters: &mut impl Iterator<Item = char>) -> Option<Placeholde
 }
 
 impl Placeholder {
-    fn text(&self, arguments: &[Cow<'_, VariableValue>]) -> Result<String, VarSubError> {
+    fn text(&self, arguments: &[Cow<'_, VariableValue>], version: MachineVersion) -> Result<String, VarSubError> {
         let index = self.index.parse::<i32>().ok().and_then(|index| usize::try_from(index).ok());
         let index = index.ok_or_else(|| {
             VarSubError::new(format!("'{}' is not the number of an argument", text::excerpt(&self.index)))
         })?;
-        let pattern = self.pattern()?;
+        let is_exact = self.kind.as_deref() == Some("exact") && self.style.is_none() && version.formats_exactly();
+        let pattern = if is_exact { None } else { self.pattern()? };
         let Some(argument) = arguments.get(index) else { return Ok(format!("{{{index}}}")) };
         match (&argument.value, pattern) {
             (None, _) => Ok("null".to_owned()),
+            (Some(Value::Int(number)), _) if is_exact => Ok(number.to_string()),
+            (Some(Value::Double(number)), _) if is_exact => Ok(format!("{number:?}")),
             (Some(Value::Int(number)), pattern) => {
                 Ok(pattern.unwrap_or_else(Pattern::plain).format(Number::Int(*number)))
             }
@@ -161,6 +164,16 @@ mod tests {
 
     use super::fill_placeholders;
     use crate::{MachineVersion, pb::variable_value::Value, value::of};
+
+    /// 01/ASG-5a.
+    #[test]
+    fn exact_placeholders_keep_all_digits() {
+        let values = [Value::Int(1_234_567), Value::Double(0.00049), Value::Double(5.0), Value::Bool(true)];
+        let values = values.map(|value| Cow::Owned(of(value)));
+        let fill = |version| fill_placeholders("{0,exact} {1,exact} {2,exact} {3,exact} {0}", &values, version);
+        assert_eq!(fill(MachineVersion::CURRENT).as_deref(), Ok("1234567 0.00049 5.0 true 1,234,567"));
+        assert!(fill(MachineVersion::from_number(8)).is_err());
+    }
 
     /// 01/ASG-4: replaying an old log renders texts by the rules of the version that wrote it.
     #[test]

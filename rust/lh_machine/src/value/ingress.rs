@@ -38,7 +38,7 @@ pub fn task_input(
     value: VariableValue,
     defs: &dyn StructDefs,
 ) -> Result<VariableValue, VarSubError> {
-    let value = accept(declared, value, defs)?;
+    let value = accept(declared, super::json_conversion::convert(value, declared, defs)?, defs)?;
     match types::kind(declared) {
         TypeKind::Primitive(target) => convert::cast(value, target),
         _ => Ok(value),

@@ -91,6 +91,29 @@ impl Secrets {
         }
     }
 
+    /// Masks each secret in the texts, numbers and keys of JSON.
+    pub fn mask_in_json(&self, json: &mut serde_json::Value) {
+        match json {
+            serde_json::Value::String(text) => self.mask_in(text),
+            serde_json::Value::Number(number) => {
+                let mut text = number.to_string();
+                self.mask_in(&mut text);
+                if text.contains(MASK) {
+                    *json = MASK.into();
+                }
+            }
+            serde_json::Value::Array(items) => items.iter_mut().for_each(|item| self.mask_in_json(item)),
+            serde_json::Value::Object(members) => {
+                for (mut key, mut member) in std::mem::take(members) {
+                    self.mask_in(&mut key);
+                    self.mask_in_json(&mut member);
+                    members.insert(key, member);
+                }
+            }
+            serde_json::Value::Null | serde_json::Value::Bool(_) => {}
+        }
+    }
+
     /// Masks each secret in a text.
     pub fn mask_in(&self, text: &mut String) {
         for secret in self.texts.iter().chain(&self.pieces) {

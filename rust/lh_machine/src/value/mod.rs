@@ -24,6 +24,7 @@ mod format;
 pub mod functions;
 pub mod ingress;
 pub mod json;
+pub mod json_conversion;
 mod json_path;
 mod lh_path;
 pub mod mask;
@@ -69,6 +70,10 @@ impl std::fmt::Display for VarSubError {
 pub trait StructDefs {
     /// Returns the StructDef with this name and exact version.
     fn struct_def(&self, id: &pb::StructDefId) -> Option<&pb::StructDef>;
+    /// Returns whether JSON is converted to Arrays, Maps and Structs, and back (CST-7). Values of clients never are.
+    fn converts_json(&self) -> bool {
+        false
+    }
 }
 
 /// Data that an assignment can refer to while a run evaluates it.

@@ -8,7 +8,8 @@ use crate::pb::{
 };
 
 use super::{
-    Scope, VarSubError, bounds, builder, compare, compute, convert, format, functions, json, json_path, lh_path, types,
+    Scope, VarSubError, bounds, builder, compare, compute, convert, format, functions, json, json_conversion,
+    json_path, lh_path, types,
 };
 
 /// Returns the value of an assignment: its source, then its path, then its cast (CST-3).
@@ -49,7 +50,9 @@ pub(super) fn resolve_borrowed<'s>(
         scope.on_read(&value);
     }
     match &assignment.target_type {
-        Some(target) => convert::cast_to(value.into_owned(), target).map(Cow::Owned),
+        Some(target) => {
+            convert::cast_to(json_conversion::convert(value.into_owned(), target, scope)?, target).map(Cow::Owned)
+        }
         None => Ok(value),
     }
 }

@@ -51,3 +51,23 @@ fn a_loop_ends_at_the_limit() {
         assert_eq!((failed.status(), thread.current_node_position), (LhStatus::Error, position), "{nodes} nodes");
     }
 }
+
+/// Version 8 fails the loop; version 9 leaves it to the next command.
+#[test]
+fn a_loop_that_counts_continues_later() {
+    let counting = "n:INT=int:0 : nop add=n:int:1 -> loop";
+    let (before, now) = (run(counting, 8), run_now(counting));
+    assert_eq!((before.status(), before.thread_runs[0].current_node_position), (LhStatus::Error, 512));
+    assert_eq!((now.status(), now.thread_runs[0].current_node_position), (LhStatus::Running, 512));
+}
+
+/// 03/E-1001, E-1004: logs of version 8 may have WfSpecs with these names.
+#[test]
+fn extensions_had_no_meaning_in_version_8() {
+    let python = "n:INT : nop -> nop -> exit | _@python : exit";
+    let positions = [8, 9].map(|version| run(python, version).thread_runs[0].current_node_position);
+    assert_eq!(positions, [3, 1]);
+    let handled = "n:INT : sleep null on=any>handler -> exit | handler _@failure:JSON_OBJ : exit return=$_@failure";
+    let outputs = [8, 9].map(|version| run(handled, version).thread_runs[1].output.clone().unwrap().value.is_some());
+    assert_eq!(outputs, [false, true]);
+}

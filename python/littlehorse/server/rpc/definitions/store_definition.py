@@ -9,6 +9,8 @@ from google.protobuf.message import Message
 
 from littlehorse.model import StructDefId, TypeDefinition, VariableValue
 from littlehorse.server.definitions import Kind, MetadataChange
+from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.internal.cluster_pb2 import SERVER_REMOVED
 from littlehorse.server.services import Services
 
 Definition = TypeVar("Definition", bound=Message)
@@ -27,6 +29,15 @@ def store_once(services: Services, tenant: str, key: bytes, definition: Definiti
     change.put(key, definition.SerializeToString(deterministic=True), seen=None)
     expect_struct_defs(services, tenant, definition, change)
     return change
+
+
+def require_upgraded_members(services: Services, machine_version: int, refusal: str) -> None:
+    """Raises FAILED_PRECONDITION, beginning with `refusal`, while a server has an earlier machine version."""
+    members = {} if services.cluster is None else services.cluster.members.all()
+    for number, entry in members.items():
+        if entry.state != SERVER_REMOVED and entry.machine_version < machine_version:
+            text = f"{refusal} yet: server {number} runs an earlier release. Upgrade all servers first."
+            raise RpcError(Code.FAILED_PRECONDITION, text)
 
 
 def expect_struct_defs(services: Services, tenant: str, definition: Message, change: MetadataChange[Any]) -> None:

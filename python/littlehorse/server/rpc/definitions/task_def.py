@@ -13,10 +13,9 @@ from littlehorse.model import (
     TaskDefIdList,
 )
 from littlehorse.server.definitions import Kind, MetadataChange
-from littlehorse.server.errors import Code, RpcError, not_found
-from littlehorse.server.internal.cluster_pb2 import SERVER_REMOVED
+from littlehorse.server.errors import not_found
 from littlehorse.server.rpc.definitions.paging import by_name
-from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs, store_once
+from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs, require_upgraded_members, store_once
 from littlehorse.server.services import Call, Services
 
 OPTIONAL_INPUTS_SINCE = 9
@@ -35,24 +34,14 @@ def put(services: Services, call: Call, request: PutTaskDefRequest) -> TaskDef:
             return store_once(services, call.tenant, key, checked)
         change = MetadataChange(checked)
         if checked != TaskDef.FromString(stored.value):
-            _require_upgraded_members(services, request.name)
+            require_upgraded_members(
+                services, OPTIONAL_INPUTS_SINCE, f"TaskDef '{request.name}' cannot get optional inputs"
+            )
             change.put(key, checked.SerializeToString(deterministic=True), seen=stored)
             expect_struct_defs(services, call.tenant, checked, change)
         return change
 
     return services.definitions.change(evaluate)
-
-
-def _require_upgraded_members(services: Services, name: str) -> None:
-    """Raises FAILED_PRECONDITION while runs would fail at nodes that omit an optional input."""
-    members = {} if services.cluster is None else services.cluster.members.all()
-    for number, entry in members.items():
-        if entry.state != SERVER_REMOVED and entry.machine_version < OPTIONAL_INPUTS_SINCE:
-            raise RpcError(
-                Code.FAILED_PRECONDITION,
-                f"TaskDef '{name}' cannot get optional inputs yet: server {number} runs an earlier release. Upgrade "
-                "all servers first.",
-            )
 
 
 def get(services: Services, call: Call, request: TaskDefId) -> TaskDef:

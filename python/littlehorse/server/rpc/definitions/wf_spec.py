@@ -19,15 +19,22 @@ from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinitio
 from littlehorse.server.errors import RpcError, not_found
 from littlehorse.server.internal.check_pb2 import CheckedWfSpec
 from littlehorse.server.rpc.definitions.paging import by_name, limit_of, start_of
+from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse.server.services import Call, Services
 from littlehorse.shard.scan import Position, encode_position
+from littlehorse.spec_extensions import has_extensions
 from littlehorse.workflow_release import release_of, set_release
+
+EXTENSIONS_SINCE = 9
+"""First machine version that knows the names of `spec_extensions` (`knows_extensions` in version.rs)."""
 
 
 def put(services: Services, call: Call, request: PutWfSpecRequest) -> WfSpec:
     """Stores a new version by the rules of 02 sections 10 and 11, or returns the latest one if nothing changed
     (02/V-2) or if it belongs to a newer release (02/V-8)."""
     release = release_of(request)
+    if has_extensions(request):
+        require_upgraded_members(services, EXTENSIONS_SINCE, f"WfSpec '{request.name}' cannot run")
 
     def check(release: int | None) -> CheckedWfSpec:
         set_release(request, release)
@@ -96,6 +103,11 @@ def delete(services: Services, call: Call, request: DeleteWfSpecRequest) -> Empt
             raise not_found(f"Couldn't find provided WfSpec {text}.")
         change = MetadataChange(Empty())
         change.delete(stored)
+        source = services.definitions.get(Kind.WF_SPEC_SOURCE, call.tenant, stored.name, *stored.numbers)
+        if source is not None:
+            change.delete(source)
+        else:
+            change.expects[services.definitions.key(Kind.WF_SPEC_SOURCE, call.tenant, stored.name, *stored.numbers)] = 0
         return change
 
     return services.definitions.change(evaluate)

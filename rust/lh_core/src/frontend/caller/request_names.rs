@@ -115,6 +115,11 @@ fn search_extractor(rpc: &str) -> Option<NameExtractor> {
             let request: pb::SearchTaskRunRequest = nesting::decode(request)?;
             Ok(RequestedName::Exact(request.task_def_name))
         },
+        "GetWfSpecSource" | "PutWfSpecSource" => |request| {
+            // Both requests begin with the id.
+            let request: lh_machine::admin::GetWfSpecSourceRequest = nesting::decode(request)?;
+            Ok(RequestedName::Exact(request.wf_spec_id.unwrap_or_default().name))
+        },
         "SearchUserTaskRun" => |request| {
             let request: pb::SearchUserTaskRunRequest = nesting::decode(request)?;
             Ok(RequestedName::Exact(request.user_task_def_name.unwrap_or_default()))

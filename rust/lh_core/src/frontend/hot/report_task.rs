@@ -1,8 +1,12 @@
 //! Handles `ReportTask`: passes the result of an attempt to the shard of its run (04 section 6).
 
 use bytes::Bytes;
-use lh_machine::{internal::command, pb};
-use tonic::Status;
+use lh_machine::{
+    admin::{ExceptionDetails, ReportExtension},
+    internal::{DescribeFailure, FailureCause, command},
+    pb::{self, TaskStatus},
+};
+use tonic::{Code, Status};
 
 use crate::frontend::{
     Caller, Frontend,
@@ -15,17 +19,35 @@ use crate::frontend::{
 /// Handles the RPC; responds once the report and all its consequences are durable (04/TW-37). Errors:
 /// `INVALID_ARGUMENT` for a missing or unknown TaskRun or attempt (04/TW-40).
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
-    let report: pb::ReportTaskRun = decode("ReportTask", request)?;
+    let report: pb::ReportTaskRun = decode("ReportTask", request.clone())?;
     let task_run_id = report.task_run_id.as_ref();
     let wf_run_id = task_run_id.and_then(|id| id.wf_run_id.as_ref());
     let root = placement::root_id(required_wf_run_id(wf_run_id, "task_run_id.wf_run_id")?);
     required_text(task_run_id.map_or("", |id| &id.task_guid), "task_run_id.task_guid")?;
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     frontend.check_task_def_of(&shard, caller, task_run_id).await?;
+    if let Some(description) = description(&report, request) {
+        let outcome = frontend.propose(&shard, caller, command::Kind::DescribeFailure(description)).await;
+        // A cluster with servers of earlier releases rejects the command, and needs only the report.
+        if let Some(status) = outcome.err().filter(|status| status.code() != Code::InvalidArgument) {
+            return Err(status);
+        }
+    }
     let attempt = frontend.outstanding_tasks.attempt_id(task_run_id, report.attempt_number);
     let outcome = frontend.propose(&shard, caller, command::Kind::ReportTask(report)).await;
     frontend.outstanding_tasks.on_report_answered(attempt);
     outcome?;
     frontend.outstanding_tasks.on_report_accepted();
     Ok(EncodedFrames::EMPTY)
+}
+
+/// Returns the exception that our workers append to the report of a failure (04/TW-57b).
+fn description(report: &pb::ReportTaskRun, request: Bytes) -> Option<DescribeFailure> {
+    if !matches!(report.status(), TaskStatus::TaskFailed | TaskStatus::TaskException) {
+        return None;
+    }
+    // Another client may use the number of the field for something else.
+    let ExceptionDetails { classes, text, fields } = decode::<ReportExtension>("ReportTask", request).ok()?.exception?;
+    let cause = Some(FailureCause { classes, text, fields, is_masked: false });
+    Some(DescribeFailure { task_run_id: report.task_run_id.clone(), attempt_number: report.attempt_number, cause })
 }

@@ -9,7 +9,7 @@ use pb::wait_for_threads_node::ThreadsToWaitForOneOf;
 use super::super::variables::INPUT;
 use super::super::view::{Inputs, StartTarget, ThreadSpecView};
 use super::super::{Reason, assign, static_type, thread};
-use crate::{pb, value};
+use crate::{extensions, pb, value};
 
 /// Checks that the thread exists and accepts these inputs.
 pub(super) fn require_start(view: &ThreadSpecView<'_>, node: &pb::StartThreadNode) -> Result<(), Reason> {
@@ -36,7 +36,13 @@ pub(super) fn require_start_multiple(
     if !is_list {
         return Err("iterable must resolve to JSON_ARR or ARRAY".to_owned());
     }
-    require_inputs(view, &node.variables, &inputs, true)
+    let mut given = node.variables.clone();
+    if view.has_python_rules()
+        && let Some(at_once) = given.remove(extensions::AT_ONCE)
+    {
+        assign::require(view, &at_once, &value::types::primitive(pb::VariableType::Int))?;
+    }
+    require_inputs(view, &given, &inputs, true)
 }
 
 /// Checks that the expressions can be thread numbers or a list of them.

@@ -42,7 +42,8 @@ impl CommandBehavior for internal::CancelWfRun {
             let status = run.wf_run.status().as_str_name();
             return Err(refused(format!("WfRun {id_text} cannot be cancelled: it has ended, and is {status}.")));
         }
-        cancellation::cancel_tree(state, stamp, (tenant, id), failure::technical(CANCELLED, message(self)), effects);
+        let failure = failure::technical(CANCELLED, message(self));
+        cancellation::cancel_tree(state, stamp, (tenant, id), (failure, self.force), effects);
         let wf_run = state.run(&run_key).map(|run| public_wf_run(run, MachineVersion::from_stamp(stamp)));
         Ok(Reply::WfRun(Box::new(wf_run.unwrap_or_default())))
     }

@@ -1,14 +1,14 @@
 //! Ends a run for good, with all runs below it: a client has cancelled it, or a limit has replaced it (03/E-710..713).
 
-use super::{open_tasks, withdrawal};
+use super::{abandonment, open_tasks, withdrawal};
 use crate::{
     Effects, Rejection, RejectionCode, Stamp, State,
     internal::deadline::Kind,
     key,
     missing_records::descendants,
     mutants::{self, Mutant},
-    pb::{self, LhStatus},
-    run::{Run, advance, failure, halt, is_terminal},
+    pb::{self, LhStatus, thread_halt_reason::Reason},
+    run::{NodeRunRef, Run, advance, failure, halt, handler, is_terminal},
     state::Context,
 };
 
@@ -54,12 +54,13 @@ pub fn has_ended_for_good(run: &Run) -> bool {
 
 /// Ends a run with this failure, and cancels the runs below it. All of them must be in memory, with the ancestors.
 ///
-/// Parents end before their children, so that none of them starts a handler for the end of a child.
+/// Parents end before their children, so that none of them starts a handler for the end of a child. Runs with Python
+/// rules clean up first, unless the cancellation `is_forced` (03/E-1008).
 pub(crate) fn cancel_tree(
     state: &mut State,
     stamp: &Stamp,
     (tenant, id): (&str, &pb::WfRunId),
-    failure: pb::Failure,
+    (failure, is_forced): (pb::Failure, bool),
     effects: &mut Effects,
 ) {
     let below = if mutants::is_on(Mutant::ChildOutlivesCancel) { Vec::new() } else { descendants(state, tenant, id) };
@@ -70,7 +71,12 @@ pub(crate) fn cancel_tree(
         let is_affected = state.run(&run_key).is_some_and(can_continue);
         let Some(mut run) = is_affected.then(|| state.take_run(&run_key)).flatten() else { continue };
         let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
-        cancel(&mut run, failure, &mut context);
+        if is_forced || run.history.cancellation.is_none() && !needs_cleanup(&run, &context) {
+            let failure = run.history.cancellation.take().map_or(failure, |first| *first);
+            cancel(&mut run, failure, &mut context);
+        } else if run.history.cancellation.is_none() {
+            start_cleanup(&mut run, failure, &mut context);
+        }
         let run = advance::advance(run, &mut context);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
@@ -84,6 +90,52 @@ fn can_continue(run: &Run) -> bool {
     !run.is_cancelled() && !run.is_being_deleted() && (!has_ended_for_good(run) || has_work())
 }
 
+/// Returns whether a thread with Python rules has a handler for the cancellation, or computes and may reach one.
+fn needs_cleanup(run: &Run, context: &Context<'_>) -> bool {
+    let is_prepared = |thread: &pb::ThreadRun| {
+        let node = run.node_of(NodeRunRef::current(thread));
+        !is_terminal(thread.status())
+            && !halt::stays_halted(run, thread)
+            && node.is_some_and(|node| {
+                matches!(node.node, Some(pb::node::Node::Nop(_)))
+                    || node.failure_handlers.iter().any(|it| handler::catches(it, CANCELLED))
+            })
+    };
+    let has_begun = run.wf_run.status() != LhStatus::Starting && run.history.start.is_none();
+    run.has_python_rules(0, context.machine_version)
+        && has_begun
+        && !run.is_terminal()
+        && run.wf_run.thread_runs.iter().any(is_prepared)
+}
+
+/// Has the waiting node of each thread fail once. Stopped threads resume for that, and queued ones never start.
+fn start_cleanup(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
+    run.history.cancellation = Some(Box::new(failure));
+    for number in run.wf_run.thread_run_queue.clone() {
+        let parent_thread_run_number =
+            run.thread(number).and_then(|thread| thread.parent_thread_id).unwrap_or_default();
+        let reason = pb::HaltedByParentNodeHaltReason { parent_thread_run_number, ..Default::default() };
+        halt::halt(run, number, Reason::HaltedByParent(reason));
+    }
+    let live = run.wf_run.thread_runs.iter().filter(|it| !is_terminal(it.status()) && !halt::stays_halted(run, it));
+    for node_ref in live.map(NodeRunRef::current).collect::<Vec<_>>() {
+        if let Some(thread) = run.thread_mut(node_ref.thread) {
+            thread.halt_reasons.retain(|present| !matches!(present.reason, Some(Reason::ManualHalt(_))));
+        }
+        run.threads.entry(node_ref.thread).or_default().awaits_cancellation = true;
+        abandonment::abandon_if_due(run, node_ref, context);
+    }
+}
+
+/// Ends a run whose thread 0 has finished its cleanup, possibly with a failure.
+pub(in crate::run) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>, context: &mut Context<'_>) {
+    let Some(mut failure) = run.history.cancellation.take() else { return };
+    if let Some(ending) = ending.filter(|ending| ending.failure_name != CANCELLED) {
+        failure.message += &format!(" (its cleanup failed with {}: {})", ending.failure_name, ending.message);
+    }
+    cancel(run, *failure, context);
+}
+
 /// Ends thread 0 without a handler, unless the run has ended for good, and halts all other threads.
 fn cancel(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
     run.history.is_cancelled = true;
@@ -93,6 +145,9 @@ fn cancel(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
         if let Some(thread) = run.thread_mut(0) {
             thread.set_status(LhStatus::Running);
             thread.halt_reasons.clear();
+        }
+        if let Some(state) = run.threads.get_mut(&0) {
+            (state.cause, state.origin) = (None, None);
         }
         if let Some(node_ref) = run.current_node_ref(0) {
             failure::record(run, node_ref, failure.clone(), context);

@@ -199,6 +199,10 @@ impl StructDefs for ReadTrackingScope<'_> {
     fn struct_def(&self, id: &pb::StructDefId) -> Option<&pb::StructDef> {
         self.scope.struct_def(id)
     }
+
+    fn converts_json(&self) -> bool {
+        self.scope.converts_json()
+    }
 }
 
 impl Scope for ReadTrackingScope<'_> {

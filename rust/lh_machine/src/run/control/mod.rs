@@ -1,8 +1,9 @@
 //! Makes the tasks of a run follow the commands that control it.
 //!
 //! `withdrawal` = no attempt begins after a stop · `cancellation` = a run ends for good, with the runs below it ·
-//! `corrected_inputs` = attempts that have not begun get corrected values.
+//! `corrected_inputs` = attempts that have not begun get corrected values · `abandonment` = a node stops waiting.
 
+pub mod abandonment;
 pub mod cancellation;
 pub mod corrected_inputs;
 pub mod withdrawal;

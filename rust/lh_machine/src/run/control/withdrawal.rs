@@ -3,7 +3,7 @@
 //! A withdrawn attempt is PENDING, and has no queue entry, no permit and no deadline. It keeps its number, so it uses up
 //! no retry.
 
-use super::open_tasks;
+use super::{abandonment::is_abandoned, open_tasks};
 use crate::{
     MachineVersion,
     internal::deadline::Kind,
@@ -19,7 +19,7 @@ use crate::{
 pub fn is_withheld(run: &Run, at: TaskRunRef, machine_version: MachineVersion) -> bool {
     let find = |number| run.thread(number);
     let is_stopped = || stopped_thread(at.node_run.thread, &find).is_some_and(|it| !is_spared_by_mutant(run, it, at));
-    machine_version.withdraws_attempts() && (run.is_cancelled() || is_stopped())
+    machine_version.withdraws_attempts() && (run.is_cancelled() || is_stopped() || is_abandoned(run, at.node_run))
 }
 
 /// Returns the thread with this number if it is stopped. In the place of one that has ended, the nearest thread above it

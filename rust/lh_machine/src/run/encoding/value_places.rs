@@ -140,8 +140,9 @@ mod tests {
     use super::*;
 
     /// Fields whose values are not in records of runs, or do not become large.
-    const LEFT_OUT: [&str; 5] = [
+    const LEFT_OUT: [&str; 6] = [
         "lhinternal.QueuedThread.thread",
+        "lhinternal.RunHistory.cancellation",
         "lhinternal.RunRecord.correlation",
         "lhinternal.RunRecord.schedule",
         "lhinternal.TaskState.return_type",

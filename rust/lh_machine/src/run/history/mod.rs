@@ -77,7 +77,10 @@ pub(super) fn record_write(
         VariableWriter::Edge(left) => {
             if let Some(record) = run.nodes.get_mut(&left) {
                 let VariableChange { thread_run_number, name, before, .. } = change;
-                record.overwritten.push(VariableBefore { thread_run_number, name, value: before });
+                // The NOP nodes that follow without NodeRuns may write the variable again.
+                if !record.overwritten.iter().any(|it| it.thread_run_number == thread_run_number && it.name == name) {
+                    record.overwritten.push(VariableBefore { thread_run_number, name, value: before });
+                }
             }
             return;
         }

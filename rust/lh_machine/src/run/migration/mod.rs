@@ -130,6 +130,11 @@ fn plan_entry(run: &Run, number: i32) -> Option<(&Migration, &pb::ThreadMigratio
     Some((migration, migration.plan.thread_migrations.get(&thread.thread_spec_name)?))
 }
 
+/// Returns whether a ThreadRun that has not migrated yet may do so at this node.
+pub(super) fn is_planned_at(run: &Run, number: i32, node_name: &str) -> bool {
+    plan_entry(run, number).is_some_and(|(_, entry)| entry.node_migrations.contains_key(node_name))
+}
+
 /// Returns the pairs of steps for a ThreadRun that has not migrated yet.
 fn step_pairs(run: &Run, number: i32) -> Option<StepPairs<'_>> {
     let (migration, entry) = plan_entry(run, number)?;

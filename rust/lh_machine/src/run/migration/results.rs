@@ -191,6 +191,9 @@ pub(in crate::run) fn output_of(run: &Run, record: &NodeRecord) -> Option<pb::Va
             _ => None,
         },
         NodeType::WaitForChildWf(wait) => history::child_result(run, wait.child_wf_run_id.as_ref()?)?.output.clone(),
+        NodeType::WaitForThreads(wait) if run.spec.has_python_rules => {
+            node::wait_for_threads::output(run, &wait.threads).ok()
+        }
         started => node::output_of_start(started),
     }
 }

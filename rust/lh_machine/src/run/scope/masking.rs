@@ -3,11 +3,12 @@
 //! A mark stays for the rest of the run, because earlier values remain readable in its history.
 
 use crate::{
-    internal::NodeRecord,
+    internal::{FailureCause, NodeRecord},
     pb::{self, node_run::NodeType, task_attempt, variable_value::Value},
     run::{NodeRunRef, Run, VariableRef, history},
     state::{Context, Definitions},
-    value::mask::Secrets,
+    value::json,
+    value::mask::{Secrets, has_masked_fields},
 };
 
 /// Masks variables of a thread that has just been started or queued.
@@ -46,6 +47,11 @@ pub fn has_masked_output(run: &Run, record: &NodeRecord, definitions: &Definitio
             let child = waiting.child_wf_run_id.as_ref().and_then(|id| history::child_result(run, id));
             child.is_some_and(|child| child.has_masked_output)
         }
+        Some(NodeType::WaitForThreads(waiting)) => waiting.threads.iter().any(|entry| {
+            let output = run.thread(entry.thread_run_number).and_then(|thread| thread.output.as_ref());
+            run.threads.get(&entry.thread_run_number).is_some_and(|thread| thread.has_masked_output)
+                || output.is_some_and(has_masked_fields)
+        }),
         _ => false,
     }
 }
@@ -71,9 +77,25 @@ pub fn mask_report(inputs: &[pb::VarNameAndVal], attempt: &mut pb::TaskAttempt) 
     if message.is_none() && log.is_none() {
         return;
     }
+    let secrets = secrets_of(inputs);
+    message.into_iter().chain(log).for_each(|text| secrets.mask_in(text));
+}
+
+/// Does the same in the description of an exception.
+pub fn mask_cause(inputs: &[pb::VarNameAndVal], cause: &mut FailureCause) {
+    let secrets = secrets_of(inputs);
+    secrets.mask_in(&mut cause.text);
+    let fields = json::parse_any(&cause.fields).ok().filter(serde_json::Value::is_object);
+    cause.fields = fields.map_or_else(String::new, |mut fields| {
+        secrets.mask_in_json(&mut fields);
+        fields.to_string()
+    });
+}
+
+fn secrets_of(inputs: &[pb::VarNameAndVal]) -> Secrets {
     let mut secrets = Secrets::default();
     for input in inputs {
         input.value.iter().for_each(|value| secrets.add(value, input.masked));
     }
-    message.into_iter().chain(log).for_each(|text| secrets.mask_in(text));
+    secrets
 }

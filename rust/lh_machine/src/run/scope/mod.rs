@@ -5,11 +5,11 @@ pub mod masking;
 
 use std::{cell::Cell, collections::BTreeMap};
 
-use super::{Run, VariableRef, related_runs::RelatedRuns};
+use super::{Run, VariableRef, loop_guard::Work, related_runs::RelatedRuns};
 use crate::{
-    MachineVersion, pb,
+    MachineVersion, extensions, pb,
     state::{Context, Definitions},
-    value::{Scope, StructDefs, VarSubError, mask},
+    value::{Scope, StructDefs, VarSubError, mask, of},
 };
 
 /// The scope of one ThreadRun. `written` has the results of earlier mutations of the same edge (01/MUT-1).
@@ -27,6 +27,9 @@ pub struct RunScope<'a> {
     /// Machine version of the batch.
     pub machine_version: MachineVersion,
     masked_read: Cell<MaskedRead>,
+    /// The value of [`extensions::NOW`].
+    now: pb::VariableValue,
+    work: &'a Work,
 }
 
 /// The masked data that an evaluation has read, in ascending order.
@@ -72,6 +75,8 @@ impl<'a> RunScope<'a> {
             written: None,
             machine_version: context.machine_version,
             masked_read: Cell::new(MaskedRead::Nothing),
+            now: of(pb::variable_value::Value::Int(context.now_ms)),
+            work: &context.work,
         }
     }
 
@@ -140,10 +145,17 @@ impl StructDefs for RunScope<'_> {
     fn struct_def(&self, id: &pb::StructDefId) -> Option<&pb::StructDef> {
         self.definitions.struct_def(&self.run.tenant, &id.name, id.version)
     }
+
+    fn converts_json(&self) -> bool {
+        self.machine_version.converts_json()
+    }
 }
 
 impl Scope for RunScope<'_> {
     fn variable(&self, name: &str) -> Result<&pb::VariableValue, VarSubError> {
+        if name == extensions::NOW && self.run.has_python_rules(self.thread, self.machine_version) {
+            return Ok(&self.now);
+        }
         let owner = self.owner(name).ok_or_else(|| VarSubError::new(format!("Variable {name} is not in scope.")))?;
         let written = self.written.and_then(|written| written.get(&owner));
         let (depth, thread, name) = owner;
@@ -151,7 +163,9 @@ impl Scope for RunScope<'_> {
         if stored.is_some_and(|stored| stored.masked) || written.is_some_and(|written| written.is_masked) {
             self.masked_read.set(MaskedRead::Value);
         }
-        Ok(written.map(|written| &written.value).or_else(|| stored?.value.as_ref()).unwrap_or(&NULL))
+        let value = written.map(|written| &written.value).or_else(|| stored?.value.as_ref()).unwrap_or(&NULL);
+        self.work.record_read(value);
+        Ok(value)
     }
 
     fn node_output(&self, node_name: &str) -> Result<&pb::VariableValue, VarSubError> {

@@ -1,0 +1,169 @@
+//! Cancels waiting nodes of threads with Python rules, so that their handlers can clean up (03/E-1007, E-1008).
+//!
+//! A node is *abandoned* when a variable or the cancellation of its run says so. It fails with `cancelled` once its task,
+//! its child run and, for a cancelled run, its child threads have ended.
+
+use super::{cancellation::CANCELLED, withdrawal};
+use crate::{
+    effects::PendingMessage,
+    extensions,
+    internal::{
+        CancelWfRun,
+        deadline::{Abandon, Kind},
+        receive_message::Message,
+    },
+    key,
+    node::{self, NodeProgress, task, user_task},
+    pb::{self, LhStatus, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
+    run::{NodeRunRef, Run, TaskRunRef, deadline, failure, halt, is_terminal, scope::RunScope},
+    state::Context,
+    value::Scope,
+};
+
+/// Returns whether a NodeRun was abandoned.
+pub fn is_abandoned(run: &Run, node_ref: NodeRunRef) -> bool {
+    run.nodes.get(&node_ref).is_some_and(|record| record.is_abandoned)
+}
+
+fn awaits_cancellation(run: &Run, thread: i32) -> bool {
+    run.threads.get(&thread).is_some_and(|state| state.awaits_cancellation)
+}
+
+/// Returns the times at which variables cancel the node, each with the index of its handler. A handler that has stored a
+/// failure cancels nothing, so that the cleanup can wait.
+fn due_times(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Vec<(u32, i64)> {
+    let scope = RunScope::of(run, node_ref.thread, context);
+    let value = |name: &str| scope.variable(name).ok().and_then(|value| value.value.as_ref());
+    let handlers = (0..).zip(run.node_of(node_ref).into_iter().flat_map(|node| &node.failure_handlers));
+    let times = handlers.filter_map(|(index, handler)| {
+        let due_ms = match value(extensions::cancelling_variable(handler)?)? {
+            Value::Bool(true) => i64::MIN,
+            Value::Int(due_ms) => *due_ms,
+            _ => return None,
+        };
+        extensions::stored_variable(&handler.handler_spec_name).and_then(value).is_none().then_some((index, due_ms))
+    });
+    times.collect()
+}
+
+fn is_wait(node: &pb::Node) -> bool {
+    matches!(
+        node.node,
+        Some(
+            Node::Task(_)
+                | Node::Sleep(_)
+                | Node::ExternalEvent(_)
+                | Node::WaitForCondition(_)
+                | Node::UserTask(_)
+                | Node::WaitForChildWf(_)
+                | Node::WaitForThreads(_)
+        )
+    )
+}
+
+/// Abandons a new NodeRun if that is due. Returns whether its arrival action must be omitted. A node that waits for
+/// threads or a child run needs it, to know them.
+pub fn on_arrival(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
+    let is_needed = |node: &pb::Node| matches!(node.node, Some(Node::WaitForThreads(_) | Node::WaitForChildWf(_)));
+    run.has_python_rules(node_ref.thread, context.machine_version)
+        && !run.node_of(node_ref).is_some_and(is_needed)
+        && abandon_if_due(run, node_ref, context)
+}
+
+/// Stops the work of a node if that is due. Returns whether the node is abandoned.
+pub(super) fn abandon_if_due(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
+    if is_abandoned(run, node_ref) {
+        return true;
+    }
+    if !run.node_of(node_ref).is_some_and(is_wait) || run.node_run(node_ref).is_none_or(|it| !it.failures.is_empty()) {
+        return false;
+    }
+    let is_cancelled = awaits_cancellation(run, node_ref.thread);
+    let due = due_times(run, node_ref, context).into_iter().find(|(_, due_ms)| *due_ms <= context.now_ms);
+    if !is_cancelled && due.is_none() {
+        return false;
+    }
+    let Some(record) = run.nodes.get_mut(&node_ref) else { return false };
+    record.is_abandoned = true;
+    record.cancelling_handler = due.filter(|_| !is_cancelled).map(|(index, _)| index);
+    match record.node_run.as_ref().and_then(|node_run| node_run.node_type.clone()) {
+        Some(NodeType::Task(_)) => withdrawal::enforce(run, TaskRunRef::node(node_ref), context),
+        Some(NodeType::UserTask(_)) if user_task::user_task(run, node_ref).is_some_and(user_task::is_open) => {
+            user_task::cancel(run, node_ref, cancelled(), context.now_ms);
+        }
+        Some(NodeType::WaitForChildWf(waiting)) => cancel_child(run, waiting.child_wf_run_id, context),
+        Some(NodeType::Sleep(_) | NodeType::ExternalEvent(_)) => deadline::clear(run, node_ref),
+        _ => {}
+    }
+    true
+}
+
+/// Has a child run cancelled by a later command, which has the runs below it in memory.
+fn cancel_child(run: &Run, child: Option<pb::WfRunId>, context: &mut Context<'_>) {
+    let Some(id) = child.filter(|id| id.parent_wf_run_id.as_deref() == run.wf_run.id.as_ref()) else { return };
+    let target_shard = context.slots.route(&run.tenant, key::root_id(&id));
+    let reason = "its parent no longer waits for it".to_owned();
+    let message = Message::CancelWfRun(CancelWfRun { wf_run_id: Some(id), reason, ..Default::default() });
+    context.effects.pending_messages.push(PendingMessage { target_shard, tenant: run.tenant.to_string(), message });
+}
+
+fn cancelled() -> pb::Failure {
+    failure::technical(CANCELLED, "The step was cancelled.")
+}
+
+/// Checks the current node of a thread like [`node::progress`], and cancels it if that is due. The result of a task or a
+/// child run counts even then, because its work was done.
+pub fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> NodeProgress {
+    let has_failed = run.node_run(node_ref).is_none_or(|node_run| !node_run.failures.is_empty());
+    if has_failed || !is_abandoned(run, node_ref) && !awaits_cancellation(run, node_ref.thread) {
+        let progress = node::progress(run, node_ref, context);
+        if !matches!(progress, NodeProgress::Waiting) || !abandon_if_due(run, node_ref, context) {
+            return progress;
+        }
+    } else if !abandon_if_due(run, node_ref, context) {
+        return node::progress(run, node_ref, context);
+    }
+    let at = TaskRunRef::node(node_ref);
+    let mut failure = cancelled();
+    match (run.task(at).map(pb::TaskRun::status), run.node_run(node_ref).and_then(|it| it.node_type.as_ref())) {
+        (Some(TaskStatus::TaskRunning | TaskStatus::TaskSuccess), _) => return node::progress(run, node_ref, context),
+        (Some(TaskStatus::TaskPending), _) => task::end_withdrawn(run, at, context),
+        (_, Some(NodeType::WaitForChildWf(_))) => match node::progress(run, node_ref, context) {
+            NodeProgress::Failed(own) if own.failure_name != CANCELLED => failure = own,
+            NodeProgress::Failed(_) => {}
+            other => return other,
+        },
+        _ => {}
+    }
+    if awaits_cancellation(run, node_ref.thread) {
+        if has_live_children(run, node_ref.thread) {
+            return NodeProgress::Waiting;
+        }
+        run.threads.entry(node_ref.thread).or_default().awaits_cancellation = false;
+        if let Some(record) = run.nodes.get_mut(&node_ref) {
+            record.cancelling_handler = None;
+        }
+    }
+    NodeProgress::Failed(failure)
+}
+
+fn has_live_children(run: &Run, number: i32) -> bool {
+    let is_live = |child: &pb::ThreadRun| {
+        !is_terminal(child.status()) && !(child.status() == LhStatus::Halted && halt::stays_halted(run, child))
+    };
+    run.thread(number).is_some_and(|thread| run.unarchived_children(thread).any(is_live))
+}
+
+/// Sets the deadline for the earliest time at which a variable cancels a node.
+pub fn update_deadline(run: &mut Run, context: &Context<'_>) {
+    if !run.spec.has_python_rules && run.migration.is_none() || !context.machine_version.knows_extensions() {
+        return;
+    }
+    run.deadlines.retain(|deadline| !matches!(deadline.kind, Some(Kind::Abandon(_))));
+    let running = run.wf_run.thread_runs.iter().filter(|thread| thread.status() == LhStatus::Running);
+    let times =
+        running.flat_map(|thread| due_times(run, NodeRunRef::current(thread), context)).map(|(_, due_ms)| due_ms);
+    if let Some(due_ms) = times.filter(|due_ms| *due_ms > context.now_ms).min() {
+        deadline::add(run, deadline::RUN_LEVEL, due_ms, Kind::Abandon(Abandon {}));
+    }
+}
