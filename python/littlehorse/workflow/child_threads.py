@@ -7,12 +7,15 @@ from typing import Any, cast
 from littlehorse.model.common_enums_pb2 import LHErrorType, VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableMutationType
 from littlehorse.model.wf_spec_pb2 import (
+    ExitNode,
+    FailureDef,
     FailureHandlerDef,
     StartMultipleThreadsNode,
     StartThreadNode,
     WaitForThreadsNode,
     WaitForThreadsStrategy,
 )
+from littlehorse.spec_extensions import FAILURE_VARIABLE, RAISE
 from littlehorse.workflow.events import InterruptHandler
 from littlehorse.workflow.expressions import to_variable_assignment
 from littlehorse.workflow.failure_handlers import ANY_ERROR_NAME, add_handler, error_handler, exception_handler
@@ -143,9 +146,22 @@ class ChildThreads(ThreadGraph):
         require_text("The name of an event", name)
         is_repeated = any(interruption.name == name for interruption in self._interruptions)
         thread_name = f"interrupt-{name}" if is_repeated else self._workflow.unused_thread_name(f"interrupt-{name}")
-        self._workflow.add_sub_thread(thread_name, handler)
+        self._workflow.add_sub_thread(thread_name, handler, sees_later_state=True)
         self._interruptions.append(WorkflowInterruption(name, thread_name))
         return InterruptHandler(self._workflow, name)
+
+    @property
+    def failure(self) -> WfRunVariable:
+        """In a failure handler, the failure as a JSON object with `name`, `text`, `classes` and more (03/E-1001)."""
+        name = f"{FAILURE_VARIABLE}-{self._workflow.get_threads().index(cast(Any, self))}"
+        declared = [variable for variable in self._variables if variable.name == name]
+        return declared[0] if declared else self.add_variable(name, VariableType.JSON_OBJ)
+
+    def raise_again(self) -> None:
+        """Ends a failure handler with its failure. A technical error stays one, so that a rescue retries its step."""
+        self.add_node(
+            "raise", ExitNode(failure_def=FailureDef(failure_name=RAISE, content=self.failure.to_assignment()))
+        )
 
     def handle_any_failure(self, node: NodeOutput, initializer: ThreadInitializer) -> None:
         """Runs `initializer` when the node fails for any reason."""

@@ -82,7 +82,10 @@ class Declarations(ThreadGraph):
         return ComparatorExpression(left_hand, comparator, right_hand)
 
     def format(self, format: str, *args: Any) -> LHFormatString:
-        """Returns a text whose placeholders `{0}`, `{1}`, ... are replaced when the workflow runs."""
+        """Returns a text whose placeholders `{0}`, `{1}`, ... are replaced when the workflow runs.
+
+        `{0}` groups the digits of a number and rounds it to three decimals; `{0,exact}` writes it as it is.
+        """
         return LHFormatString(format, *args)
 
     def add(self, lhs: Any, rhs: Any) -> LHExpression:

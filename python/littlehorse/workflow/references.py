@@ -12,21 +12,21 @@ from littlehorse.model.type_definition_pb2 import VariableValue
 
 def variables_in(message: Message) -> frozenset[str]:
     """Returns the names of the variables that the message reads."""
-    return frozenset(part.variable_name for part in _assignments_in(message) if part.HasField("variable_name"))
+    return frozenset(part.variable_name for part in assignments_in(message) if part.HasField("variable_name"))
 
 
 def reads_copied_by(message: Message) -> list[VariableAssignment]:
     """Returns the reads of variables and outputs that the message passes on; comparisons and sizes pass none on."""
-    parts = _assignments_in(message, lambda part: part.HasField("size_of") or part.expression.HasField("comparator"))
+    parts = assignments_in(message, lambda part: part.HasField("size_of") or part.expression.HasField("comparator"))
     return [part for part in parts if part.HasField("variable_name") or part.HasField("node_output")]
 
 
 def outputs_in(message: Message) -> frozenset[str]:
     """Returns the names of the nodes whose output the message reads."""
-    return frozenset(part.node_output.node_name for part in _assignments_in(message) if part.HasField("node_output"))
+    return frozenset(part.node_output.node_name for part in assignments_in(message) if part.HasField("node_output"))
 
 
-def _assignments_in(
+def assignments_in(
     part: object, is_skipped: Callable[[VariableAssignment], bool] = lambda _: False
 ) -> Iterator[VariableAssignment]:
     """Yields all VariableAssignments inside a message or one of its fields, including the message itself."""
@@ -35,7 +35,7 @@ def _assignments_in(
             return
         yield part
     for inner in _parts_of(part):
-        yield from _assignments_in(inner, is_skipped)
+        yield from assignments_in(inner, is_skipped)
 
 
 def _parts_of(part: object) -> list[object]:

@@ -28,12 +28,14 @@ from littlehorse.model.service_pb2 import (
 )
 from littlehorse.model.type_definition_pb2 import ReturnType, TypeDefinition
 from littlehorse.model.wf_spec_pb2 import WfSpec
+from littlehorse.spec_extensions import PYTHON_RULES
 from littlehorse.worker.task_registration import register_task_def
+from littlehorse.workflow.checks.contract_traps import adapt_containers, traps
+from littlehorse.workflow.checks.unmasked_copies import GetDefinition, unmasked_copies
 from littlehorse.workflow.expressions import to_json
-from littlehorse.workflow.task_calls import pass_native_values
-from littlehorse.workflow.unmasked_copies import unmasked_copies
 from littlehorse.workflow.workflow import Workflow
-from littlehorse.workflow_release import RELEASE_SETTING, release_of, set_release
+from littlehorse.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
+from littlehorse.workflow_source import put_source
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseStub
@@ -51,8 +53,9 @@ _NEW_FOR = timedelta(days=1)
 def create_workflow_spec(workflow: Workflow, config: LHConfig, timeout: int | None = None) -> None:
     """Registers the events that the workflow defines, then the workflow itself (PY-50).
 
-    Logs a warning if an earlier version is in force again, a newer release stays in force, or a step shows a masked
-    value. Raises ValueError if the workflow function does not build the same steps each time.
+    Logs a warning if an earlier version is in force again, a newer release stays in force, a step shows a masked
+    value, or the contract changes a value (PY-54). Raises ValueError if the workflow function does not build the same
+    steps each time.
     """
     request = workflow.compile_repeatably()
     stub = config.stub()
@@ -70,16 +73,19 @@ def create_workflow_spec(workflow: Workflow, config: LHConfig, timeout: int | No
         stored = stub.PutWfSpec(request, timeout=timeout)
     except grpc.RpcError as rpc_error:
         error: Any = rpc_error
-        if error.code() is not grpc.StatusCode.INVALID_ARGUMENT or not pass_native_values(request, stub, timeout):
+        get = _definitions(stub, timeout, _raise_unless_missing)
+        if error.code() is not grpc.StatusCode.INVALID_ARGUMENT or not adapt_containers(request, get):
             raise
         stored = stub.PutWfSpec(request, timeout=timeout)
     _log.info("Registered WfSpec %s", workflow.name)
+    if workflow.source is not None and not is_outdated(workflow.release, stored):
+        put_source(config, stored.id, workflow.source, timeout)
     _report_registration(stub, workflow.release, stored, timeout)
-    _report_unmasked_copies(stub, workflow, stored, timeout)
+    _report_surprises(stub, workflow, stored, timeout)
 
 
-def _report_unmasked_copies(stub: LittleHorseStub, workflow: Workflow, stored: WfSpec, timeout: int | None) -> None:
-    """Logs a warning for each place at which readers see a masked value."""
+def _definitions(stub: LittleHorseStub, timeout: int | None, on_error: Callable[[Any], None]) -> GetDefinition:
+    """Returns a function that gets each definition once. If that fails, it calls `on_error` and returns None."""
     definitions: dict[tuple[str, bytes], Any] = {}
 
     def get(rpc: str, request: Message) -> Any:
@@ -87,14 +93,33 @@ def _report_unmasked_copies(stub: LittleHorseStub, workflow: Workflow, stored: W
         if key not in definitions:
             try:
                 definitions[key] = getattr(stub, rpc)(request, timeout=timeout)
-            except grpc.RpcError as rpc_error:
-                error: Any = rpc_error
+            except grpc.RpcError as error:
                 definitions[key] = None
-                workflow.warn(f"Workflow {workflow.name}: not all masked values could be checked: {error.details()}")
+                on_error(error)
         return definitions[key]
 
+    return get
+
+
+def _raise_unless_missing(error: Any) -> None:
+    """Ignores a missing definition, for which the server has rejected the workflow."""
+    if error.code() is not grpc.StatusCode.NOT_FOUND:
+        raise error
+
+
+def _report_surprises(stub: LittleHorseStub, workflow: Workflow, stored: WfSpec, timeout: int | None) -> None:
+    """Logs a warning for each place at which readers see a masked value, or a run gets an unexpected one."""
+
+    def warn(text: str) -> None:
+        workflow.warn(f"Workflow {workflow.name}: {text}")
+
+    get = _definitions(stub, timeout, lambda error: warn(f"not all masked values could be checked: {error.details()}"))
     for origin, place in unmasked_copies(stored, get):
-        workflow.warn(f"Workflow {workflow.name}: the value of the masked {origin} is shown in {place}")
+        warn(f"the value of the masked {origin} is shown in {place}")
+    if PYTHON_RULES not in stored.thread_specs:
+        get = _definitions(stub, timeout, lambda error: _report_log.info("A type is unknown: %s", error.details()))
+        for trap in traps(stored, get):
+            warn(trap)
 
 
 def create_task_def(task: Callable[..., Any], name: str, config: LHConfig, timeout: int | None = None) -> None:
@@ -137,13 +162,12 @@ def create_struct_def(
 
 def _report_registration(stub: LittleHorseStub, release: int | None, stored: WfSpec, timeout: float | None) -> None:
     """Logs which version is in force, if it belongs to a newer release or equals an earlier version."""
-    in_force = release_of(stored) if stored.HasField("id") else None
     if release is not None:
-        if in_force is not None and in_force > release:
+        if is_outdated(release, stored):
             _report_log.warning(
                 "Workflow %s: version %s of release %s stays in force, because release %s is older. "
                 "To go back, register the old workflow with a higher release",
-                *(stored.id.name, _number(stored.id), in_force, release),
+                *(stored.id.name, _number(stored.id), release_of(stored), release),
             )
         return
     try:

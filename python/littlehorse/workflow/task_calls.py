@@ -2,29 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from inspect import Parameter
 from types import NoneType
-from typing import TYPE_CHECKING, Annotated, Any, NamedTuple, get_args, get_origin
+from typing import Annotated, Any, NamedTuple, get_args, get_origin
 
-import grpc
-
-from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment, VariableDef
-from littlehorse.model.service_pb2 import PutWfSpecRequest
+from littlehorse.model.common_wfspec_pb2 import VariableAssignment, VariableDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition
-from littlehorse.type_hints import has_type, to_typed_value, value_writer
-from littlehorse.utils import extract_value, with_escaped_json
+from littlehorse.type_hints import has_type, value_writer
+from littlehorse.utils import with_escaped_json
 from littlehorse.worker.task_definition import function_name, known_task, task_def_name, task_inputs, task_result
 from littlehorse.workflow.expressions import Operand, to_variable_assignment
 from littlehorse.workflow.literals import require_constant, require_text
 
-if TYPE_CHECKING:
-    from littlehorse.model.service_pb2_grpc import LittleHorseStub
-
 Input = tuple[Parameter, VariableDef]
 
 _NATIVE = ("inline_array_def", "inline_map_def")
-_JSON = ("json_arr", "json_obj")
 
 
 class TaskCall(NamedTuple):
@@ -138,35 +131,3 @@ def _takes_none(annotation: Any) -> bool:
     if get_origin(annotation) is Annotated:
         return _takes_none(get_args(annotation)[0])
     return NoneType in get_args(annotation)
-
-
-def pass_native_values(request: PutWfSpecRequest, stub: LittleHorseStub, timeout: float | None = None) -> bool:
-    """Converts lists and dicts to native arrays and maps where the TaskDefs of the tasks require it.
-
-    This is for tasks whose functions are not part of this program. Returns whether anything was converted. Raises
-    grpc.RpcError if the server does not respond.
-    """
-    is_converted = False
-    for thread in request.thread_specs.values():
-        for node in thread.nodes.values():
-            constants = [variable.literal_value for variable in node.task.variables]
-            if not any(constant.WhichOneof("value") in _JSON for constant in constants):
-                continue
-            for constant, declared in zip(constants, _registered_inputs(node.task, stub, timeout), strict=False):
-                if _is_native(declared.type_def) and constant.WhichOneof("value") in _JSON:
-                    constant.CopyFrom(with_escaped_json(to_typed_value(extract_value(constant), declared.type_def)))
-                    is_converted = True
-    return is_converted
-
-
-def _registered_inputs(task: TaskNode, stub: LittleHorseStub, timeout: float | None) -> Sequence[VariableDef]:
-    """Returns the inputs of the TaskDef; nothing if it is determined at run time, or does not exist."""
-    if not task.HasField("task_def_id"):
-        return ()
-    try:
-        return stub.GetTaskDef(task.task_def_id, timeout=timeout).input_vars
-    except grpc.RpcError as error:
-        reason: Any = error
-        if reason.code() is not grpc.StatusCode.NOT_FOUND:
-            raise
-        return ()  # the server has rejected the workflow for this reason

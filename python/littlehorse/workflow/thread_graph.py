@@ -57,6 +57,8 @@ class ThreadGraph:
         self._pending_mutations: list[VariableMutation] = []
         self._pending_condition: VariableAssignment | None = None
         self._retention_policy: ThreadRetentionPolicy | None = None
+        self._creator: ThreadGraph | None = None
+        self._input_owners: list[ThreadGraph] = []
 
     def __str__(self) -> str:
         return to_json(self.compile())
@@ -170,6 +172,7 @@ class ThreadGraph:
         self.check_active()
         if self.last_node().node_case is NodeCase.EXIT:
             raise TypeError("You cannot mutate a variable in a given thread after the thread has completed.")
+        self.on_variable_used(left_hand)
         self._pending_mutations.append(
             VariableMutation(
                 lhs_name=left_hand.name,
@@ -212,6 +215,24 @@ class ThreadGraph:
         )
         self._variables.append(variable)
         return variable
+
+    def on_variable_used(self, variable: WfRunVariable) -> None:
+        """Records that this thread reads or changes a variable."""
+        if variable.name == INPUT_VARIABLE and variable.parent is not self:
+            self._input_owners.append(variable.parent)
+
+    def check_inputs(self, creator: ThreadGraph | None) -> None:
+        """Raises ValueError if this thread, added by `creator`, uses an INPUT that a nearer one hides (PY-55)."""
+        self._creator = creator
+        nearest: ThreadGraph | None = self
+        while nearest is not None and all(variable.name != INPUT_VARIABLE for variable in nearest._variables):
+            nearest = nearest._creator
+        if nearest is not None and any(owner is not nearest for owner in self._input_owners):
+            raise ValueError(
+                "A handler or child thread uses the INPUT of an outer thread, such as the item of a for-each, but "
+                "would get its own INPUT instead. Copy the outer one first: `item = thread.declare_str('item')`, then "
+                "`item.assign(thread.declare_str('INPUT'))`"
+            )
 
     def find_variable(self, variable_name: str) -> WfRunVariable:
         """Returns the variable with this name from any thread built so far.

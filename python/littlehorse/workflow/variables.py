@@ -221,6 +221,7 @@ class WfRunVariable(Operand):
         return LHPath(path=self._path) if self._path else None
 
     def to_assignment(self) -> VariableAssignment:
+        self._current_thread().on_variable_used(self)
         return VariableAssignment(variable_name=self.name, json_path=self._json_path, lh_path=self.path())
 
     # ---- change
@@ -231,9 +232,12 @@ class WfRunVariable(Operand):
 
     def assign(self, rhs: Any) -> None:
         """Sets this variable, or this part of it, at this point of the thread that is being built."""
+        self._current_thread().mutate(self, VariableMutationType.ASSIGN, rhs)
+
+    def _current_thread(self) -> ThreadGraph:
+        """Returns the thread that is being built; if there is none, that of the variable."""
         threads = self.parent.get_parent_workflow().get_threads()
-        thread: ThreadGraph = threads[-1] if threads and threads[-1].is_active else self.parent
-        thread.mutate(self, VariableMutationType.ASSIGN, rhs)
+        return threads[-1] if threads and threads[-1].is_active else self.parent
 
     def __getitem__(self, field: Any) -> WfRunVariable:
         if self.type is not None and self.type not in JSON_TYPES:

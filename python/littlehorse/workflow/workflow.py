@@ -6,10 +6,13 @@ import itertools
 import logging
 import os
 from pathlib import Path
+from typing import Any
 
+from littlehorse.admin.admin_pb2 import WfSpecSource
 from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
 from littlehorse.model.service_pb2 import AllowedUpdateType, PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import ThreadSpec, WfSpec, WorkflowRetentionPolicy
+from littlehorse.workflow.captured_state import CapturedState
 from littlehorse.workflow.changing_values import ChangingCalls
 from littlehorse.workflow.events import ExternalEventDefRegistration, ThrowEventNodeOutput
 from littlehorse.workflow.expressions import to_json
@@ -43,6 +46,8 @@ class Workflow:
         require_text("The name of a workflow", name)
         self._release = None if release is None else checked_release(release, "release")
         self.name = name
+        self.source: WfSpecSource | None = None
+        """The program that people see instead of the graph. `create_workflow_spec` stores it with the version."""
         self._entrypoint = entrypoint
         self._parent_wf = None if parent_wf is None else WfSpec.ParentWfSpecReference(wf_spec_name=parent_wf)
         self._allowed_updates: AllowedUpdateType | None = None
@@ -52,6 +57,9 @@ class Workflow:
         self._default_timeout_seconds: int | None = None
         # The insertion order is the order in which threads are built.
         self._initializers: dict[str, ThreadInitializer] = {}
+        # For threads that other threads have added: those threads, and the state of Python at that time.
+        self._creators: dict[str, WorkflowThread] = {}
+        self._captured: dict[str, CapturedState] = {}
         self._threads: list[WorkflowThread] = []
         self._is_compiling = False
         self._warnings: set[str] = set()
@@ -67,12 +75,19 @@ class Workflow:
         """Returns the threads built so far; an empty list unless the workflow is being compiled."""
         return self._threads
 
-    def add_sub_thread(self, name: str, initializer: ThreadInitializer) -> str:
-        """Adds a thread to build; returns its name. Raises ValueError for a name that is already used."""
+    def add_sub_thread(self, name: str, initializer: ThreadInitializer, *, sees_later_state: bool = False) -> str:
+        """Adds a thread to build; returns its name. Raises ValueError for a name that is already used.
+
+        The initializer sees the variables of its closure as they are now, unless it `sees_later_state` (PY-52).
+        """
         require_text("The name of a thread", name)
         if name in self._initializers:
             raise ValueError(f"Thread {name} already added")
         self._initializers[name] = initializer
+        if self._threads:
+            self._creators[name] = self._threads[-1]
+            if not sees_later_state:
+                self._captured[name] = CapturedState(initializer)
         return name
 
     def unused_thread_name(self, name: str) -> str:
@@ -136,7 +151,7 @@ class Workflow:
                 thread_specs = self._build_threads()
         finally:
             self._initializers = initializers_before
-            self._threads = []
+            self._threads, self._creators, self._captured = [], {}, {}
             self._is_compiling = False
         request = PutWfSpecRequest(
             name=self.name,
@@ -172,16 +187,44 @@ class Workflow:
         """Builds the threads in the order of their first use, including those that are added meanwhile (C-2)."""
         specs: dict[str, ThreadSpec] = {}
         while len(specs) < len(self._initializers):
-            name, initializer = list(self._initializers.items())[len(specs)]
-            thread = WorkflowThread(
-                self,
-                initializer,
-                self._default_retries,
-                self._default_exponential_backoff,
-                self._default_timeout_seconds,
-            )
+            name = list(self._initializers)[len(specs)]
+            thread = self._build_with_captured_state(name) or self._build_thread(name)
+            thread.check_inputs(self._creators.get(name))
+            for added, state in self._captured.items():
+                if self._creators[added] is thread:
+                    state.close()
             specs[name] = thread.compile()
         return specs
+
+    def _build_thread(self, name: str) -> WorkflowThread:
+        return WorkflowThread(
+            self,
+            self._initializers[name],
+            self._default_retries,
+            self._default_exponential_backoff,
+            self._default_timeout_seconds,
+        )
+
+    def _build_with_captured_state(self, name: str) -> WorkflowThread | None:
+        """Builds a thread with the state of Python at its place in the program (PY-52).
+
+        Returns None if that state is still the same, or if the initializer needs the later one.
+        """
+        state = self._captured.get(name)
+        if state is None or not state.has_changed:
+            return None
+        lists: list[list[Any]] = [self._threads, self._compiled_external_events, self._compiled_workflow_events]
+        lengths, names = [len(it) for it in lists], set(self._initializers)
+        try:
+            with state.restored():
+                return self._build_thread(name)
+        except Exception:  # the second attempt raises it again, unless the earlier state was its cause
+            for items, length in zip(lists, lengths, strict=True):
+                del items[length:]
+            for added in self._initializers.keys() - names:
+                del self._initializers[added], self._creators[added]
+                self._captured.pop(added, None)
+            return None
 
     def add_external_event_def_to_register(self, node: ExternalEventDefRegistration) -> None:
         """Registers an external event before this workflow."""

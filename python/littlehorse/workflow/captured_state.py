@@ -1,0 +1,126 @@
+"""Lets the function of a handler or a child thread see Python's variables as they were at its place in the program.
+
+These functions are called after the function that has named them has ended (02/C-2). By then, a list of compensations
+has all its items, and the variable of a loop its last value (PY-52).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+from collections.abc import Callable, Iterator
+from types import CellType
+from typing import Any
+
+_PLACES_MAX = 200
+"""Maximum number of variables and containers that are examined for one function. The nearest ones come first."""
+
+_Place = CellType | list[Any] | dict[Any, Any] | set[Any]
+
+
+class CapturedState:
+    """The variables and containers that a function can reach through its closure, with their contents at creation."""
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        self._early = [(place, _content(place)) for place in _places(function)]
+        self._changes: list[tuple[_Place, Any, Any]] = []
+
+    def close(self) -> None:
+        """Records what has changed since. Called when the thread that has named the function is complete."""
+        contents = ((place, early, _content(place)) for place, early in self._early)
+        self._changes = [(place, early, late) for place, early, late in contents if _is_progress(early, late)]
+
+    @property
+    def has_changed(self) -> bool:
+        """Whether the function would see other values than at creation."""
+        return bool(self._changes)
+
+    @contextlib.contextmanager
+    def restored(self) -> Iterator[None]:
+        """Reverts the changes meanwhile. Raises RuntimeError if the block changes these places, too.
+
+        Places that other threads have changed stay as they are: they are shared on purpose, e.g. a counter.
+        """
+        changes = [(place, early, late) for place, early, late in self._changes if _is_same(_content(place), late)]
+        for place, early, _ in changes:
+            _set_content(place, early)
+        try:
+            yield
+            if not all(_is_same(_content(place), early) for place, early, _ in changes):
+                raise RuntimeError("The function changes what it has captured")
+        finally:
+            for place, _, late in changes:
+                _set_content(place, late)
+
+
+def _places(function: Callable[..., Any]) -> Iterator[_Place]:
+    """Yields what the function can reach, breadth first. Only functions and objects of its own module are entered."""
+    inner: Any = function
+    while isinstance(inner, functools.partial):
+        inner = inner.func
+    module = getattr(inner, "__module__", None)
+    reached: list[Any] = [function]
+    seen = {id(function)}
+    for value in reached:
+        if type(value) in (CellType, list, dict, set):
+            yield value
+        for part in _parts(value, module):
+            if len(reached) == _PLACES_MAX:
+                break
+            if id(part) not in seen and not isinstance(part, (str, bytes, int, float)):
+                seen.add(id(part))
+                reached.append(part)
+
+
+def _parts(value: Any, module: str | None) -> list[Any]:
+    if type(value) in (CellType, list, dict):
+        content = _content(value)
+        return list(content.values() if isinstance(content, dict) else content)
+    if isinstance(value, functools.partial):
+        return [value.func, *value.args, *value.keywords.values()]
+    if inspect.ismethod(value):
+        return [value.__func__, value.__self__]
+    if inspect.isfunction(value):
+        return [*(value.__closure__ or ()), *(value.__defaults__ or ())] if value.__module__ == module else []
+    return [vars(value)] if type(value).__module__ == module and hasattr(value, "__dict__") else []
+
+
+def _content(place: _Place) -> Any:
+    """Returns a shallow copy; for a variable, a tuple with its value, which is empty if it has none yet."""
+    if not isinstance(place, CellType):
+        return place.copy()
+    try:
+        return (place.cell_contents,)
+    except ValueError:
+        return ()
+
+
+def _set_content(place: Any, content: Any) -> None:
+    if isinstance(place, CellType):
+        place.cell_contents = content[0]
+    elif isinstance(place, list):
+        place[:] = content
+    else:
+        place.clear()
+        place.update(content)
+
+
+def _is_same(one: Any, other: Any) -> bool:
+    """Compares the items by identity, because `==` of an operand builds an expression."""
+    if isinstance(one, dict):
+        return _is_same([*one, *one.values()], [*other, *other.values()])
+    if isinstance(one, set):
+        return set(map(id, one)) == set(map(id, other))
+    return list(map(id, one)) == list(map(id, other))
+
+
+def _is_progress(early: Any, late: Any) -> bool:
+    """Returns whether a place has changed. One that was only reserved, without a value or with None, has not."""
+    if isinstance(early, tuple):
+        is_reserved = not early or early[0] is None or not late
+    else:
+        is_reserved = isinstance(early, dict) and any(
+            value is None and late.get(key) is not None for key, value in early.items()
+        )
+    return not is_reserved and not _is_same(early, late)

@@ -1,0 +1,1 @@
+"""Examines a compiled workflow at its deployment, with the definitions that the server has."""
