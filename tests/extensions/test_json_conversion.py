@@ -61,7 +61,7 @@ async def test_parts_of_json_become_the_inputs_of_a_task() -> None:
 
 
 async def test_variables_of_runs_and_threads_take_both_forms() -> None:
-    """The SDK adds the casts that the contract needs where both types are known, and appends to a native array."""
+    """The SDK adds the casts that the contract needs where both types are known, and appends to an array (09/PY-53)."""
 
     def child(thread: WorkflowThread) -> None:
         thread.complete(thread.declare_array("numbers", int))
