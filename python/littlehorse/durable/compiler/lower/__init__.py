@@ -52,4 +52,4 @@ def lower_workflow(definition: WorkflowDefinition[..., Any], source: Source, use
             if code.doubts:
                 raise code.doubts[0]
             return code.graph
-    raise code.refusal("its types cannot be inferred: move a part into a task", source.tree)
+    raise code.refusal("its types cannot be inferred: move a part of it into a task", source.tree)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Sequence
+from typing import Any
 
 from littlehorse.durable.compiler.expression import call, literal
 from littlehorse.durable.compiler.lower import access, aliases, hooks, results, variables
