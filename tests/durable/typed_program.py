@@ -77,7 +77,7 @@ def misspelt() -> None: ...
 
 
 def synchronous(client: Client, order: Order, receipt: Receipt) -> str:
-    Workers([charge])
+    Workers([checkout, charge])
     assert_type(client.start(checkout, order).result(), Receipt)
     assert_type(client.start(checkout, order=order, attempt=2).result(timeout=5), Receipt)
     assert_type(client.start(checkout, order, key="a").result(), Receipt)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import grpc
 
 from littlehorse.cli.input.acls import missing_right
@@ -9,11 +11,12 @@ from littlehorse.connection_trouble import explained, is_connection_failure
 
 
 class CliError(Exception):
-    """A command failed. `exit_code` is 1, or 2 for a wrong command line."""
+    """A command failed. `exit_code` is 1, or 2 for a wrong command line. `details` are further lines."""
 
-    def __init__(self, message: str, exit_code: int = 1) -> None:
+    def __init__(self, message: str, exit_code: int = 1, details: Sequence[str] = ()) -> None:
         super().__init__(message)
         self.exit_code = exit_code
+        self.details = details
 
 
 def explain(error: grpc.RpcError, address: str) -> str:

@@ -6,6 +6,7 @@ import argparse
 import logging
 import os
 import sys
+from collections.abc import Sequence
 
 import grpc
 
@@ -33,7 +34,7 @@ def execute(parsed: argparse.Namespace) -> int:
                 result = parsed.carry_out(connection, parsed)
         print_result(result, parsed.output)
     except CliError as error:
-        _print_error(str(error))
+        _print_error(str(error), error.details)
         return error.exit_code
     except grpc.RpcError as error:
         _print_error(explain(error, settings.address))
@@ -52,6 +53,7 @@ def execute(parsed: argparse.Namespace) -> int:
     return result.exit_code
 
 
-def _print_error(message: str) -> None:
-    """Prints one line to standard error. Messages of servers may contain text of users, so they are escaped."""
-    print(Screen.of(sys.stderr).finish(f"lh: {one_line(message)}"), file=sys.stderr)
+def _print_error(message: str, details: Sequence[str] = ()) -> None:
+    """Prints an error to standard error. Messages of servers may contain text of users, so they are escaped."""
+    for line in [f"lh: {one_line(message)}", *details]:
+        print(Screen.of(sys.stderr).finish(line), file=sys.stderr)

@@ -20,6 +20,7 @@ from typing import Any
 import grpc
 
 from littlehorse.connection_trouble import explained, is_connection_failure
+from littlehorse.spec_extensions import class_name
 
 
 class ClientError(Exception):
@@ -64,17 +65,27 @@ class RunFailed(ClientError):
     `status` is ERROR for a technical failure, EXCEPTION for a business exception. `name` is what handlers match, e.g.
     `out-of-stock` or `TASK_FAILURE`; `content` is the content of the exception. A run that was cancelled or replaced
     is EXCEPTION, with the name `cancelled` or `replaced`.
+
+    If a Python exception is known to have ended the run, `classes` has the names of its class and base classes, `text`
+    its `str()`, and `fields` its public attributes. Otherwise they are empty.
     """
 
     def __init__(self, message: str, status: str, name: str, content: Any) -> None:
         super().__init__(message)
+        self.classes: tuple[str, ...] = ()
+        self.text = ""
+        self.fields: dict[str, Any] = {}
         self.status = status
         self.name = name
         self.content = content
 
-    def __reduce__(self) -> tuple[type[RunFailed], tuple[str, str, str, Any]]:
+    def is_instance(self, cls: type[BaseException]) -> bool:
+        """Returns whether `except cls` would catch the exception that has ended the run."""
+        return class_name(cls) in self.classes
+
+    def __reduce__(self) -> tuple[type[RunFailed], tuple[str, str, str, Any], dict[str, Any]]:
         """Supports pickling, e.g. to return the exception from another process."""
-        return type(self), (self.message, self.status, self.name, self.content)
+        return type(self), (self.message, self.status, self.name, self.content), vars(self)
 
 
 _BY_CODE: dict[grpc.StatusCode, type[ClientError]] = {

@@ -19,21 +19,31 @@ A run does what CPython does with the same function, or the deployment is refuse
 | `compiler/` | translates a function to a WfSpec |
 """
 
+from importlib import import_module
+from typing import TYPE_CHECKING, Any
+
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition, external_task, task, workflow
 from littlehorse.durable.direct import CONTEXT, DirectRun
 from littlehorse.durable.options import Backoff
 from littlehorse.durable.primitives import UserTaskCancelled, ask, each, emit, on, receive, until
 from littlehorse.limit import Limit
 
+if TYPE_CHECKING:
+    from littlehorse.durable.compiler import CompileError
+    from littlehorse.durable.deployment import DeploymentError, deploy
+
 __all__ = [
     "CONTEXT",
     "Backoff",
+    "CompileError",
+    "DeploymentError",
     "DirectRun",
     "Limit",
     "TaskDefinition",
     "UserTaskCancelled",
     "WorkflowDefinition",
     "ask",
+    "deploy",
     "each",
     "emit",
     "external_task",
@@ -43,3 +53,13 @@ __all__ = [
     "until",
     "workflow",
 ]
+
+_LATE_NAMES = {"CompileError": "compiler", "DeploymentError": "deployment", "deploy": "deployment"}
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> Any:
+        """Imports the compiler on first use, so that programs that only start runs do not load it."""
+        if name not in _LATE_NAMES:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return getattr(import_module(f"{__name__}.{_LATE_NAMES[name]}"), name)

@@ -204,6 +204,12 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         coroutine: Coroutine[Any, Any, R] = self.function(*args, **kwargs)
         return coroutine
 
+    def task_functions(self) -> Mapping[str, Callable[..., Any]]:
+        """Returns the functions that workers execute for it and its children. Raises CompileError."""
+        from littlehorse.durable.deployment import Deployment  # clients need no compiler
+
+        return Deployment([self]).task_functions()
+
 
 def _require_known(options: Mapping[str, Any], known: Iterable[str], kind: str) -> None:
     if unknown := sorted(options.keys() - set(known)):

@@ -4,8 +4,8 @@ pytest finds the fixture `lh_server` automatically: an empty server for each tes
 creates without a config connect to it, regardless of the environment:
 
     async def test_an_order_is_shipped(lh_server):
-        async with Workers(TASKS), AsyncClient() as client:
-            run = await client.start("order", inputs={"item": "tea"})
+        async with lh_server.workers(order), AsyncClient() as client:
+            run = await client.start(order, "tea")
             await lh_server.async_skip(hours=24)  # everything that is due within a day happens now
             assert await run.result(timeout=10) == "shipped"
 

@@ -11,7 +11,11 @@ import tempfile
 from datetime import datetime, timedelta
 from pathlib import Path
 from types import TracebackType
-from typing import Self
+from typing import TYPE_CHECKING, Self
+
+if TYPE_CHECKING:
+    from littlehorse.durable.deployment import AnyDefinition
+    from littlehorse.worker import Workers
 
 _MEMORY = Path("/dev/shm")
 """File system in memory on Linux. Syncing takes no time there, and the data of a test need not be durable."""
@@ -83,6 +87,25 @@ class Server:
     def log(self) -> str:
         """Returns the log of the server."""
         return self._log.read_text(errors="replace")
+
+    def workers(self, *definitions: AnyDefinition) -> Workers:
+        """Deploys decorated workflows and tasks, and returns their workers for an `async with` block.
+
+        A listed task replaces the one with its name that a workflow uses, e.g. by a fake. Like clients, it connects to
+        the server of the environment, which the fixture `lh_server` sets; see `settings`.
+        """
+        from littlehorse.config import LHConfig  # gRPC is slow to import
+        from littlehorse.durable.deployment import Deployment
+        from littlehorse.worker import Workers
+
+        deployment, config = Deployment(definitions), LHConfig()
+        try:
+            if config.bootstrap_server != self.address:
+                raise RuntimeError(f"The environment names another server than {self.address}: set {self.settings}")
+            deployment.register(config)
+        finally:
+            config.close()
+        return Workers(deployment.task_functions())
 
     def forget_everything(self) -> None:
         """Deletes all runs, events, schedules and definitions, so that the server is like a new one."""

@@ -111,6 +111,23 @@ class LHTask:
         return await self._function.call(arguments, threads, attempt or RunningAttempt(ScheduledTask()))
 
 
+def check_declaration(function: Callable[..., Any], task_def: TaskDef) -> None:
+    """Raises TaskSchemaMismatchException unless a signature describes the TaskDef of another program."""
+    signature = resolved_signature(function)
+    parameters = list(signature.parameters.values())
+    _check_parameters(parameters)
+    _check_inputs(task_def, [parameter.replace(default=Parameter.empty) for parameter in parameters])
+    if signature.return_annotation in (Signature.empty, None, NoneType):
+        return
+    expected, declared = type_definition(signature.return_annotation), task_def.return_type
+    if not declared.HasField("return_type"):
+        raise TaskSchemaMismatchException(f"It has no result there, and {type_text(expected)} here")
+    if not (_is_accepted(declared.return_type, expected) and _is_accepted(expected, declared.return_type)):
+        raise TaskSchemaMismatchException(
+            f"The result is {type_text(declared.return_type)} there and {type_text(expected)} here"
+        )
+
+
 def _check_parameters(parameters: list[Parameter]) -> None:
     """Raises TaskSchemaMismatchException for a signature that no TaskDef can match.
 

@@ -1,7 +1,7 @@
 """`lh deploy`: registers the workflows of a Python file, and the TaskDefs of the functions and the limits in that file.
 
-The TaskDef `charge-card` that a workflow uses is registered from the function `charge_card` of the same file, or from
-`TASKS["charge-card"]`.
+Functions with `@workflow` and `@task` are registered with all that they use. The TaskDef `charge-card` that a workflow
+of the builder uses is registered from the function `charge_card` of the same file, or from `TASKS["charge-card"]`.
 """
 
 from __future__ import annotations
@@ -9,10 +9,10 @@ from __future__ import annotations
 import argparse
 import inspect
 import logging
-import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import required_inputs
@@ -21,6 +21,9 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import find
 from littlehorse.cli.user_code import import_source, with_user_location
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, TaskDefId, WfSpec, WfSpecIdList
+
+if TYPE_CHECKING:
+    from littlehorse.durable.deployment import Deployment
 
 # Usual names of a function that creates a workflow.
 WORKFLOW_FUNCTIONS = ("get_workflow", "workflow")
@@ -43,15 +46,29 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     from littlehorse.worker.task_definition import put_task_def_request
 
     logging.getLogger("littlehorse.workflow").setLevel(logging.WARNING)  # mistakes that are no errors
-    module, workflows = _load(arguments.source)
+    module, workflows, decorated = _load(arguments.source)
     for name, function in getattr(module, "TASKS", {}).items():
         put_task_def_request(function, name)  # records the name, which `thread.execute(function)` uses
     config = CommandConfig(connection.settings)
     registered = WfSpecIdList()
     table = Table(["KIND", "NAME", "VERSION"])
-    next_steps: list[str] = []
     # All workflows are compiled before the first is registered: if one raises, nothing has been registered.
-    for workflow, request in [(workflow, compile_workflow(workflow, module)) for workflow in workflows]:
+    requests = [(workflow, compile_workflow(workflow, module)) for workflow in workflows]
+    next_steps: list[str] = []
+
+    def report(name: str) -> str:
+        """Adds a registered workflow to the output; returns the command that starts it."""
+        spec: WfSpec = connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
+        registered.results.append(spec.id)
+        table.rows.append(["wf-spec", name, f"{spec.id.major_version}.{spec.id.revision}"])
+        return f"Next: lh run {name} {required_inputs(spec)}".rstrip()
+
+    with _refusals(arguments.source, module):
+        decorated.register(config)
+    table.rows += [["task-def", name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external]
+    next_steps += reversed([report(workflow.name) for workflow in decorated.workflows])  # parents first
+    table.rows += [["limit", limit.name, ""] for limit in decorated.limits]
+    for workflow, request in requests:
         for name in sorted(static_task_defs(request)):
             function = task_function(module, name)
             if function is not None:
@@ -64,39 +81,68 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
                     f"{arguments.source}: add a function {name.replace('-', '_')}."
                 )
         create_workflow_spec(workflow, config)
-        spec: WfSpec = connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=request.name))
-        stored = spec.id
-        registered.results.append(stored)
-        table.rows.append(["wf-spec", stored.name, f"{stored.major_version}.{stored.revision}"])
-        next_steps.append(f"Next: lh run {stored.name} {required_inputs(spec)}".rstrip())
+        next_steps.append(report(request.name))
     for limit in [value for value in vars(module).values() if isinstance(value, Limit)]:
+        if limit.task is None and limit.workflow is None and limit.name in {own.name for own in decorated.limits}:
+            continue  # a decorator has completed it
         connection.call_admin("PutLimit", limit.to_message())
         table.rows.append(["limit", limit.name, ""])
-    return CommandResult(registered, [table], next_steps[0])
+    return CommandResult(registered, [table], next_steps[0] if next_steps else f"Next: lh work {arguments.source}")
 
 
-def _load(source: str) -> tuple[ModuleType, list[Any]]:
-    """Imports the source; returns the module and its workflows. Raises CliError if there are none."""
-    drive, rest = os.path.splitdrive(source)  # a path on Windows may begin with `C:`
-    location, _, name = rest.partition(":")
-    module = import_source(drive + location)
+def _load(source: str) -> tuple[ModuleType, list[Any], Deployment]:
+    """Imports the source; returns the module, its workflows of the builder, and its decorated functions.
+
+    Raises CliError if there are neither.
+    """
+    location, _, name = source.partition(":")
+    module = import_source(location)
+    values = [getattr(module, name, None)] if name else list(vars(module).values())
+    decorated = decorated_among(values, module, source)
+    is_empty = not decorated.tasks and not decorated.workflows
     if name:
-        return module, [_as_workflow(getattr(module, name, None), source, module)]
+        return module, [_as_workflow(values[0], source, module)] if is_empty else [], decorated
     found = workflows_in(module, source)
-    if not found:
-        raise CliError(f"{source} contains no Workflow and no function {' or '.join(WORKFLOW_FUNCTIONS)}.")
-    return module, found
+    if not found and is_empty:
+        raise CliError(
+            f"{source} contains no Workflow and no function {' or '.join(WORKFLOW_FUNCTIONS)}, nor one with @workflow."
+        )
+    return module, found, decorated
+
+
+def decorated_among(values: Iterable[Any], module: ModuleType, source: str) -> Deployment:
+    """Compiles the values of a module that are decorated functions. Raises CliError."""
+    from littlehorse.durable import TaskDefinition, WorkflowDefinition
+    from littlehorse.durable.deployment import Deployment
+
+    with _refusals(source, module):
+        return Deployment(value for value in values if isinstance(value, TaskDefinition | WorkflowDefinition))
+
+
+@contextmanager
+def _refusals(source: str, module: ModuleType) -> Iterator[None]:
+    """Converts exceptions to CliError. Those of the compiler and the deployment say where and what to do."""
+    from littlehorse.durable import CompileError, DeploymentError
+
+    with with_user_location(source, module.__file__):
+        try:
+            yield
+        except (CompileError, DeploymentError) as error:
+            first, *others = str(error).splitlines()
+            raise CliError(first, details=others) from error
 
 
 def workflows_in(module: ModuleType, source: str) -> list[Any]:
     """Returns the workflows of a module: its variables, or else the results of its usual functions."""
+    from littlehorse import durable
     from littlehorse.workflow import Workflow
 
     found = [value for value in vars(module).values() if isinstance(value, Workflow)]
     if found:
         return found
     functions = [function for name in WORKFLOW_FUNCTIONS if callable(function := getattr(module, name, None))]
-    return [_as_workflow(function, source, module) for function in functions]
+    own = [it for it in functions if it is not durable.workflow and not isinstance(it, durable.WorkflowDefinition)]
+    return [_as_workflow(function, source, module) for function in own]
 
 
 def _as_workflow(value: Any, source: str, module: ModuleType) -> Any:
@@ -117,9 +163,11 @@ def compile_workflow(workflow: Any, module: ModuleType) -> PutWfSpecRequest:
 
 
 def task_function(module: ModuleType, name: str) -> Callable[..., Any] | None:
-    """Returns the function of a TaskDef in a module."""
+    """Returns the function of a TaskDef in a module, unless it has a decorator and is found by that."""
+    from littlehorse.durable import TaskDefinition
+
     function = getattr(module, "TASKS", {}).get(name) or getattr(module, name.replace("-", "_"), None)
-    return function if callable(function) else None
+    return function if callable(function) and not isinstance(function, TaskDefinition) else None
 
 
 def static_task_defs(request: PutWfSpecRequest) -> set[str]:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, cast
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Any, cast
 
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict
@@ -22,6 +23,9 @@ from littlehorse.model import (
     UserTaskRunStatus,
 )
 from littlehorse.run_ids import run_name
+
+if TYPE_CHECKING:
+    from _typeshed import DataclassInstance
 
 
 class AsyncUserTask:
@@ -102,7 +106,7 @@ class AsyncUserTask:
         )
         self._update(await self._connection.call(self._connection.rpcs.SaveUserTaskRunProgress, request))
 
-    async def complete(self, user: str, answers: Mapping[str, Any]) -> None:
+    async def complete(self, user: str, answers: Mapping[str, Any] | DataclassInstance) -> None:
         """Submits the form, and the run continues. Calling it twice with the same answers is safe.
 
         Raises InvalidRequest if a required field is missing or a value does not have the type of its field, and
@@ -110,9 +114,9 @@ class AsyncUserTask:
 
         Args:
             user: Id of the user that filled in the form.
-            answers: Values by the names of the fields; optional fields may be omitted.
+            answers: Values by the names of the fields; optional fields may be omitted. Or the form's dataclass.
         """
-        results = answers_for(self.fields, answers)
+        results = answers_for(self.fields, answers if isinstance(answers, Mapping) else asdict(answers))
         request = CompleteUserTaskRunRequest(user_task_run_id=self._id, user_id=user, results=results)
         await self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
         # CompleteUserTaskRun returns OK even if the server drops answers that arrive too late (06/U-29).

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.deploy import (
     compile_workflow,
+    decorated_among,
     static_task_defs,
     task_function,
     workflows_in,
@@ -40,8 +41,8 @@ _SAME_SIGNAL_SECONDS = 1
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh work`."""
     parser.description = (
-        "Run workers for the functions in TASKS of a Python file or module, or for those that its workflows use. "
-        "Ctrl-C or SIGTERM ends them after their present tasks, and a second signal at once."
+        "Run workers for the functions of a Python file or module that have @task or are in TASKS, and for those that "
+        "its workflows use. Ctrl-C or SIGTERM ends them after their present tasks, and a second signal at once."
     )
     parser.add_argument("source", metavar="FILE.py|MODULE", help="a file or module with the functions of tasks")
     parser.add_argument("--only", action="append", default=[], metavar="TASKDEF", help="only this task; repeatable")
@@ -83,7 +84,8 @@ def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     except CliError as error:
         if reloader is None or not _exists(arguments.source):
             raise
-        print(f"lh: {one_line(str(error))}\nWaiting for a change. Ctrl-C ends it.", file=sys.stderr, flush=True)
+        lines = [f"lh: {one_line(str(error))}", *error.details, "Waiting for a change. Ctrl-C ends it."]
+        print(*lines, sep="\n", file=sys.stderr, flush=True)
         reloader.add_files_of(error)
         must_restart = reloader.wait_for_change(threading.Event()) is not None
     if reloader is not None and must_restart:
@@ -203,7 +205,8 @@ def _handle_stop_signals() -> asyncio.Event:
 
 def _functions(module: ModuleType, source: str) -> Functions:
     """Returns the functions of the module's tasks by TaskDef. Raises CliError if there are none."""
-    functions: Functions = dict(getattr(module, "TASKS", {}))
+    functions = decorated_among(vars(module).values(), module, source).task_functions()
+    functions |= getattr(module, "TASKS", {})
     for workflow in workflows_in(module, source):
         for name in static_task_defs(compile_workflow(workflow, module)):
             function = task_function(module, name)
@@ -212,7 +215,7 @@ def _functions(module: ModuleType, source: str) -> Functions:
     if not functions:
         raise CliError(
             f"{source} has no tasks: write TASKS = {{'charge-card': charge_card}} with the functions that workers "
-            "execute."
+            "execute, or give them the decorator @task."
         )
     return functions
 

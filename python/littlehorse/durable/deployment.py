@@ -1,0 +1,213 @@
+"""Registers workflows with everything that they use: tasks, events, forms, child workflows and limits."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any
+
+import grpc
+from google.protobuf.message import Message
+
+from littlehorse.admin.client import rpc_on
+from littlehorse.config import LHConfig
+from littlehorse.durable.compiler import CompiledWorkflow, compile_workflow
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.exceptions import TaskSchemaMismatchException
+from littlehorse.limit import Limit
+from littlehorse.model import (
+    ExternalEventDefId,
+    PutExternalEventDefRequest,
+    PutUserTaskDefRequest,
+    PutWfSpecRequest,
+    PutWorkflowEventDefRequest,
+    TaskDefId,
+    VariableValue,
+    WorkflowEventDefId,
+)
+from littlehorse.worker.task import check_declaration
+from littlehorse.workflow import Workflow, create_task_def, create_workflow_spec
+from littlehorse.workflow_release import set_release
+
+AnyTask = TaskDefinition[..., Any]
+AnyDefinition = AnyTask | WorkflowDefinition[..., Any]
+
+_CALL_SECONDS = 30
+"""Deadline of each request."""
+
+
+class DeploymentError(ValueError):
+    """The definitions contradict each other, or those on the server."""
+
+
+class _Registration(Workflow):
+    """A compiled function in the form that `create_workflow_spec` takes."""
+
+    def __init__(self, definition: WorkflowDefinition[..., Any], compiled: CompiledWorkflow) -> None:
+        super().__init__(definition.name, lambda thread: None, release=definition.options.release)
+        self.definition = definition
+        self.compiled = compiled
+        self.source = compiled.source
+
+    def compile(self) -> PutWfSpecRequest:
+        request = PutWfSpecRequest()
+        request.CopyFrom(self.compiled.request)
+        if (seconds := self.definition.options.retention_seconds) is not None:
+            request.retention_policy.seconds_after_wf_termination = seconds
+        if self.release is not None:
+            set_release(request, self.release)
+        return request
+
+    def compile_repeatably(self) -> PutWfSpecRequest:
+        return self.compile()
+
+
+class Deployment:
+    """Compiled workflows with all that they use. A listed task replaces one with the same name that they use.
+
+    Raises CompileError for a function that has no exact translation, and DeploymentError if two have the same name.
+    """
+
+    def __init__(self, definitions: Iterable[AnyDefinition]) -> None:
+        listed = list(definitions)
+        self.tasks: dict[str, AnyTask] = {}
+        """The user's tasks by name."""
+        self._steps: dict[str, Callable[..., Any]] = {}
+        self._workflows: dict[str, _Registration] = {}  # children before their parents
+        for definition in listed:
+            if isinstance(definition, WorkflowDefinition):
+                self._add_workflow(definition, {})
+            elif not isinstance(definition, TaskDefinition):
+                raise TypeError(f"{definition!r} has neither @task nor @workflow")
+        used, self.tasks = self.tasks, {}
+        for definition in listed:
+            if isinstance(definition, TaskDefinition):
+                _require_same(self.tasks.setdefault(definition.name, definition), definition)
+        self.tasks = used | self.tasks
+
+    def _add_workflow(
+        self, definition: WorkflowDefinition[..., Any], ancestors: dict[str, WorkflowDefinition[..., Any]]
+    ) -> None:
+        if (known := self._workflows.get(definition.name)) is not None:
+            _require_same(known.definition, definition)
+            return
+        compiled, ancestors = compile_workflow(definition), ancestors | {definition.name: definition}
+        for child in compiled.children:
+            if child.name in ancestors:
+                _require_same(ancestors[child.name], child)
+                _find_child_at_run_time(compiled.request, child.name)
+            else:
+                self._add_workflow(child, ancestors)
+        for task in compiled.tasks:
+            _require_same(self.tasks.setdefault(task.name, task), task)
+        self._steps |= compiled.steps
+        self._workflows[definition.name] = _Registration(definition, compiled)
+
+    @property
+    def workflows(self) -> list[WorkflowDefinition[..., Any]]:
+        """The workflows, each after its children."""
+        return [each.definition for each in self._workflows.values()]
+
+    @property
+    def limits(self) -> list[Limit]:
+        """The limits in the options of all tasks and workflows."""
+        definitions: list[AnyDefinition] = [*self.tasks.values(), *self.workflows]
+        return [limit for definition in definitions for limit in definition.options.limits]
+
+    def task_functions(self) -> dict[str, Callable[..., Any]]:
+        """Returns all functions that workers execute, by the names of their TaskDefs."""
+        return self._steps | {name: task.implementation for name, task in self.tasks.items() if not task.is_external}
+
+    def register(self, config: LHConfig) -> None:
+        """Registers everything. Unchanged definitions get no new version. Raises DeploymentError and grpc.RpcError."""
+        for task in self.tasks.values():
+            if task.is_external:
+                _check_external(task, config)
+        for name, function in self.task_functions().items():
+            create_task_def(function, name, config, _CALL_SECONDS)
+        for workflow in self._workflows.values():
+            for request in workflow.compiled.definitions:
+                _register_event_or_form(request, config)
+            create_workflow_spec(workflow, config, _CALL_SECONDS)
+        for limit in self.limits:
+            rpc_on(config.channel(), "PutLimit")(limit.to_message(), timeout=_CALL_SECONDS)
+
+
+def deploy(*definitions: AnyDefinition, config: LHConfig | None = None) -> None:
+    """Registers workflows and tasks, with all that they use, as `lh deploy` does. Open runs keep their version.
+
+    Raises CompileError or DeploymentError before anything is registered, and grpc.RpcError if the server refuses.
+
+    Args:
+        definitions: Functions with `@workflow` or `@task`.
+        config: How to connect to the server; by default the settings of the environment.
+    """
+    deployment, effective = Deployment(definitions), config or LHConfig()
+    try:
+        deployment.register(effective)
+    finally:
+        if config is None:
+            effective.close()
+
+
+def _require_same(first: AnyDefinition, second: AnyDefinition) -> None:
+    if first.function is not second.function:
+        places = " and ".join(f"{each.__module__}.{each.__qualname__}" for each in (first, second))
+        raise DeploymentError(f"{places} are both named {first.name}: give one of them another name with name=...")
+
+
+def _find_child_at_run_time(request: PutWfSpecRequest, child: str) -> None:
+    """Lets a workflow start itself or an ancestor, of which no version may exist when it is registered."""
+    for thread in request.thread_specs.values():
+        for node in thread.nodes.values():
+            if node.run_child_wf.wf_spec_name == child:
+                node.run_child_wf.wf_spec_var.literal_value.CopyFrom(VariableValue(str=child))
+
+
+def _find(rpc: Callable[..., Any], id: Message) -> Any:
+    """Returns a definition; None if the server has none."""
+    try:
+        return rpc(id, timeout=_CALL_SECONDS)
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.NOT_FOUND:
+            raise
+        return None
+
+
+def _register_event_or_form(request: Any, config: LHConfig) -> None:
+    """Registers a definition. Other workflows may use the same event, so what they need of it is kept."""
+    stub = config.stub()
+    if isinstance(request, PutUserTaskDefRequest):
+        stub.PutUserTaskDef(request, timeout=_CALL_SECONDS)
+    elif isinstance(request, PutWorkflowEventDefRequest):
+        if _find(stub.GetWorkflowEventDef, WorkflowEventDefId(name=request.name)) is None:  # it cannot be changed
+            stub.PutWorkflowEventDef(request, timeout=_CALL_SECONDS)
+    else:
+        stub.PutExternalEventDef(_merged_event(request, config), timeout=_CALL_SECONDS)
+
+
+def _merged_event(request: PutExternalEventDefRequest, config: LHConfig) -> PutExternalEventDefRequest:
+    """Returns the request with the settings of the stored definition, and without a type if theirs differ."""
+    stored = _find(config.stub().GetExternalEventDef, ExternalEventDefId(name=request.name))
+    if stored is None:
+        return request
+    merged = PutExternalEventDefRequest(name=request.name, retention_policy=stored.retention_policy)
+    for source in (request, stored):
+        if source.HasField("correlated_event_config"):
+            merged.correlated_event_config.CopyFrom(source.correlated_event_config)
+    has_same_type = not request.HasField("content_type") or request.content_type == stored.type_information
+    if stored.HasField("type_information") and has_same_type:
+        merged.content_type.CopyFrom(stored.type_information)
+    return merged
+
+
+def _check_external(task: AnyTask, config: LHConfig) -> None:
+    """Raises DeploymentError unless the server has a TaskDef that matches the declaration."""
+    task_def = _find(config.stub().GetTaskDef, TaskDefId(name=task.name))
+    if task_def is None:
+        raise DeploymentError(
+            f"The external task {task.name} has no TaskDef: let the program that executes it register one first"
+        )
+    try:
+        check_declaration(task.implementation, task_def)
+    except TaskSchemaMismatchException as error:
+        raise DeploymentError(f"The external task {task.name} differs from its TaskDef. {error}") from error
