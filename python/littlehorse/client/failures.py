@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from datetime import UTC
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse.admin.admin_pb2 import ExceptionDetails
 from littlehorse.client.errors import RunFailed
 from littlehorse.client.values import read
 from littlehorse.run_ids import run_name
@@ -27,11 +29,16 @@ def reasons(story: Story) -> str:
     return "; ".join([*sentences, f"and {len(waits) - _REASONS_MAX} more"] if len(waits) > _REASONS_MAX else sentences)
 
 
-def failure_of(story: Story) -> RunFailed:
+def failure_of(story: Story, exception: ExceptionDetails | None = None) -> RunFailed:
     """Returns the exception for a run that has ended with a failure."""
     failure = final_failure(story)
     found = None if failure is None else failure.problem
     text = f"Run {run_name(story.id)} of {story.wf_spec.name} ended as {story.status}: {reasons(story)}"
     if found is None:
-        return RunFailed(text, story.status, story.status, None)
-    return RunFailed(text, story.status, found.name, None if found.content is None else read(found.content))
+        error = RunFailed(text, story.status, story.status, None)
+    else:
+        error = RunFailed(text, story.status, found.name, None if found.content is None else read(found.content))
+    if exception is not None:
+        error.classes, error.text = tuple(exception.classes), exception.text
+        error.fields = json.loads(exception.fields) if exception.fields.startswith("{") else {}
+    return error

@@ -62,9 +62,17 @@ class Mailbox:
             await self.wait_for_change()
         return self._items[address].popleft()
 
-    def take_all(self, address: object) -> deque[Any]:
-        """Returns the items with this address that have arrived so far."""
-        return self._items.pop(address, deque())
+    def add_handler(self, name: str, handler: Callable[[Any], None]) -> None:
+        """Registers the handler of an event, which also gets those that have arrived so far."""
+        self.handlers[name] = handler
+        for content in self._items.pop((name, None), ()):
+            self.handle(name, content)
+
+    def handle(self, name: str, content: Any) -> None:
+        """Calls a handler as soon as the workflow awaits. The event loop logs its exception."""
+        loop = asyncio.get_running_loop()
+        loop.call_soon(self.handlers[name], content)
+        loop.call_soon(self.notify)
 
     def notify(self) -> None:
         """Wakes everything that waits for a change."""
@@ -103,8 +111,7 @@ class DirectRun(Generic[R]):
     def send_event(self, name: str, content: Any = None, *, correlation_key: str | None = None) -> None:
         """Gives an event to its handler, or keeps it until the workflow receives it or defines a handler."""
         if correlation_key is None and name in self._mailbox.handlers:
-            self._mailbox.handlers[name](content)
-            self._mailbox.notify()
+            self._mailbox.handle(name, content)
         else:
             self._mailbox.put((name, correlation_key), content)
 

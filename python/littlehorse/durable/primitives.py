@@ -70,9 +70,7 @@ def on(name: str, /) -> Callable[[Handler], Handler]:
         mailbox = current_mailbox.get()
         if mailbox is not None:
             takes_content = bool(inspect.signature(handler).parameters)
-            handle = mailbox.handlers[name] = handler if takes_content else lambda content: handler()
-            for content in mailbox.take_all((name, None)):
-                handle(content)
+            mailbox.add_handler(name, handler if takes_content else lambda content: handler())
         return handler
 
     return register

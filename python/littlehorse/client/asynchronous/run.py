@@ -8,11 +8,19 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
-from littlehorse.admin.admin_pb2 import CancelWfRunRequest, RerunWfRunRequest, SetVariableRequest
+from littlehorse.admin.admin_pb2 import CancelWfRunRequest, ExceptionDetails, RerunWfRunRequest, SetVariableRequest
 from littlehorse.client.asynchronous.follower import AsyncRunFollower
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
-from littlehorse.client.errors import Conflict, InvalidRequest, MaskedValue, NotFound, TimedOut, Unreachable
+from littlehorse.client.errors import (
+    ClientError,
+    Conflict,
+    InvalidRequest,
+    MaskedValue,
+    NotFound,
+    TimedOut,
+    Unreachable,
+)
 from littlehorse.client.events import Event, SentEvent
 from littlehorse.client.failures import failure_of, reasons
 from littlehorse.client.following import Progress, StepChange
@@ -161,7 +169,7 @@ class AsyncRun(Generic[R]):
         """
         run = await self._wait_for_end(timeout)
         if run.status != COMPLETED:
-            raise failure_of(await self._current_story(run))
+            raise failure_of(await self._current_story(run), await self._exception())
         if variable is not None:
             return await self.variable(variable, annotation)
         output = next((thread.output for thread in run.thread_runs if thread.number == 0), VariableValue())
@@ -447,6 +455,14 @@ class AsyncRun(Generic[R]):
 
     async def _fetch(self, seconds: float = CALL_SECONDS) -> WfRun:
         return await self._connection.call(self._connection.rpcs.GetWfRun, self.wf_run_id, seconds)
+
+    async def _exception(self) -> ExceptionDetails | None:
+        """Returns the Python exception that has ended the run; None if the server does not provide it."""
+        try:
+            history = await self._connection.fetch_with(lambda call: call("GetWfRunHistory", self.wf_run_id))
+        except ClientError:  # e.g. a server without this RPC; the failure of the run is what the caller needs
+            return None
+        return cast(ExceptionDetails, history.exception)
 
     async def _current_story(self, run: WfRun | None = None) -> Story:
         """Returns the story with the current steps only, which is enough for wait reasons and failures."""

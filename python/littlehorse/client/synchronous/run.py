@@ -11,9 +11,17 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
-from littlehorse.admin.admin_pb2 import CancelWfRunRequest, RerunWfRunRequest, SetVariableRequest
+from littlehorse.admin.admin_pb2 import CancelWfRunRequest, ExceptionDetails, RerunWfRunRequest, SetVariableRequest
 from littlehorse.client.connection import CALL_SECONDS, Connection
-from littlehorse.client.errors import Conflict, InvalidRequest, MaskedValue, NotFound, TimedOut, Unreachable
+from littlehorse.client.errors import (
+    ClientError,
+    Conflict,
+    InvalidRequest,
+    MaskedValue,
+    NotFound,
+    TimedOut,
+    Unreachable,
+)
 from littlehorse.client.events import Event, SentEvent
 from littlehorse.client.failures import failure_of, reasons
 from littlehorse.client.following import Progress, StepChange
@@ -162,7 +170,7 @@ class Run(Generic[R]):
         """
         run = self._wait_for_end(timeout)
         if run.status != COMPLETED:
-            raise failure_of(self._current_story(run))
+            raise failure_of(self._current_story(run), self._exception())
         if variable is not None:
             return self.variable(variable, annotation)
         output = next((thread.output for thread in run.thread_runs if thread.number == 0), VariableValue())
@@ -445,6 +453,14 @@ class Run(Generic[R]):
 
     def _fetch(self, seconds: float = CALL_SECONDS) -> WfRun:
         return self._connection.call(self._connection.rpcs.GetWfRun, self.wf_run_id, seconds)
+
+    def _exception(self) -> ExceptionDetails | None:
+        """Returns the Python exception that has ended the run; None if the server does not provide it."""
+        try:
+            history = self._connection.fetch_with(lambda call: call("GetWfRunHistory", self.wf_run_id))
+        except ClientError:  # e.g. a server without this RPC; the failure of the run is what the caller needs
+            return None
+        return cast(ExceptionDetails, history.exception)
 
     def _current_story(self, run: WfRun | None = None) -> Story:
         """Returns the story with the current steps only, which is enough for wait reasons and failures."""

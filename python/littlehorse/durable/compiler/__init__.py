@@ -6,6 +6,7 @@ A run does what CPython does with the same function, or `compile_workflow` raise
 |---|---|
 | `parse/` | finds the syntax tree of a function, its names, and what it changes |
 | `lower/` | infers types, and builds the control-flow graph of `graph.py` with the expressions of `expression.py` |
+| `waits/` | adds concurrency, timeouts, events, user tasks and child workflows to `lower/` |
 | `emit.py` | writes the graph as a request and a source map |
 """
 
@@ -16,6 +17,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from littlehorse.admin.admin_pb2 import WfSpecSource
+from littlehorse.durable.compiler import waits  # noqa: F401  # it registers its constructs
 from littlehorse.durable.compiler.emit import emit_request, emit_source
 from littlehorse.durable.compiler.lower import lower_workflow
 from littlehorse.durable.compiler.parse.source import source_of

@@ -45,6 +45,10 @@ class Kind(StrEnum):
     """Any storable value. Its stored form names its type, and only steps compute with it."""
     ERROR = "error"
     """An exception, stored as the object that describes a failure."""
+    OUTCOME = "outcome"
+    """A result or an exception. `args` has the types of both."""
+    TASK = "task"
+    """A task of the TaskGroup that `cls` names. `args` is that of its OUTCOME."""
     FUNCTION = "function"
     """One of several functions, each a CASE. It is stored as a list of the case's tag and the bound arguments."""
     CASE = "case"
@@ -63,7 +67,7 @@ class Type(NamedTuple):
     def __str__(self) -> str:
         if isinstance(self.cls, type):
             name = self.cls.__name__
-        elif self.kind is Kind.UNION:
+        elif self.kind in (Kind.UNION, Kind.OUTCOME):
             name = " | ".join(map(str, self.args))
         elif self.args and self.kind is not Kind.FUNCTION:
             name = f"{'tuple' if self.kind is Kind.ROW else self.kind}[{', '.join(map(str, self.args))}]"

@@ -31,6 +31,7 @@ from littlehorse.durable.values.types import (
     Type,
     container,
     fits,
+    has_kind,
     item_type,
     join,
 )
@@ -189,6 +190,9 @@ def item(code: Lowering, whole: Value, key: Value) -> Value:
     fast = aliases.part_of(whole, call("getitem", whole.expr, found), result)
     if is_fixed and not type.is_optional:
         return fast._replace(expr=fast.expr._replace(may_fail=whole.expr.may_fail))
+    if has_kind(type, Kind.ERROR) and type.kind in (Kind.LIST, Kind.TUPLE, Kind.DICT) and not type.is_optional:
+        # No step takes exceptions, and an empty container raises the same error for the key.
+        whole, result = constant(code, {Kind.LIST: [], Kind.TUPLE: (), Kind.DICT: {}}[type.kind]), NEVER
     return guarded(code, fast, lambda: compute(code, builtin("operator.getitem"), [whole, key], result))
 
 

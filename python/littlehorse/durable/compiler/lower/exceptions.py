@@ -183,6 +183,9 @@ def attribute(code: Lowering, error: Value, name: str) -> Value:
     cls = error.type.cls
     if issubclass(cls, LHTaskException) and name in ("exception_name", "message"):
         return Value(field(error.expr, "name" if name == "exception_name" else "text"), STR)
+    if issubclass(cls, BaseExceptionGroup) and name in ("exceptions", "message"):
+        type = STR if name == "message" else Type(Kind.TUPLE, (error_type(Exception),))
+        return Value(call("getitem", field(error.expr, "fields"), literal(name)), type)
     annotations: dict[str, Any] = {}
     if inspect.isfunction(cls.__init__):
         annotations = {each.name: each.annotation for each in resolved_signature(cls.__init__).parameters.values()}

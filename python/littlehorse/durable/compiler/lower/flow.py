@@ -90,7 +90,29 @@ class Body:
     lines: list[tuple[Line, ...]] = field(default_factory=list)
 
 
-Block = Loop | Catch | Cleanup | Handling | Body
+@dataclass
+class Cancellation:
+    """Code that is cancelled once, at its next `await`, when the variable `source` is true or a time that has come."""
+
+    source: str
+    failure: str
+    """The variable in which the server stores the CancelledError."""
+    is_raised: str
+    count: str
+    """The variable that counts the cancellations of the thread, like `asyncio.Task.cancelling`."""
+
+
+@dataclass
+class Branch:
+    """The code of a thread other than the main one."""
+
+    is_catchable: bool
+    """Whether code of the workflow may run because of its exceptions."""
+    may_outlast: bool
+    """Whether it may still wait when the workflow returns."""
+
+
+Block = Loop | Catch | Cleanup | Handling | Body | Cancellation | Branch
 
 
 class Change(NamedTuple):
@@ -124,6 +146,8 @@ class Facts:
     tags: dict[tuple[Any, ...], str] = field(default_factory=dict)
     shared_changes: dict[tuple[Change, str], None] = field(default_factory=dict)
     """The changes of variables that several threads use, each with the thread that makes it."""
+    rewritten: dict[ast.stmt, ast.stmt] = field(default_factory=dict)
+    """Statements that are lowered in place of others, and must be the same object in each pass."""
     has_changed: bool = False
 
 

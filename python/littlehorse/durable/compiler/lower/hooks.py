@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 if TYPE_CHECKING:
+    from littlehorse.durable.compiler.lower.flow import Path
     from littlehorse.durable.compiler.lower.lowering import Lowering
     from littlehorse.durable.compiler.lower.value import Value
 
@@ -37,6 +38,14 @@ class Table(Generic[F]):
         return next((found for cls, found in self._of_instances.items() if isinstance(thing, cls)), None)
 
 
+class Chain(list[F]):
+    """Lowering functions that are tried in order. As a decorator, it registers one."""
+
+    def __call__(self, function: F) -> F:
+        self.append(function)
+        return function
+
+
 expression: Table[Callable[[Lowering, Any], Value]] = Table()
 """By the class of the syntax node."""
 
@@ -54,3 +63,15 @@ entered: Table[Callable[[Lowering, ast.Call, ast.expr | None, Callable[[], None]
 
 decorated: Table[Callable[[Lowering, ast.expr, ast.FunctionDef | ast.AsyncFunctionDef], None]] = Table()
 """An inner function with the decorator `@callee` or `@callee(...)`."""
+
+method: Table[Callable[[Lowering, Value, ast.Call], Value]] = Table()
+"""`receiver.name(...)`, by the kind of the receiver's type."""
+
+assigned: Chain[Callable[[Lowering, str, ast.expr], Value | None]] = Chain()
+"""`name = expression`. A result is the STATIC value that the name stands for."""
+
+tested: Chain[Callable[[Lowering, ast.expr], Path | None]] = Chain()
+"""A condition, with the result of `operators.test`."""
+
+finished: Chain[Callable[[Lowering], None]] = Chain()
+"""The graph, at the end of a pass."""

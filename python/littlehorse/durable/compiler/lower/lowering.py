@@ -32,6 +32,9 @@ B = TypeVar("B", bound=Block)
 MAIN = "entrypoint"
 """Name of the thread of the workflow function."""
 
+HAS_RETURNED = "_has-returned"
+"""Variable that cancels the waits of the remaining threads when the workflow returns."""
+
 _DEPTH_MAX = 12
 """Nesting beyond which a part of an expression gets a variable. Decoders of protobuf stop at about 40 calls."""
 
@@ -60,6 +63,13 @@ class Lowering:
         """Refusals that a later pass may not repeat."""
         self.unused: ast.AST | None = None
         """The expression of the current statement, if its value is discarded."""
+        self.reads: set[str] = set()
+        """The variables that expressions have read since the set was last replaced."""
+        self.signals: set[str] = set()
+        """The hidden variables through which threads signal to each other."""
+        self.open_groups: set[str] = set()
+        """The TaskGroups whose blocks are being lowered."""
+        self.loop_depth = 0
         self._counts: Counter[str] = Counter()
         self._temporaries: list[str] = []
         self.thread, self.path = self._new_thread(MAIN, ""), Path()
@@ -217,6 +227,7 @@ class Lowering:
 
     def check(self, expr: Expr) -> Expr:
         """Returns an expression that is evaluated at the current place. Refuses it if it reads an outdated variable."""
+        self.reads |= expr.reads
         for name in sorted(expr.reads.intersection(self.path.state.outdated)) if self.path.edges else ():
             what = "a value that this statement uses" if name.startswith("_") else name
             raise self.refusal(
@@ -295,7 +306,9 @@ class Lowering:
         if key in self.facts.loops:
             self.path.state = self.path.state.merge(self.facts.loops[key])
         head, assumed = self.add_nop(), self.path.state.copy()
+        self.loop_depth += 1
         yield
+        self.loop_depth -= 1
         if any(edge.origin is head for edge in self.path.edges):  # no edge may lead to its own node
             self.add_nop()
         end = self.take()

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Any, Self
 
 from littlehorse.durable.compiler.expression import call, literal
-from littlehorse.durable.compiler.lower import access, aliases, library, loops, places, results
+from littlehorse.durable.compiler.lower import access, aliases, hooks, library, loops, places, results
 from littlehorse.durable.compiler.lower.conversion import constant, convert, declared_type, guarded, merge, storable
 from littlehorse.durable.compiler.lower.functions import Arguments, arguments_of, bind, call_helper
 from littlehorse.durable.compiler.lower.jumps import throw_unless
@@ -46,6 +46,8 @@ def call_method(code: Lowering, node: ast.Call, method: ast.Attribute, is_awaite
     kind, cls = receiver.type.kind, class_of(receiver.type)
     if kind is Kind.NEVER:
         return NO_VALUE
+    if not is_awaited and (lower := hooks.method.find(kind)):
+        return lower(code, receiver, node)
     function = inspect.getattr_static(cls, name, None) if receiver.type.cls and kind is not Kind.TEXT else None
     if isinstance(function, (staticmethod, classmethod)):
         direct = ast.copy_location(

@@ -143,6 +143,9 @@ def test(code: Lowering, node: ast.expr) -> Path:
             false = code.take()
             code.join(*trues)
             return false
+    for lower in hooks.tested:
+        if (otherwise := lower(code, node)) is not None:
+            return otherwise
     return code.branch(truth(code, code.value(node)))
 
 

@@ -34,6 +34,8 @@ def _expression(code: Lowering, node: ast.Expr) -> None:
 @hooks.statement(ast.Assign)
 def _assign(code: Lowering, node: ast.Assign) -> None:
     first, source = node.targets[0], node.value
+    if len(node.targets) == 1 and _bind(code, first, source):
+        return
     if len(node.targets) == 1 and isinstance(first, ast.Tuple) and isinstance(source, ast.Tuple):
         has_star = any(isinstance(each, ast.Starred) for each in (*first.elts, *source.elts))
         if len(first.elts) == len(source.elts) and not has_star:
@@ -50,8 +52,18 @@ def _assign(code: Lowering, node: ast.Assign) -> None:
 @hooks.statement(ast.AnnAssign)
 def _annotated(code: Lowering, node: ast.AnnAssign) -> None:
     """Ignores the annotation, as Python does."""
-    if node.value is not None:
+    if node.value is not None and not _bind(code, node.target, node.value):
         places.assign(code, node.target, code.value(node.value))
+
+
+def _bind(code: Lowering, target: ast.expr, source: ast.expr) -> bool:
+    """Lets a name stand for an object that a run cannot store, such as a lock. Returns whether it is one."""
+    if isinstance(target, ast.Name):
+        for lower in hooks.assigned:
+            if (value := lower(code, target.id, source)) is not None:
+                code.frame.bindings[target.id] = value
+                return True
+    return False
 
 
 @hooks.expression(ast.NamedExpr)

@@ -3,34 +3,42 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, output, to_assignment, variable
+from littlehorse.durable.compiler.graph import Edge, Node
 from littlehorse.durable.compiler.lower import aliases
-from littlehorse.durable.compiler.lower.flow import Catch, Path
+from littlehorse.durable.compiler.lower.flow import Branch, Cancellation, Catch, Path
 from littlehorse.durable.compiler.lower.jumps import innermost, throw
-from littlehorse.durable.compiler.lower.lowering import MAIN, Lowering
+from littlehorse.durable.compiler.lower.lowering import HAS_RETURNED, MAIN, Lowering
 from littlehorse.durable.compiler.lower.value import NO_VALUE, Value
 from littlehorse.durable.steps import BUILT_IN_TASK, task_of_workflow
-from littlehorse.durable.values.types import ANY, Kind, Type, has_kind
+from littlehorse.durable.values.types import ANY, BOOL, Kind, Type, has_kind
 from littlehorse.model import wf_spec_pb2
 from littlehorse.model.common_wfspec_pb2 import TaskNode
 from littlehorse.model.object_id_pb2 import TaskDefId
-from littlehorse.spec_extensions import store_in
+from littlehorse.spec_extensions import cancel_by, store_in
 
 _BUILT_IN_RETRIES = 20
 """Retries of a built-in step. It fails only if its worker does, for which Python has no exception."""
 
+_ENDED_BY_RETURN = ("sleep", "external_event", "user_task", "wait_for_condition")
+"""The nodes that are cancelled if their thread is left when the workflow returns. Tasks and child runs are awaited."""
 
-def add_step(code: Lowering, message: wf_spec_pb2.Node, title: str = "", cancels: Iterable[str] = ()) -> Expr:
-    """Adds a node whose failure is an exception at the current place, and returns its output.
 
-    `cancels` has the `specific_failure` of further handlers, by which variables cancel the node.
-    """
+def add_step(code: Lowering, message: wf_spec_pb2.Node, title: str = "", is_awaited: bool = False) -> Expr:
+    """Adds a node whose failure is an exception at the current place, and returns its output."""
     name = "_failure" if code.thread.name == MAIN else f"_failure-{code.thread.name.lstrip('_')}"
-    for specific in cancels:
-        message.failure_handlers.add(handler_spec_name=store_in(name), specific_failure=specific)
+    scopes = [block for block in code.blocks if isinstance(block, Cancellation) and is_awaited]
+    for scope in scopes:
+        message.failure_handlers.add(
+            handler_spec_name=store_in(scope.failure), specific_failure=cancel_by(scope.source)
+        )
+    may_outlast = any(isinstance(block, Branch) and block.may_outlast for block in code.blocks)
+    if may_outlast and message.WhichOneof("node") in _ENDED_BY_RETURN:
+        code.declare(HAS_RETURNED, BOOL, code.graph.threads[0])
+        message.failure_handlers.add(handler_spec_name=store_in(name), specific_failure=cancel_by(HAS_RETURNED))
     if innermost(code, Catch) >= 0:
         message.failure_handlers.add(handler_spec_name=store_in(name))
     node = code.add_node(message, title)
@@ -40,8 +48,21 @@ def add_step(code: Lowering, message: wf_spec_pb2.Node, title: str = "", cancels
         succeeded = code.switch(Path([node.add_edge()], code.path.state.copy()))
         code.add_nop()  # the edges of a failed node assign nothing (03/E-321)
         throw(code, variable(name), reset=name)
+        for scope in scopes:
+            _raise_cancellation(code, node, scope, succeeded)
         code.path = succeeded
     return output(node.name)
+
+
+def _raise_cancellation(code: Lowering, node: Node, scope: Cancellation, succeeded: Path) -> None:
+    """Adds the edge that a node takes if the scope has just cancelled it."""
+    is_new = call("if", variable(scope.is_raised), literal(False), call("bool", variable(scope.failure)))
+    node.edges.insert(0, Edge(node, is_new))
+    code.path = Path([node.edges[0]], succeeded.state.copy())
+    code.add_nop()
+    code.assign(scope.is_raised, literal(True))
+    code.assign(scope.count, call("add", variable(scope.count), literal(1))._replace(may_fail=False))
+    throw(code, variable(scope.failure))
 
 
 def add_wait(code: Lowering, message: wf_spec_pb2.Node, title: str = "") -> Expr:
@@ -50,7 +71,7 @@ def add_wait(code: Lowering, message: wf_spec_pb2.Node, title: str = "") -> Expr
     for change, thread in code.facts.shared_changes:
         if thread != code.thread.name or thread != MAIN:  # a ThreadSpec other than the main one may run several times
             state.outdated |= dict.fromkeys(aliases.reached_by(state, change), change.reason)
-    return add_step(code, message, title)
+    return add_step(code, message, title, is_awaited=True)
 
 
 class Operation(NamedTuple):

@@ -9,10 +9,10 @@ from typing import Any
 from littlehorse.converter import UnsupportedAnnotation
 from littlehorse.durable.compiler import expression
 from littlehorse.durable.compiler.graph import Line
-from littlehorse.durable.compiler.lower import variables
+from littlehorse.durable.compiler.lower import hooks, variables
 from littlehorse.durable.compiler.lower.conversion import from_contract, to_contract
 from littlehorse.durable.compiler.lower.flow import Body
-from littlehorse.durable.compiler.lower.lowering import Lowering
+from littlehorse.durable.compiler.lower.lowering import HAS_RETURNED, Lowering
 from littlehorse.durable.compiler.lower.scopes import position_of
 from littlehorse.durable.compiler.lower.value import NONE_VALUE, Value
 from littlehorse.durable.compiler.parse.names import COMPREHENSIONS
@@ -43,6 +43,8 @@ def lower_function(code: Lowering) -> None:
     except (UnsupportedAnnotation, Unstorable) as error:
         raise code.refusal(str(error)) from error
     _declare_locals(code)
+    for finish in hooks.finished:
+        finish(code)
 
 
 def _declare_parameter(code: Lowering, parameter: inspect.Parameter, node: ast.arg) -> None:
@@ -77,6 +79,9 @@ def _complete(code: Lowering, value: Value) -> None:
     """Ends the run with a result."""
     annotation = code.definition.signature.return_annotation
     message = wf_spec_pb2.Node(exit={})
+    if HAS_RETURNED in code.thread.variables:  # the EXIT node waits for threads, which may still assign variables
+        value = code.hold(value, "result")
+        code.assign(HAS_RETURNED, expression.literal(True))
     if annotation in (None, type(None)):
         if value.type not in (NONE, NEVER):
             raise code.refusal(f"the result is declared as None, but this returns {value.type}: change the annotation")

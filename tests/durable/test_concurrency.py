@@ -1,0 +1,38 @@
+"""Runs with branches, timeouts and children have the result, the exception and the effects that CPython has."""
+
+import asyncio
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from littlehorse.client import RunFailed
+from littlehorse.durable import WorkflowDefinition
+from littlehorse.spec_extensions import class_name
+from tests.durable.waiting_programs import NOTES, PROGRAMS
+from tests.durable.waiting_server import Site, site_with
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    with site_with(PROGRAMS, tmp_path_factory.mktemp("concurrency")) as found:
+        yield found
+
+
+@pytest.mark.parametrize("program", PROGRAMS, ids=lambda program: program.name)
+def test_a_run_does_what_cpython_does(site: Site, program: WorkflowDefinition[[], Any]) -> None:
+    """03/E-1005, 03/E-1007, 03/E-1009."""
+    NOTES.clear()
+    try:
+        expected = asyncio.run(program())
+    except Exception as error:
+        expected = class_name(type(error)), str(error)
+    expected_notes = NOTES.copy()
+    NOTES.clear()
+    run = site.client.start(program)
+    try:
+        found = run.result(timeout=30)
+    except RunFailed as failure:
+        assert failure.classes, str(failure)
+        found = failure.classes[0], failure.text
+    assert (found, NOTES) == (expected, expected_notes)
