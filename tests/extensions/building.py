@@ -53,7 +53,9 @@ async def deployed(tasks: list[Callable[..., Any]], *workflows: Workflow) -> Asy
     """Starts workers for the tasks, and registers the workflows in order."""
     async with contextlib.AsyncExitStack() as stack:
         if tasks:
-            await (await stack.enter_async_context(Workers({it.__name__: it for it in tasks}))).ready()
+            await (
+                await stack.enter_async_context(Workers({it.__name__.replace("_", "-"): it for it in tasks}))
+            ).ready()
         for workflow in workflows:
             await asyncio.to_thread(create_workflow_spec, workflow, LHConfig())
         yield await stack.enter_async_context(AsyncClient())

@@ -8,7 +8,6 @@ import pytest
 from littlehorse.client import MaskedValue, RunFailed
 from littlehorse.model import FailureHandlerDef
 from littlehorse.spec_extensions import AT_ONCE, EXCLUSIVE, INDEX_VARIABLE
-from littlehorse.worker import Workers
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.extensions.building import SECONDS, PythonWorkflow, deployed, record_of
 
@@ -161,8 +160,6 @@ async def test_a_computing_task_and_a_wait_pass_masks_on() -> None:
         child = thread.spawn_thread(lambda it: it.complete(it.execute("python-step", pin)), "child")
         thread.complete(thread.wait_for_threads(SpawnedThreads.from_list(child)))
 
-    async with Workers({"python-step": python_step}) as workers:
-        await workers.ready()
-        async with deployed([], PythonWorkflow("flow", flow)) as client:
-            with pytest.raises(MaskedValue):
-                await (await client.start("flow")).result(timeout=SECONDS)
+    async with deployed([python_step], PythonWorkflow("flow", flow)) as client:
+        with pytest.raises(MaskedValue):
+            await (await client.start("flow")).result(timeout=SECONDS)
