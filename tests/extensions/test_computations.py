@@ -34,6 +34,18 @@ async def test_a_long_loop_ends_and_leaves_few_node_runs(kind: type[Workflow]) -
     assert (record_of(run.wf_run_id)).thread_runs[0].current_node_position < (550 if kind is Workflow else 20)
 
 
+async def test_a_loop_that_ends_at_the_limit_of_passes_is_not_taken_for_endless() -> None:
+    """03/E-307: its counter has passed the bound, and moves away from it."""
+
+    def flow(thread: WorkflowThread) -> None:
+        i = thread.declare_int("i")
+        thread.do_while(i.is_less_than_eq(0), lambda _: i.assign(i.add(1)))
+
+    async with deployed([], Workflow("flow", flow)) as client:
+        for start in range(-258, -252):
+            assert await (await client.start("flow", inputs={"i": start})).wait(SECONDS) == "COMPLETED"
+
+
 async def test_an_endless_count_can_be_stopped_and_leaves_room_for_other_runs() -> None:
     """03/E-307."""
     async with deployed([], PythonWorkflow("add-up", add_up)) as client:

@@ -177,6 +177,13 @@ pub(crate) fn refers_to_outputs(assignment: &pb::VariableAssignment) -> bool {
     !found.outputs.is_empty()
 }
 
+/// Returns the names of the variables that an assignment reads.
+pub(crate) fn variables_of(assignment: &pb::VariableAssignment) -> BTreeSet<String> {
+    let mut found = UsedValues::default();
+    collect(assignment, &mut found);
+    found.variables
+}
+
 /// Returns whether a mutation sets its variable regardless of the present value.
 pub(crate) fn replaces_value(mutation: &pb::VariableMutation) -> bool {
     mutation.operation() == pb::VariableMutationType::Assign

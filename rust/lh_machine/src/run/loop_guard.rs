@@ -9,7 +9,7 @@ use std::{
 
 use prost::Message;
 
-use super::{Run, VariableRef, deadline, failure, is_terminal};
+use super::{NodeRunRef, Run, VariableRef, deadline, endless_loop, failure, is_terminal, scope::RunScope};
 use crate::{
     internal::deadline::{Continue, Kind},
     pb::{self, variable_value::Value},
@@ -129,7 +129,10 @@ impl LoopGuard {
             // A run that visits new nodes in most passes does not loop.
             self.next_check *= 2;
             return true;
-        } else if version.slices_computations() && self.has_progress(run, &context.work) {
+        } else if version.slices_computations()
+            && self.has_progress(run, &context.work)
+            && !self.is_endless(run, context)
+        {
             continue_later(run, PASSES_WEIGHT, context)
         } else {
             Err(format!("it exceeded the maximum of {PASSES_MAX} iterations in one command"))
@@ -151,12 +154,23 @@ impl LoopGuard {
     /// Returns the number of different nodes that were visited since the observation started. ThreadRuns of the same
     /// ThreadSpec count as one, because a loop can start any number of them.
     fn visited_nodes(&self, run: &Run) -> usize {
-        let is_observed = |thread: i32, position: i32| {
-            self.first_positions.get(&thread).is_none_or(|first_position| position > *first_position)
-        };
-        let node_runs = run.nodes.iter().filter(|(node_ref, _)| is_observed(node_ref.thread, node_ref.position));
-        let nodes = node_runs.filter_map(|(_, record)| record.node_run.as_ref());
-        nodes.map(|node_run| (&node_run.thread_spec_name, &node_run.node_name)).collect::<BTreeSet<_>>().len()
+        let node_runs = self.observed(run).filter_map(|node_ref| run.node_run(node_ref));
+        node_runs.map(|node_run| (&node_run.thread_spec_name, &node_run.node_name)).collect::<BTreeSet<_>>().len()
+    }
+
+    /// Returns whether one thread has had all passes of the observation, in a loop that can never end.
+    fn is_endless(&self, run: &Run, context: &Context<'_>) -> bool {
+        let threads: BTreeSet<i32> = self.observed(run).map(|node_ref| node_ref.thread).collect();
+        let Some(thread) = threads.first().filter(|_| threads.len() == 1) else { return false };
+        let nodes = self.observed(run).filter_map(|at| Some((run.node_run(at)?.node_name.as_str(), run.node_of(at)?)));
+        endless_loop::is_endless(&nodes.collect(), &RunScope::of(run, *thread, context))
+    }
+
+    /// Returns the NodeRuns that began since the observation started.
+    fn observed(&self, run: &Run) -> impl Iterator<Item = NodeRunRef> {
+        let is_observed =
+            |at: &NodeRunRef| self.first_positions.get(&at.thread).is_none_or(|first| at.position > *first);
+        run.nodes.iter().map(|(node_ref, _)| *node_ref).filter(is_observed)
     }
 }
 

@@ -9,6 +9,7 @@ pub mod deadline;
 pub(crate) mod early_events;
 pub mod edge;
 pub mod encoding;
+mod endless_loop;
 pub mod events;
 pub mod failure;
 pub mod finish;

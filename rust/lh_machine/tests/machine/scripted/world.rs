@@ -169,6 +169,7 @@ impl World {
                 wf_run_id: Some(wf_run_id(words[1])),
                 reason: long_text(&words[2..].join(" ")),
                 principal: "ann".to_owned(),
+                force: false,
             }),
             "set" => Kind::SetVariable(internal::SetVariable {
                 wf_run_id: Some(wf_run_id(words[1])),
