@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from littlehorse.converter import dump_json
+from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableAssignment
 
 _TOTAL = frozenset(("literal", "variable", "output", "same", "ok", "not", "bool", "is_none", "if"))
@@ -14,7 +15,7 @@ _LITERAL_FIELDS = {bool: "bool", int: "int", float: "double", str: "str"}
 
 
 class Expr(NamedTuple):
-    """An expression. `op` is "literal", "variable", "output", or the name of a function of the server."""
+    """An expression. `op` is "literal", "variable", "output", "cast", or a function of the server."""
 
     op: str
     args: tuple[Expr, ...] = ()
@@ -53,6 +54,11 @@ def call(function: str, *args: Expr) -> Expr:
     )
 
 
+def parsed(text: Expr, primitive: VariableType) -> Expr:
+    """Returns the TIMESTAMP or the BYTES for their text in JSON. The server does this only for items (01/CST-7)."""
+    return call("getitem", call("cast", call("list", text))._replace(data=primitive), literal(0))
+
+
 NULL = literal(None)
 
 
@@ -74,6 +80,9 @@ def fill(assignment: VariableAssignment, expr: Expr) -> None:
         assignment.variable_name = expr.data
     elif expr.op == "output":
         assignment.node_output.node_name = expr.data
+    elif expr.op == "cast":
+        fill(assignment, expr.args[0])
+        assignment.target_type.inline_array_def.array_type.primitive_type = expr.data
     elif expr.op != "literal":
         assignment.format_string.format.literal_value.bytes = expr.op.encode()
         for argument in expr.args:

@@ -104,6 +104,7 @@ SYNTAX: dict[str, Function] = {
     "operator.class_name": lambda value: type(value).__name__,
     "operator.asdict": dataclasses.asdict,
     "operator.same": lambda value: value,
+    "operator.decimal": lambda value: Decimal(value) if isinstance(value, int) else value,
     "operator.json": to_json_value,
     "sorted.by": _sort_by,
     "min.by": _choose_by(min),

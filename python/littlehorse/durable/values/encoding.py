@@ -107,7 +107,7 @@ class Encoding:
             return sorted(items, key=repr) if kind in SETS else items
         if _has_named_zone(value):
             raise Unstorable(f"only the offset of the time zone {value.tzinfo} would be stored: use astimezone(UTC)")
-        return to_json_value(value)
+        return value.value if kind is Kind.ENUM else to_json_value(value)
 
     def _encode_any(self, value: Any) -> Any:
         cls = type(value)

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
-import json
 import re
 import sys
 from typing import Any
 
 from littlehorse.exceptions import LHTaskException
 from littlehorse.spec_extensions import new_failure
+from littlehorse.worker.calling.exception_details import public_attributes
 
 
 def failure_of_class(cls: type, text: str = "") -> dict[str, Any]:
@@ -25,17 +24,7 @@ def failure_of_class(cls: type, text: str = "") -> dict[str, Any]:
 
 def failure_of(error: BaseException) -> dict[str, Any]:
     """Returns the failure for an instance."""
-    failure = failure_of_class(type(error), str(error)) | {"fields": _attributes(error)}
+    failure = failure_of_class(type(error), str(error)) | {"fields": public_attributes(error)}
     if isinstance(error, LHTaskException):
         failure |= {"name": error.exception_name, "message": error.message}
     return failure
-
-
-def _attributes(error: BaseException) -> dict[str, Any]:
-    """Returns the public attributes that JSON preserves."""
-    kept = {}
-    for name, value in vars(error).items():
-        with contextlib.suppress(TypeError, ValueError, RecursionError):
-            if not name.startswith("_") and json.loads(json.dumps(value, allow_nan=False)) == value:
-                kept[name] = value
-    return kept

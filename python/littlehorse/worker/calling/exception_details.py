@@ -23,23 +23,23 @@ def describe(error: BaseException) -> bytes:
     details = ExceptionDetails(
         classes=map(sendable, class_names(type(error))),
         text=truncate_text(sendable(text), _PART_BYTES_MAX),
-        fields=_attributes(error),
+        fields=json.dumps(public_attributes(error)),
     )
     return ReportExtension(exception=details).SerializeToString()
 
 
-def _attributes(error: BaseException) -> str:
-    """Returns a JSON object with the public attributes that JSON can represent, as far as they fit."""
+def public_attributes(error: BaseException) -> dict[str, Any]:
+    """Returns the public attributes that JSON preserves, as far as they fit."""
     kept: dict[str, Any] = {}
     remaining = _PART_BYTES_MAX
     for name, value in vars(error).items():
         if name.startswith("_"):
             continue
         try:
-            size = len(json.dumps({name: value}, allow_nan=False))
+            text = json.dumps({name: value}, allow_nan=False)
         except (TypeError, ValueError, RecursionError):
             continue
-        if size <= remaining:
+        if len(text) <= remaining and json.loads(text)[name] == value:  # a tuple would come back as a list
             kept[name] = value
-            remaining -= size
-    return json.dumps(kept)
+            remaining -= len(text)
+    return kept

@@ -38,7 +38,7 @@ from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.durable.steps import UserCode
 
 _PASSES_MAX = 100
-"""Number of passes after which the inference is given up. Types only grow and are limited, so most need two or three."""
+"""Number of passes after which the inference is given up. Types only grow, and most workflows need two or three."""
 
 
 def lower_workflow(definition: WorkflowDefinition[..., Any], source: Source, user_code: UserCode) -> Graph:

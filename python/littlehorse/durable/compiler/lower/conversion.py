@@ -5,19 +5,21 @@ from __future__ import annotations
 import ast
 import inspect
 from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime
+from decimal import Decimal
 from typing import Any
 
 from littlehorse.converter import UnsupportedAnnotation, codec_for
 from littlehorse.converter.json_values import json_text
 from littlehorse.converter.unions import WRAPPER, UnionCodec
-from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, variable
+from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, parsed, variable
 from littlehorse.durable.compiler.lower import aliases
 from littlehorse.durable.compiler.lower.flow import Callee, Path
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.scopes import Frame
 from littlehorse.durable.compiler.lower.steps import builtin, compute
 from littlehorse.durable.compiler.lower.value import NO_VALUE, NONE_VALUE, Share, Value
-from littlehorse.durable.values.annotations import type_of, type_of_value
+from littlehorse.durable.values.annotations import class_of, type_of, type_of_value
 from littlehorse.durable.values.encoding import TAG, Unstorable
 from littlehorse.durable.values.types import (
     ANY,
@@ -32,6 +34,7 @@ from littlehorse.durable.values.types import (
     is_plain,
     join,
 )
+from littlehorse.model.common_enums_pb2 import VariableType
 
 
 def constant(code: Lowering, thing: Any, is_global: bool = False) -> Value:
@@ -137,6 +140,8 @@ def _is_accepted(source: Type, target: Type, at_boundary: bool) -> bool:
         return any(fits(member, target) for member in source.args)
     if at_boundary and target.kind is Kind.JSON:
         return not has_kind(source, Kind.ANY, Kind.ERROR, Kind.FUNCTION)
+    if at_boundary and source.kind is Kind.ENUM and target.kind in (Kind.STR, Kind.INT):
+        return issubclass(source.cls, class_of(target))
     if at_boundary and target.kind is Kind.LIST and source.kind in (*SEQUENCES, *SETS):
         return all(_is_accepted(each, target.args[0], True) for each in source.args)
     if (source.kind, source.cls, len(source.args)) != (target.kind, target.cls, len(target.args)):
@@ -153,7 +158,11 @@ def as_declared(code: Lowering, value: Value, target: Type, what: str, at_bounda
         raise code.refusal(
             f"{what} is declared as {target}, but gets {value.type}: convert the value, or change the annotation"
         )
-    operation = "operator.json" if at_boundary and has_kind(target, Kind.JSON) and is_plain(target) else "operator.same"
+    operation = "operator.same"
+    if at_boundary and target.cls is Decimal:
+        operation = "operator.decimal"  # the sum of no Decimals is an int
+    elif at_boundary and has_kind(target, Kind.JSON) and is_plain(target):
+        operation = "operator.json"
     return value._replace(expr=compute(code, builtin(operation), [value], target).expr, type=target)
 
 
@@ -174,12 +183,17 @@ def _is_wrapped(annotation: Any) -> bool:
     return isinstance(codec, UnionCodec) and not codec.stands_alone
 
 
-def to_contract(code: Lowering, value: Value, annotation: Any, what: str) -> Expr:
-    """Returns a value as the input of a task or a run, or as a result. The server converts it to native containers."""
+def to_contract(code: Lowering, value: Value, annotation: Any, what: str, is_result: bool = False) -> Expr:
+    """Returns a value as an input, which the server converts to native containers, or as the result of a run.
+
+    A result has no declared type, so a datetime stays a text with its time zone.
+    """
     target = declared_type(code, annotation, what)
     expr = as_declared(code, value, target, what, at_boundary=True).expr
     if annotation is not None and _is_wrapped(annotation):
         return _unless_none(expr, call("dict", literal(WRAPPER), expr))
+    if target.cls is bytes or (target.cls is datetime and not is_result):
+        return parsed(expr, VariableType.BYTES if target.cls is bytes else VariableType.TIMESTAMP)
     if value.type.kind is Kind.BOOL and target.kind in (Kind.INT, Kind.FLOAT):
         return _unless_none(expr, call("int", expr))
     return call("json", expr) if target.args and value.type.present != target.present else expr

@@ -18,7 +18,7 @@ from littlehorse.durable.compiler.lower.jumps import throw_unless
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.scopes import Frame, Variable
 from littlehorse.durable.compiler.lower.value import NONE_VALUE, UNKNOWN, Value, known
-from littlehorse.durable.compiler.parse.names import assigned_names, has_effects, parameter_names, rebound_names
+from littlehorse.durable.compiler.parse.names import assigned_names, has_effects, parameter_names
 from littlehorse.durable.compiler.parse.source import Source, is_from_library, source_of
 from littlehorse.durable.values.types import Kind, Type
 
@@ -116,7 +116,7 @@ def _pass(code: Lowering, frame: Frame, parameter: ast.arg, value: Any, node: as
         raise code.refusal(f"a helper of a workflow cannot have **{parameter.arg}: name each parameter", node)
     if not isinstance(value, Value):
         value = sequence(code, Kind.ROW, value)
-    if parameter.arg not in rebound_names(frame.tree):
+    if parameter.arg not in assigned_names(frame.tree) and frame.variable(parameter.arg).is_steady:
         if value.static is not UNKNOWN and (value.type.kind is Kind.STATIC or not aliases.mutable_parts(value.type)):
             frame.bindings[parameter.arg] = value
             return
@@ -132,10 +132,7 @@ def _unchanging_variable(code: Lowering, value: Value) -> Variable | None:
     while frame is not None and value.shares and value.expr.op == "variable":
         for variable in frame.variables.values():
             if variable.stored == value.expr.data and frame.thread == code.thread.name:
-                is_nonlocal = any(
-                    isinstance(it, ast.Nonlocal) and variable.name in it.names for it in ast.walk(frame.tree)
-                )
-                return None if is_nonlocal else variable
+                return variable if variable.is_steady else None
         frame = frame.caller
     return None
 

@@ -15,9 +15,9 @@ from littlehorse.durable.compiler.expression import call, literal, variable
 from littlehorse.durable.compiler.lower import aliases, exceptions, hooks, loops, patterns, places, results
 from littlehorse.durable.compiler.lower.conversion import constant, merge
 from littlehorse.durable.compiler.lower.expressions import mapping, sequence, text_of
-from littlehorse.durable.compiler.lower.flow import Path
+from littlehorse.durable.compiler.lower.flow import Body, Catch, Path
 from littlehorse.durable.compiler.lower.functions import Arguments, arguments_of
-from littlehorse.durable.compiler.lower.jumps import throw_unless
+from littlehorse.durable.compiler.lower.jumps import innermost, throw_unless
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.operators import apply, evaluate, require_order, truth
 from littlehorse.durable.compiler.lower.steps import builtin, compute, compute_change
@@ -210,6 +210,12 @@ def _next(code: Lowering, node: ast.Call) -> Value:
         source = _only_argument(code, source)
     elif not loops.is_iterator(code, source):
         raise code.refusal("a run cannot store an iterator: pass a generator expression or iter(...) to next()", node)
+    # StopIteration becomes a RuntimeError when it leaves a coroutine.
+    leaves_at_once = isinstance(code.frame.tree, ast.AsyncFunctionDef) and innermost(code, Catch) < innermost(
+        code, Body
+    )
+    if len(node.args) == 1 and not leaves_at_once:
+        raise code.refusal("a workflow cannot catch StopIteration: pass a default to next()", node)
     default = code.hold(code.value(node.args[1])) if len(node.args) > 1 else NO_VALUE
 
     def consume(item: Value) -> None:
@@ -217,7 +223,7 @@ def _next(code: Lowering, node: ast.Call) -> Value:
         found.append((code.take(), item))
 
     loops.iterate(code, source, consume)
-    throw_unless(code, literal(len(node.args) > 1), StopIteration())
+    throw_unless(code, literal(len(node.args) > 1), RuntimeError("coroutine raised StopIteration"))
     return merge(code, [*found, (code.take(), default)])
 
 

@@ -119,7 +119,13 @@ class Lowering:
     def values(self, nodes: Sequence[ast.expr]) -> list[Value]:
         """Lowers expressions from left to right. Each value is that from before the later ones were evaluated."""
         last = max((at for at, node in enumerate(nodes) if at and has_effects(node)), default=0)
-        return [self.hold(self.value(node)) if at < last else self.value(node) for at, node in enumerate(nodes)]
+        values: list[Value | None] = []
+        for at, node in enumerate(nodes):
+            value, found = self.value(node), self.frame.find(node.id) if isinstance(node, ast.Name) else None
+            # A variable that keeps its object is read again at the end, because the object may change.
+            is_steady = isinstance(found, Variable) and found.is_steady and found.frame.thread == self.thread.name
+            values.append(value if at >= last else None if is_steady else self.hold(value))
+        return [value or self.value(node) for value, node in zip(values, nodes, strict=True)]
 
     def static(self, node: ast.expr) -> Any:
         """Returns the object that a name, a dotted name or a constant stands for in every run; else UNKNOWN."""

@@ -77,11 +77,7 @@ def apply(
     """Returns the result of a built-in operation: a constant if its arguments are, else the output of a step."""
     values = [*arguments, *(keywords or {}).values()]
     is_huge = name in _GROWING and any(isinstance(it.static, int) and abs(it.static) > _FOLDED_MAX for it in values)
-    is_fixed = all(
-        it.static is not UNKNOWN and not aliases.mutable_parts(it.type)
-        for it in values
-        if it.shares or it.static is UNKNOWN
-    )
+    is_fixed = all(it.static is not UNKNOWN and not it.shares for it in values)
     if is_fixed and name not in IMPURE and not is_huge:
         try:
             named = {key: each.static for key, each in (keywords or {}).items()}
@@ -214,8 +210,8 @@ def binary(code: Lowering, name: str, left: Value, right: Value) -> Value:
     if name in ("add", "sub", "mul", *_DIVISIONS) and kinds <= {*NUMBERS, Kind.JSON}:
         may_be_zero = name in _DIVISIONS and (right.static is UNKNOWN or not right.static)
         fast = Value(call(name, left.expr, right.expr), result)
-        if Kind.JSON in kinds:
-            fast = aliases.derived(map(aliases.items_of, (left, right)), fast.expr, result)
+        if Kind.JSON in kinds and (name == "mul" or len(kinds) == 1):  # the result may be a list
+            fast = aliases.with_repetitions(aliases.derived(map(aliases.items_of, (left, right)), fast.expr, result))
         if not is_fixed or any(isinstance(it.static, int) and abs(it.static) > _FOLDED_MAX for it in (left, right)):
             return evaluate(code, operation, [left, right], fast, may_be_zero)
     if name == "mod" and left.type.kind is Kind.STR:

@@ -8,12 +8,13 @@ from collections.abc import Sequence
 from littlehorse.durable.compiler.expression import Expr, call, literal
 from littlehorse.durable.compiler.graph import Line
 from littlehorse.durable.compiler.lower import access, exceptions, hooks, variables
-from littlehorse.durable.compiler.lower.conversion import constant
+from littlehorse.durable.compiler.lower.conversion import constant, merge
+from littlehorse.durable.compiler.lower.expressions import sequence
 from littlehorse.durable.compiler.lower.flow import Path
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.operators import compare, contains, test, truth
 from littlehorse.durable.compiler.lower.steps import builtin, compute
-from littlehorse.durable.compiler.lower.value import Value, known, plain
+from littlehorse.durable.compiler.lower.value import NONE_VALUE, Value, known, plain
 from littlehorse.durable.values.annotations import class_of
 from littlehorse.durable.values.types import BOOL, INT, NUMBERS, Kind
 
@@ -44,7 +45,8 @@ def _match(code: Lowering, node: ast.Match) -> None:
         code.lines[-1] = Line(code.lines[-1].source, case.pattern.lineno, case.pattern.lineno)
         matcher = _Matcher(code)
         matcher.match(case.pattern, subject)
-        matcher.bind()
+        for name, value in matcher.captures.items():
+            variables.write(code, variables.local(code, name, case.pattern), value, case.pattern)
         if case.guard is not None:
             matcher.failures.append(test(code, case.guard))
         code.block(case.body)
@@ -58,17 +60,13 @@ class _Matcher:
 
     def __init__(self, code: Lowering) -> None:
         self._code = code
-        self._captures: list[tuple[str, Value, ast.pattern]] = []
+        self.captures: dict[str, Value] = {}
         self.failures: list[Path] = []
-
-    def bind(self) -> None:
-        for name, value, node in self._captures:
-            variables.write(self._code, variables.local(self._code, name, node), value, node)
 
     def _require(self, condition: Expr) -> None:
         self.failures.append(self._code.branch(condition))
 
-    def match(self, pattern: ast.pattern, value: Value, is_whole: bool = True) -> None:
+    def match(self, pattern: ast.pattern, value: Value) -> None:
         code = self._code
         if not code.path.edges:
             return
@@ -79,11 +77,11 @@ class _Matcher:
                 self._require(truth(code, compare(code, ast.Is(), value, constant(code, singleton))))
             case ast.MatchAs(pattern=inner, name=name):
                 if inner is not None:
-                    self.match(inner, value, is_whole)
+                    self.match(inner, value)
                 if name is not None:
-                    self._captures.append((name, value, pattern))
-            case ast.MatchOr(patterns=alternatives):
-                self._match_any(alternatives, value, is_whole and not self._captures)
+                    self.captures[name] = value
+            case ast.MatchOr():
+                self._match_any(pattern, value)
             case ast.MatchSequence():
                 self._match_sequence(pattern, value)
             case ast.MatchMapping():
@@ -91,20 +89,19 @@ class _Matcher:
             case ast.MatchClass():
                 self._match_class(pattern, value)
 
-    def _match_any(self, alternatives: Sequence[ast.pattern], value: Value, is_whole: bool) -> None:
-        code, matched = self._code, []
-        for alternative in alternatives:
+    def _match_any(self, pattern: ast.MatchOr, value: Value) -> None:
+        code, matched, names = self._code, [], list[str]()
+        for alternative in pattern.patterns:
             matcher = _Matcher(code)
-            matcher.match(alternative, value, is_whole)
-            if matcher._captures and not is_whole:
-                raise code.refusal(
-                    "a workflow cannot bind names in these alternatives: write a case for each", alternative
-                )
-            matcher.bind()
-            matched.append(code.take())
+            matcher.match(alternative, value)
+            if code.path.edges:
+                names = sorted(matcher.captures)
+                captured = sequence(code, Kind.ROW, [matcher.captures[name] for name in names]) if names else NONE_VALUE
+                matched.append((code.take(), captured))
             code.join(*matcher.failures)
         self.failures.append(code.take())
-        code.join(*matched)
+        captured = merge(code, matched, "captures")
+        self.captures |= {name: access.item(code, captured, plain(at)) for at, name in enumerate(names)}
 
     def _narrowed(self, value: Value, classes: Sequence[type]) -> Value:
         self._require(is_instance(self._code, value, classes))
@@ -130,12 +127,12 @@ class _Matcher:
                 return
             if not isinstance(part, ast.MatchStar):
                 index = plain(at if star is None or at < star else at - len(parts))
-                self.match(part, access.item(code, value, index), False)
+                self.match(part, access.item(code, value, index))
             elif part.name is not None:
                 bounds = ast.Slice(known(plain(at), part), known(constant(code, at + 1 - len(parts) or None), part))
                 rest = ast.Subscript(known(value, part), ast.copy_location(bounds, part), ast.Load())
                 listed = ast.Call(known(constant(code, list), part), [ast.copy_location(rest, part)], [])
-                self._captures.append((part.name, code.value(ast.copy_location(listed, part)), part))
+                self.captures[part.name] = code.value(ast.copy_location(listed, part))
 
     def _match_mapping(self, pattern: ast.MatchMapping, value: Value) -> None:
         code = self._code
@@ -146,7 +143,7 @@ class _Matcher:
             if code.path.edges:
                 key = code.value(node)
                 self._require(truth(code, contains(code, value, key)))
-                self.match(part, access.item(code, value, key), False)
+                self.match(part, access.item(code, value, key))
 
     def _match_class(self, pattern: ast.MatchClass, value: Value) -> None:
         code = self._code
@@ -158,11 +155,11 @@ class _Matcher:
             members = [each for each in value.type.args if issubclass(class_of(each) or object, cls)]
             value = value._replace(type=members[0]) if len(members) == 1 else value
         if cls in _MATCH_THEMSELVES and len(pattern.patterns) == 1:
-            self.match(pattern.patterns[0], value, False)
+            self.match(pattern.patterns[0], value)
             return
         names = getattr(cls, "__match_args__", ())[: len(pattern.patterns)]
         if len(names) < len(pattern.patterns):
             raise code.refusal(f"{cls.__name__} has too few positional fields for this pattern: name them", pattern)
         for name, part in zip((*names, *pattern.kwd_attrs), (*pattern.patterns, *pattern.kwd_patterns), strict=True):
             if code.path.edges:
-                self.match(part, access.attribute(code, value, name, pattern), False)
+                self.match(part, access.attribute(code, value, name, pattern))

@@ -11,6 +11,7 @@ from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
+from littlehorse.durable.compiler.expression import NULL
 from littlehorse.durable.compiler.lower.value import Value
 from littlehorse.durable.values.annotations import class_of, type_of
 from littlehorse.durable.values.types import (
@@ -149,7 +150,7 @@ def _items(type: Type) -> Type:
 
 def _sum(start: Type, item: Type) -> Type:
     """Returns the type of a sum. That of no Decimals is the int at its start."""
-    added = of_operator("add", Value(None, start), Value(None, item))  # type: ignore[arg-type]
+    added = of_operator("add", Value(NULL, start), Value(NULL, item))
     return join(start, added)
 
 

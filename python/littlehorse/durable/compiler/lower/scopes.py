@@ -6,6 +6,7 @@ import ast
 from dataclasses import dataclass, field
 
 from littlehorse.durable.compiler.lower.value import Value
+from littlehorse.durable.compiler.parse.names import names_assigned_in_expressions
 from littlehorse.durable.compiler.parse.source import Source
 from littlehorse.durable.values.types import Type
 
@@ -37,9 +38,14 @@ class Variable:
     """Whether it may be read without a value, so that the variable `flag` records whether it has one."""
 
     @property
+    def is_steady(self) -> bool:
+        """Whether it keeps its object while an expression is evaluated."""
+        return self.name not in names_assigned_in_expressions(self.frame.tree)
+
+    @property
     def flag(self) -> str:
         """The name of the variable that is true while this one has a value."""
-        return f"_{self.stored.lstrip('_')}-is-set"
+        return f"_{self.stored}-is-set"
 
 
 @dataclass(eq=False)

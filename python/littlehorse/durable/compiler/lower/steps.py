@@ -29,7 +29,7 @@ _ENDED_BY_RETURN = ("sleep", "external_event", "user_task", "wait_for_condition"
 
 def add_step(code: Lowering, message: wf_spec_pb2.Node, title: str = "", is_awaited: bool = False) -> Expr:
     """Adds a node whose failure is an exception at the current place, and returns its output."""
-    name = "_failure" if code.thread.name == MAIN else f"_failure-{code.thread.name.lstrip('_')}"
+    name = f"_failure-{code.thread.name.lstrip('_')}"
     scopes = [block for block in code.blocks if isinstance(block, Cancellation) and is_awaited]
     for scope in scopes:
         message.failure_handlers.add(

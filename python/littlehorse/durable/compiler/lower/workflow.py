@@ -24,6 +24,8 @@ from littlehorse.model import wf_spec_pb2
 from littlehorse.type_hints import type_definition, value_writer
 from littlehorse.worker.task_definition import input_name
 
+_MASKED_RESULT = "_masked-result"
+
 
 def lower_function(code: Lowering) -> None:
     """Lowers the workflow into `code.graph`."""
@@ -86,11 +88,13 @@ def _complete(code: Lowering, value: Value) -> None:
         if value.type not in (NONE, NEVER):
             raise code.refusal(f"the result is declared as None, but this returns {value.type}: change the annotation")
     else:
-        result = to_contract(code, value, Any if annotation is inspect.Signature.empty else annotation, "the result")
+        result = to_contract(
+            code, value, Any if annotation is inspect.Signature.empty else annotation, "the result", is_result=True
+        )
         if RESULT in code.definition.options.masked:
-            code.declare("_result").var_def.type_def.masked = True
-            code.assign("_result", result)
-            result = expression.variable("_result")
+            code.declare(_MASKED_RESULT).var_def.type_def.masked = True
+            code.assign(_MASKED_RESULT, result)
+            result = expression.variable(_MASKED_RESULT)
         message.exit.return_content.CopyFrom(code.assignment(result))
     code.add_node(message)
 
@@ -99,6 +103,8 @@ def _declare_locals(code: Lowering) -> None:
     threads, options = {thread.name: thread for thread in code.graph.threads}, code.definition.options
     for frame in code.facts.frames.values():
         for variable in frame.variables.values() if frame.thread in threads else ():
+            if not variable.types and not variable.has_flag:  # it stands for a constant or another variable
+                continue
             declared = code.declare(variable.stored, join(*variable.types.values()), threads[frame.thread])
             if variable.has_flag:
                 code.declare(variable.flag, BOOL, threads[frame.thread])

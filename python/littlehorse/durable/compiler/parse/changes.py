@@ -21,6 +21,8 @@ def _root(node: ast.AST) -> str | None:
     """Returns the name at the start of `name.field[key].get(key)`."""
     while True:
         match node:
+            case ast.Subscript(slice=ast.Slice(), ctx=ast.Load()):  # a copy
+                return None
             case ast.Attribute(value=node) | ast.Subscript(value=node):
                 pass
             case ast.Call(func=ast.Attribute(value=node, attr="get" | "setdefault" | "values" | "items")):
@@ -60,6 +62,10 @@ def _changed_parameters(tree: Definition) -> frozenset[str]:
                 ]
     while found := {origin for name, origin in origins if name in changed} - changed:
         changed |= found
+    for statement in tree.body:
+        match statement:
+            case ast.Assign(targets=[ast.Name(id=name)], value=ast.Call()):  # `items = list(items)`
+                changed.discard(name)
     return frozenset(name for name in parameter_names(tree.args) if name in changed)
 
 

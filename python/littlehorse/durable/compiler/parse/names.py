@@ -41,10 +41,11 @@ def assigned_names(function: ast.AST) -> frozenset[str]:
 
 
 @functools.lru_cache(maxsize=1024)
-def rebound_names(function: ast.AST) -> frozenset[str]:
-    """Returns the names that a function or one of its inner functions may assign."""
-    inner = (name for node in ast.walk(function) if isinstance(node, ast.Nonlocal) for name in node.names)
-    return assigned_names(function).union(inner)
+def names_assigned_in_expressions(function: ast.AST) -> frozenset[str]:
+    """Returns the names that `:=` or an inner function may assign while an expression is evaluated."""
+    nodes = list(ast.walk(function))
+    inner = (name for node in nodes if isinstance(node, ast.Nonlocal) for name in node.names)
+    return frozenset(node.target.id for node in nodes if isinstance(node, ast.NamedExpr)).union(inner)
 
 
 def parameter_names(arguments: ast.arguments) -> list[str]:

@@ -13,7 +13,7 @@ from littlehorse.durable.compiler.lower import hooks, variables
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.scopes import Frame, Variable
 from littlehorse.durable.compiler.lower.value import UNKNOWN, Value, known
-from littlehorse.durable.compiler.parse.names import own_nodes, parameter_names, rebound_names
+from littlehorse.durable.compiler.parse.names import assigned_names, own_nodes, parameter_names
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 
 _TAKE_CALLS = (asyncio.gather, asyncio.wait_for, primitives.each)
@@ -57,7 +57,7 @@ def is_fixed(variable: Variable) -> bool:
     if not isinstance(tree, (ast.FunctionDef, ast.AsyncFunctionDef)):
         return False
     if name in parameter_names(tree.args):
-        return name not in rebound_names(tree)
+        return name not in assigned_names(tree) and variable.is_steady
     if any(isinstance(each, ast.Nonlocal) and name in each.names for each in ast.walk(tree)):
         return False
     stores = [each for each in own_nodes(tree) if _binds(each, name)]

@@ -1,5 +1,6 @@
 //! Tests values: validation, casts, operations, mutations and text forms.
 
+mod functions;
 mod ingress;
 mod mutations;
 mod operations;
