@@ -59,7 +59,7 @@ def _wait_for_event(code: Lowering, name: str, annotation: Any, key: Expr | None
 
 def _handlers(code: Lowering) -> list[tuple[str, ast.AST]]:
     """Returns the events that have a handler, with their functions."""
-    found = []
+    found: list[tuple[str, ast.AST]] = []
     for statement in code.root.source.tree.body:
         for decorator in getattr(statement, "decorator_list", ()):
             with code.inside(code.root):

@@ -1,0 +1,19 @@
+"""docs/workflows.md is correct: its programs and commands work as described, from an empty directory."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.docs.pages import Reader, blocks
+
+
+@pytest.mark.slow
+def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
+    """Every block, in order."""
+    reader = Reader(tmp_path)
+    try:
+        for block in blocks((repository / "docs/workflows.md").read_text(encoding="utf-8")):
+            reader.follow(block)
+    finally:
+        reader.leave()
+    assert reader.printed
