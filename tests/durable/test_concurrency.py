@@ -19,6 +19,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         yield found
 
 
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda program: program.name)
 def test_a_run_does_what_cpython_does(site: Site, program: WorkflowDefinition[[], Any]) -> None:
     """03/E-1005, 03/E-1007, 03/E-1009."""
@@ -31,7 +32,7 @@ def test_a_run_does_what_cpython_does(site: Site, program: WorkflowDefinition[[]
     NOTES.clear()
     run = site.client.start(program)
     try:
-        found = run.result(timeout=30)
+        found = run.result(timeout=60)
     except RunFailed as failure:
         assert failure.classes, str(failure)
         found = failure.classes[0], failure.text

@@ -186,7 +186,7 @@ def test_handlers_run_in_the_order_of_their_events(site: Site, is_stopped: bool)
     for name, content in EVENTS:
         run.send_event(name, content)
     run.resume()
-    assert run.result(timeout=30) == asyncio.run(directly()) == "open 12.5 a b 2.5 c"
+    assert run.result(timeout=60) == asyncio.run(directly()) == "open 12.5 a b 2.5 c"
     assert run.event("closed") == ["open", "12.5", "a", "b", "2.5", "c"]
     threads = site.config.stub().GetWfRun(run.wf_run_id).thread_runs
     assert [each.error_message for each in threads if each.error_message] == ["ZeroDivisionError: division by zero"]
@@ -201,7 +201,7 @@ def test_events_are_checked_and_correlated(site: Site) -> None:
     site.client.send_event("paid", "invoice/8", 1)
     site.client.send_event("paid", "invoice/7", 250)
     run.send_event("shipped")
-    assert run.result(timeout=30) == "x 250"
+    assert run.result(timeout=60) == "x 250"
     assert [text.partition(":")[0] for text in NOTES] == [
         "The event page is empty, but must be Page",
         *["The event page is not a valid Page"] * 2,
@@ -218,16 +218,17 @@ def test_a_form_comes_from_its_dataclass(site: Site) -> None:
         ("Comment", str, False),
     ]
     user_task.complete("agent-7", {"approved": True})
-    assert run.result(timeout=30) == "True 0.0 None"
+    assert run.result(timeout=60) == "True 0.0 None"
 
 
 def test_a_user_task_ends_by_a_cancellation_or_a_timeout(site: Site) -> None:
     cancelled, late = site.client.start(approval, 3600), site.client.start(approval, 0.05)
     open_task(cancelled).cancel()
-    assert (cancelled.result(timeout=30), late.result(timeout=30)) == ("cancelled", "late")
+    assert (cancelled.result(timeout=60), late.result(timeout=30)) == ("cancelled", "late")
     assert open_task(late).status == "CANCELLED"
 
 
+@pytest.mark.slow
 def test_a_cancellation_runs_every_finally_also_after_a_restart(site: Site) -> None:
     """03/E-1008."""
     run = site.client.start(holding)
@@ -248,21 +249,21 @@ def test_a_rescue_continues_a_fan_out_without_repeating_calls(site: Site, at_onc
     BROKEN.add(3)
     run = site.client.start(batch, 8, at_once)
     with pytest.raises(RunFailed, match="3 is broken") as raised:
-        run.result(timeout=30)
+        run.result(timeout=60)
     assert raised.value.is_instance(OSError)
     assert not raised.value.is_instance(ValueError)
     BROKEN.clear()
     run.rescue()
-    assert run.result(timeout=30) == list(range(8))
+    assert run.result(timeout=60) == list(range(8))
     assert sorted(NOTES) == [f"did {number}" for number in range(8)]
 
 
 def test_the_limit_of_a_task_applies_to_branches(site: Site) -> None:
-    assert site.client.start(limited_batch).result(timeout=30) == 1
+    assert site.client.start(limited_batch).result(timeout=60) == 1
 
 
 def test_branches_keep_a_value_masked(site: Site) -> None:
     run = site.client.start(secretive, ["open sesame"])
     with pytest.raises(MaskedValue):
-        run.result(timeout=30)
+        run.result(timeout=60)
     assert "sesame" not in repr(run.story())

@@ -149,6 +149,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     async def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         if self.is_external:
             raise NotImplementedError(f"{self.name} is an external task: only a deployed workflow or a job can run it")
+        await asyncio.sleep(0)  # as in a run, other branches continue during every task
         call = with_direct_context(partial(self.function, *args, **kwargs), self.__signature__, self.name)
         result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
         return await result if inspect.isawaitable(result) else result  # type: ignore[no-any-return]

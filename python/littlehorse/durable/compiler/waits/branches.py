@@ -72,6 +72,11 @@ def is_catchable(code: Lowering) -> bool:
     return any(isinstance(it, Catch) or (isinstance(it, Branch) and it.is_catchable) for it in code.blocks)
 
 
+def end_thread(code: Lowering, result: Expr) -> None:
+    """Completes the current thread with an output."""
+    code.add_node(wf_spec_pb2.Node(exit=wf_spec_pb2.ExitNode(return_content=code.assignment(result))))
+
+
 def wait_for_condition(code: Lowering, condition: Expr, title: str = "") -> None:
     """Waits until a BOOL is true."""
     node = wf_spec_pb2.WaitForConditionNode(condition=code.assignment(condition))
@@ -134,8 +139,7 @@ class Branches:
             result = storable(code, result) if code.path.edges else NO_VALUE
             result = result._replace(shares=aliases.expand(code.path.state, result.shares))
             self._ends.append(code.path.state)
-            content = code.assignment(result.expr)
-            code.add_node(wf_spec_pb2.Node(exit=wf_spec_pb2.ExitNode(return_content=content)))
+            end_thread(code, result.expr)
         self.threads += code.graph.threads[first:]
         return name, result
 

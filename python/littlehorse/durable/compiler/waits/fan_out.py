@@ -27,6 +27,7 @@ from littlehorse.durable.compiler.waits.branches import (
     Branches,
     arguments_of,
     count,
+    end_thread,
     is_catchable,
     is_set,
     new_variable,
@@ -274,7 +275,7 @@ def _each(code: Lowering, node: ast.Call) -> Value:
         has_failed = new_variable(code, "each-has-failed", False)
         may_begin = call("if", is_set(skipped), literal(True), call("eq", variable(failed), literal(0)))
         when(code, call("not", may_begin), lambda: wait_for_condition(code, may_begin))
-        when(code, is_set(skipped), lambda: code.add_node(wf_spec_pb2.Node(exit={})))
+        when(code, is_set(skipped), lambda: end_thread(code, NULL))
         count(code, running, 1)
 
         def on_success() -> None:
