@@ -14,6 +14,7 @@ from pydantic_ai import Agent
 
 from littlehorse import create_workflow_spec
 from littlehorse.config import LHConfig
+from littlehorse.durable import deploy, workflow
 from littlehorse.mcp_server import tool_changes
 from littlehorse.mcp_server.catalog import Workflow as OfferedWorkflow
 from littlehorse.mcp_server.names import argument_names, tool_name
@@ -95,6 +96,30 @@ async def test_an_agent_offers_only_its_inputs(client: Client) -> None:
     assert "has no input _decisions" in await error_of(client, "support", prompt="hi", _decisions=[])
     earlier = ParseDict(json.loads(RECORDING.read_text())["wf_spec"], WfSpec(), ignore_unknown_fields=True)
     assert list(OfferedWorkflow(earlier).inputs) == ["prompt", "deps", "conversation"]
+
+
+@workflow(searchable=["total"])
+async def add_up(numbers: list[int], note: str | None = None, _start: int = 10) -> int | None:
+    """Adds numbers."""
+    _start += 1
+    total = _start
+    for number in numbers:
+        total += number
+    return total if note is None else None
+
+
+@with_assistant()
+async def test_a_function_offers_its_parameters(client: Client) -> None:
+    """Its other variables can only be searched, and those of the compiler are hidden."""
+    await asyncio.to_thread(deploy, add_up)
+    tool = next(tool for tool in (await client.list_tools()).tools if tool.name == "add-up")
+    assert list(tool.input_schema["properties"]) == ["numbers", "note", "_start", "run_key"]
+    assert (tool.input_schema["required"], tool.input_schema["properties"]["note"]) == (["numbers"], {"type": "string"})
+    assert str(tool.description).endswith("\n\nAdds numbers.")
+    assert (await call(client, "add-up", numbers=[1, 2]))["output"] == 14
+    assert (await call(client, "add-up", numbers=[], note="nothing"))["output"] is None
+    assert "has no input total" in await error_of(client, "add-up", numbers=[], total=1)
+    assert len((await call(client, "search_runs", workflow="add-up", variables={"total": 14}))["runs"]) == 1
 
 
 def test_changes_are_announced(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import asyncio
 import logging
 from collections.abc import Collection, Sequence
@@ -9,8 +10,9 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import InvalidRequest, NotAllowed
+from littlehorse.admin.admin_pb2 import GetWfSpecSourceRequest
+from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
+from littlehorse.client.errors import InvalidRequest, NotAllowed, NotFound
 from littlehorse.mcp_server.names import argument_names, is_derived, tool_name
 from littlehorse.mcp_server.schemas import Schema, StructDefs, from_json, schema_of, struct_ids, to_json
 from littlehorse.model import (
@@ -23,6 +25,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
+from littlehorse.spec_extensions import PYTHON_RULES
 
 logger = logging.getLogger(__name__)
 
@@ -51,13 +54,25 @@ def own_variables(wf_spec: WfSpec) -> list[ThreadVarDef]:
     thread = wf_spec.thread_specs[name]
     changed = changed_variables(wf_spec)
     hidden = {name for name in changed if name.startswith("_")}
-    if changed >= _EARLIER_AGENT_VARIABLES:
+    if is_function(wf_spec):
+        names = {each.var_def.name for each in thread.variable_defs if not _is_parameter(each)}
+        hidden = {name for name in names if name.startswith("_")}
+    elif changed >= _EARLIER_AGENT_VARIABLES:
         hidden |= _EARLIER_AGENT_VARIABLES
     return [
         declared
         for declared in thread.variable_defs
         if declared.var_def.name not in thread.nodes and (declared.required or declared.var_def.name not in hidden)
     ]
+
+
+def is_function(wf_spec: WfSpec) -> bool:
+    """Returns whether a workflow was compiled from a Python function."""
+    return PYTHON_RULES in wf_spec.thread_specs
+
+
+def _is_parameter(declared: ThreadVarDef) -> bool:
+    return declared.required or declared.var_def.HasField("default_value")
 
 
 def changed_variables(wf_spec: WfSpec) -> set[str]:
@@ -94,8 +109,10 @@ class Workflow:
 
     @cached_property
     def inputs(self) -> dict[str, ThreadVarDef]:
-        """The variables that a caller can set, by name."""
-        return self.variables
+        """The variables that a caller can set, by name: of a function, only its parameters."""
+        return {
+            name: each for name, each in self.variables.items() if _is_parameter(each) or not is_function(self.wf_spec)
+        }
 
     @cached_property
     def keys(self) -> dict[str, str]:
@@ -110,9 +127,9 @@ class Workflow:
             definition = declared.var_def
             schema = schema_of(definition.type_def, self.struct_defs)
             is_masked = definition.masked_value or definition.type_def.masked
-            if definition.HasField("default_value") and not is_masked:
+            if definition.default_value.WhichOneof("value") is not None and not is_masked:
                 schema["default"] = to_json(definition.default_value)
-            elif name in changed and not declared.required:
+            elif name in changed and not declared.required and not is_function(self.wf_spec):
                 schema["description"] = "The workflow sets this variable itself. Usually omitted."
             properties[self.keys[name]] = schema if self.keys[name] == name else {"title": name, **schema}
         required = [self.keys[name] for name, declared in self.inputs.items() if declared.required]
@@ -213,6 +230,22 @@ class Catalog:
         """Returns a WfSpec; None if it was deleted meanwhile, or if the caller may not read it."""
         async with self._slots:
             return await self._connection.read(self._connection.rpcs.GetWfSpec, id)
+
+    async def docstring_of(self, workflow: Workflow) -> str:
+        """Returns the docstring of the function of a workflow; empty if there is none, or it cannot be read."""
+        if not is_function(workflow.wf_spec):
+            return ""
+        request = GetWfSpecSourceRequest(wf_spec_id=workflow.wf_spec.id)
+        try:
+            async with self._slots:
+                source = await self._connection.call_admin("GetWfSpecSource", request, CALL_SECONDS, "default")
+            # The function may be indented, and a later Python may have written it.
+            text = source.functions[0].text
+            tree = ast.parse(f"if True:\n{text}" if text[:1].isspace() else text)
+        except (NotFound, NotAllowed, SyntaxError, IndexError):
+            return ""
+        functions = (node for node in ast.walk(tree) if isinstance(node, ast.AsyncFunctionDef))
+        return next((ast.get_docstring(function) or "" for function in functions), "")
 
     async def _with_struct_defs(self, wf_spec: WfSpec) -> Workflow:
         """Fetches the StructDefs of the inputs, and those that these mention."""

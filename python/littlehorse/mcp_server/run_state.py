@@ -13,7 +13,7 @@ from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.failures import failure_of
 from littlehorse.client.values import moment
 from littlehorse.client.waiting import ENDS
-from littlehorse.mcp_server.catalog import own_variables
+from littlehorse.mcp_server.catalog import is_function, own_variables
 from littlehorse.mcp_server.schemas import Schema, jsonable, schema_of, to_json
 from littlehorse.model import (
     COMPLETED,
@@ -22,6 +22,7 @@ from littlehorse.model import (
     TypeDefinition,
     VariableValue,
     WfRun,
+    WfSpec,
 )
 from littlehorse.run_ids import run_name
 from littlehorse.story import describe_run, fetch_current_steps, wait_reasons
@@ -73,7 +74,10 @@ async def describe(connection: AsyncConnection, run: AsyncRun) -> dict[str, Any]
         output = next((thread.output for thread in current.thread_runs if thread.number == 0), VariableValue())
         if output.WhichOneof("value") is not None:
             return {**state, "output": to_json(output)}
-        return {**state, "variables": await _variables(connection, current)}
+        wf_spec = await connection.read(connection.rpcs.GetWfSpec, current.wf_spec_id)
+        if wf_spec is not None and is_function(wf_spec):
+            return {**state, "output": None}
+        return {**state, "variables": await _variables(connection, current, wf_spec)}
     story = describe_run(await connection.fetch_with(partial(fetch_current_steps, run=current)))
     reasons = wait_reasons(story)
     state["reasons"] = [reason.sentence(_time) for reason in reasons[:REASONS_MAX]]
@@ -133,9 +137,8 @@ async def _open_user_tasks(run: AsyncRun) -> list[dict[str, Any]]:
     return found
 
 
-async def _variables(connection: AsyncConnection, run: WfRun) -> dict[str, Any]:
+async def _variables(connection: AsyncConnection, run: WfRun, wf_spec: WfSpec | None) -> dict[str, Any]:
     """Returns the variables of the workflow that have a value."""
-    wf_spec = await connection.read(connection.rpcs.GetWfSpec, run.wf_spec_id)
     names = None if wf_spec is None else {declared.var_def.name for declared in own_variables(wf_spec)}
     request, found = ListVariablesRequest(wf_run_id=run.id), dict[str, Any]()
     while True:

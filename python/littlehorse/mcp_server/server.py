@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Sequence
 from inspect import getdoc
@@ -27,6 +28,9 @@ months. If a result has no final status (COMPLETED, ERROR, EXCEPTION), the run s
 id instead of starting it again. Tools with an underscore in their names work with existing runs and user tasks."""
 
 FAILED = ("ERROR", "EXCEPTION")
+
+DESCRIPTION_LENGTH_MAX = 1024
+"""Some providers refuse tools with longer descriptions."""
 
 WAITING_TOOL = "wait_for_run"
 """Like a workflow's own tool, it reports a failed run as an error. Other tools have done their work then."""
@@ -61,10 +65,11 @@ class WorkflowServer(MCPServer[Any]):
         try:
             versions = await self._catalog.versions(warns=True)
             workflows = await self._catalog.workflows(versions)
+            docstrings = await asyncio.gather(*map(self._catalog.docstring_of, workflows))
         except ClientError as error:
             raise MCPError(code=INTERNAL_ERROR, message=error.message) from error
         self._changes.on_listed(versions)
-        return [*await super().list_tools(), *map(_tool_of, workflows)]
+        return [*await super().list_tools(), *map(_tool_of, workflows, docstrings)]
 
     async def call_tool(
         self, name: str, arguments: dict[str, Any], context: Context[Any, Any] | None = None
@@ -88,14 +93,15 @@ class WorkflowServer(MCPServer[Any]):
         return result
 
 
-def _tool_of(workflow: Workflow) -> Tool:
+def _tool_of(workflow: Workflow, docstring: str) -> Tool:
     id = workflow.wf_spec.id
-    return Tool(
-        name=tool_name(workflow.name),
-        description=f"Start a run of the workflow {id.name} (version {id.major_version}.{id.revision}), wait up to 30 "
-        "seconds for its end, and return its result or what it waits for.",
-        input_schema=start_schema(workflow),
+    description = (
+        f"Start a run of the workflow {id.name} (version {id.major_version}.{id.revision}), wait up to 30 seconds for "
+        f"its end, and return its result or what it waits for.\n\n{docstring}"
     )
+    if len(description) > DESCRIPTION_LENGTH_MAX:
+        description = f"{description[: DESCRIPTION_LENGTH_MAX - 1]}…"
+    return Tool(name=tool_name(workflow.name), description=description.strip(), input_schema=start_schema(workflow))
 
 
 def _result(state: State) -> CallToolResult:

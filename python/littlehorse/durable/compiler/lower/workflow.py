@@ -70,6 +70,8 @@ def _declare_parameter(code: Lowering, parameter: inspect.Parameter, node: ast.a
         except (SerdeException, TypeError, ValueError) as error:
             raise code.refusal(f"the default of {parameter.name} cannot be stored: {error}", node) from error
         declared.var_def.default_value.CopyFrom(default)
+    elif not declared.required:
+        declared.var_def.default_value.SetInParent()  # the explicit null distinguishes it from a local variable
     position = position_of(node)
     if value.expr == given and variable.types.setdefault(position, value.type) == value.type and not variable.has_flag:
         code.path.state.assignments[variable] = frozenset((position,))
