@@ -310,9 +310,9 @@ async def test_followers_read_the_text_while_it_arrives() -> None:
     assert words == ["Once ", "upon ", "a ", "time "]
 
 
-@pytest.mark.parametrize("sizes", [[3_200_000], [4_300_000], [1_600_000, 1_600_000]])
-def test_a_conversation_that_is_too_large_says_so(sizes: list[int]) -> None:
-    """The error names the limit and what to do, and no request follows."""
+@pytest.mark.parametrize("sizes", [[[3_200_000]], [[4_300_000]], [[1_600_000]] * 2, [[1_600_000] * 2]])
+def test_a_conversation_that_is_too_large_says_so(sizes: list[list[int]]) -> None:
+    """The error names the limit and what to do, and no request follows. `sizes` has the results of each turn."""
 
     async def read(size: int) -> str:
         return "x" * size
@@ -323,7 +323,7 @@ def test_a_conversation_that_is_too_large_says_so(sizes: list[int]) -> None:
             assert await run.wait(timeout=30) == "ERROR"
             return await run.explain()
 
-    model = ScriptedModel(*([("read", {"size": size})] for size in sizes), "Done.")
+    model = ScriptedModel(*([("read", {"size": size}) for size in turn] for turn in sizes), "Done.")
     explanation = asyncio.run(explain())
     assert "The conversation is too large" in explanation
     assert "3,145,728" in explanation

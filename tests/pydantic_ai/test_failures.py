@@ -215,6 +215,36 @@ async def test_a_tool_times_out() -> None:
         await has_failed(await client.start("a", inputs=HI), "hang() took more than 1 seconds")
 
 
+@pytest.mark.parametrize("by_hook", [True, False])
+def test_a_cancelled_tool_is_not_repeated(by_hook: bool) -> None:
+    """It may have paid. The retries of the model, which exceptions of hooks have, do not apply to it."""
+    begun, payments = asyncio.Event(), []
+
+    async def pay() -> None:
+        payments.append("paid")
+        begun.set()
+        if not by_hook:
+            raise asyncio.CancelledError
+        await asyncio.Event().wait()
+
+    class Guard(AbstractCapability[Any]):
+        async def before_tool_execute(self, ctx: Any, *, call: Any, args: Any, **_: Any) -> Any:
+            if call.tool_name == "mail" and by_hook:
+                await begun.wait()
+                raise PermissionError("no mail")
+            return args
+
+    async def check() -> None:
+        world = World()
+        tools: list[Any] = [pay, world.tool("mail")]
+        agent = Agent(world.model(calls("pay", "mail")), name="a", tools=tools, capabilities=[Guard()])
+        async with serving(DurableAgent(agent, model=PATIENT)) as client:
+            await has_failed(await client.start("a", inputs=HI), "no mail" if by_hook else "raised CancelledError")
+
+    asyncio.run(check())
+    assert payments == ["paid"]
+
+
 @in_event_loop
 async def test_a_stopping_worker_ends_between_two_steps() -> None:
     """It finishes the tool that runs, and leaves the next one to another worker."""

@@ -48,6 +48,9 @@ from littlehorse.worker.task_definition import (
 )
 from littlehorse.workflow_release import checked_release
 
+if TYPE_CHECKING:
+    from littlehorse.durable.compiler import CompiledWorkflow
+
 P = ParamSpec("P")
 R = TypeVar("R", covariant=True)
 T = TypeVar("T")
@@ -204,6 +207,12 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
         coroutine: Coroutine[Any, Any, R] = self.function(*args, **kwargs)
         return coroutine
+
+    def compile(self) -> CompiledWorkflow:
+        """Returns the WfSpec with all that it needs. Raises CompileError. An agent has a WfSpec of its own instead."""
+        from littlehorse.durable.compiler import compile_workflow  # clients need no compiler
+
+        return compile_workflow(self)
 
     def task_functions(self) -> Mapping[str, Callable[..., Any]]:
         """Returns the functions that workers execute for it and its children. Raises CompileError."""

@@ -10,7 +10,7 @@ from google.protobuf.message import Message
 
 from littlehorse.admin.client import rpc_on
 from littlehorse.config import LHConfig
-from littlehorse.durable.compiler import CompiledWorkflow, compile_workflow
+from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.limit import Limit
@@ -90,7 +90,7 @@ class Deployment:
         if (known := self._workflows.get(definition.name)) is not None:
             _require_same(known.definition, definition)
             return
-        compiled, ancestors = compile_workflow(definition), ancestors | {definition.name: definition}
+        compiled, ancestors = definition.compile(), ancestors | {definition.name: definition}
         for child in compiled.children:
             if child.name in ancestors:
                 _require_same(ancestors[child.name], child)

@@ -24,7 +24,7 @@ from littlehorse.pydantic_ai.agent_workflow import AgentOptions, LoopState
 from littlehorse.pydantic_ai.approvals import Decisions
 from littlehorse.pydantic_ai.dependencies import Dependencies
 from littlehorse.pydantic_ai.durability import Durability, Streaming
-from littlehorse.pydantic_ai.failures import after_crash, after_error, error_text
+from littlehorse.pydantic_ai.failures import after_crash, after_error, failure_of
 from littlehorse.pydantic_ai.journal import ConversationTooLarge, Journal, StepsMissing, replaced_tasks
 from littlehorse.pydantic_ai.run_changes import RunChanges
 from littlehorse.pydantic_ai.steps import JournalUnavailable, Steps, Suspended
@@ -74,20 +74,20 @@ class AgentTasks:
         try:
             await journal.load(earlier_tasks)
         except StepsMissing as error:
-            return {"conversation": history, "state": _state(earlier_tasks, failure=error_text(error))}
+            return {"conversation": history, "state": _state(earlier_tasks, failure=failure_of(error))}
         await after_crash(journal, self._settings.options)
         loop = LoopPass(self._settings, Steps(journal, context), Decisions(decisions), history)
         outcome = {} if journal.failure else await loop.run(prompt, deps.get("value"))
         return {"conversation": loop.conversation(), "state": _state(journal.tasks, failure=journal.failure, **outcome)}
 
-    async def report_failure(self, failure: str, context: WorkerContext) -> None:
-        """Fails with this traceback, but succeeds after a rescue, so that the loop continues.
+    async def report_failure(self, failure: dict[str, Any], context: WorkerContext) -> None:
+        """Fails like the exception of `failure_of`, but succeeds after a rescue, so that the loop continues.
 
         The task of the loop cannot fail in its place, because the server retries it, as after a crash.
         """
         if not await replaced_tasks(context, context.node_run_id.position - 1):
             await context.execute_and_checkpoint(lambda _: "[]")  # no entries; the task after a rescue finds it
-            raise RuntimeError(failure) from RemoteTraceback(failure)
+            raise RuntimeError from RemoteTraceback(failure["traceback"], bytes.fromhex(failure["details"]))
 
     async def _import_provider(self) -> None:
         """Imports the package of the provider in a thread, because it takes seconds and would block the event loop."""
@@ -179,7 +179,7 @@ class LoopPass:
 
 
 def _state(tasks: list[Any], **fields: Any) -> dict[str, Any]:
-    waiting = LoopState(tasks=tasks, is_done=False, output=None, approvals=[], delay_seconds=0, failure="")
+    waiting = LoopState(tasks=tasks, is_done=False, output=None, approvals=[], delay_seconds=0, failure={})
     return {**waiting, **fields}
 
 

@@ -57,7 +57,7 @@ class LoopState(TypedDict):
     output: Any
     approvals: list[dict[str, Any]]
     delay_seconds: int
-    failure: str
+    failure: dict[str, str]
 
 
 def approval_form(name: str) -> PutUserTaskDefRequest:
@@ -116,7 +116,8 @@ class AgentWorkflow:
             waits = body.do_if(state["approvals"].size() > 0, wait_for_approvals)
             waits.do_else_if(delay > 0, lambda block: block.sleep(delay))
             waits.do_else_if(
-                state["failure"] != "", lambda block: block.execute(f"{self.name}-failure", state["failure"], retries=0)
+                state["failure"].does_contain("traceback"),
+                lambda block: block.execute(f"{self.name}-failure", state["failure"], retries=0),
             )
 
         history.assign(conversation)

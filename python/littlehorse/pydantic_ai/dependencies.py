@@ -30,6 +30,8 @@ class Dependencies:
         self.variable_type = VariableType.JSON_OBJ
         self.are_own = function is None
         """Whether each run has its own objects."""
+        self.annotation: Any = dict[str, Any]
+        """The type that callers give."""
         if function is not None or deps_type is NoneType:
             self._convert = function or (lambda _: None)
             return
@@ -42,6 +44,8 @@ class Dependencies:
             ) from error
         self._convert = adapter.validate_python
         self.variable_type = _variable_type(adapter)
+        if deps_type not in (object, Any):
+            self.annotation = list[Any] if self.variable_type == VariableType.JSON_ARR else deps_type
 
     def create(self, value: Any) -> Any:
         """Returns the dependencies of a run. Raises InvalidDeps."""

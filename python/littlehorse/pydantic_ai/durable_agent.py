@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pydantic_ai import FunctionToolset, UsageLimits
 from pydantic_ai.agent import AbstractAgent
@@ -13,11 +13,16 @@ from pydantic_ai.durable_exec import BaseDurabilityCapability
 
 from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.config import LHConfig
+from littlehorse.durable.definitions import WorkflowDefinition
+from littlehorse.pydantic_ai.agent_function import agent_function
 from littlehorse.pydantic_ai.agent_tasks import AgentSettings, AgentTasks
 from littlehorse.pydantic_ai.agent_workflow import AgentOptions, AgentWorkflow, StepOptions, approval_form
 from littlehorse.pydantic_ai.compat.agent_steps import AgentSteps
 from littlehorse.pydantic_ai.dependencies import Dependencies
 from littlehorse.workflow import Workflow
+
+if TYPE_CHECKING:
+    from littlehorse.durable.compiler import CompiledWorkflow
 
 NAME = re.compile("[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")
 """Names that definitions can have (02/2.1)."""
@@ -36,7 +41,7 @@ UNSUPPORTED = {
 """Capabilities that a durable agent cannot have, with the reasons."""
 
 
-class DurableAgent:
+class DurableAgent(WorkflowDefinition[..., Any]):
     """Runs an agent of Pydantic AI as a workflow.
 
         support = DurableAgent(Agent("openai:gpt-5.2", name="support", tools=[refund]))
@@ -44,6 +49,9 @@ class DurableAgent:
         async with Workers(support.tasks), AsyncClient() as client:
             run = await client.start("support", inputs={"prompt": "Where is my order?"})
             answer = await run.result(str)
+
+    It can be used like a function with `@workflow`: `await support("Where is my order?")` in another workflow starts a
+    child run, and anywhere else runs the agent without a server. The parameters are `prompt`, `deps`, `conversation`.
 
     Each request to the model and each tool call is recorded, so a restart repeats no finished one. A tool that requires
     an approval waits for a user task. Raises ValueError for an agent without a name or with an unsupported capability,
@@ -92,6 +100,14 @@ class DurableAgent:
         self.workflow = Workflow(
             workflow_name, AgentWorkflow(workflow_name, approvers, options, dependencies.variable_type)
         )
+        super().__init__(agent_function(self._settings), {"name": workflow_name})
+
+    def compile(self) -> CompiledWorkflow:
+        """Returns the WfSpec with all that it needs, for the deployment of a workflow that awaits this agent."""
+        from littlehorse.durable.compiler import CompiledWorkflow  # takes long to import
+
+        request = self.workflow.compile_repeatably()
+        return CompiledWorkflow(request, None, [], self.tasks, children=[], definitions=[approval_form(self.name)])
 
     @property
     def tasks(self) -> dict[str, Callable[..., Any]]:

@@ -12,8 +12,9 @@ from littlehorse.pydantic_ai.agent_workflow import AgentOptions, StepOptions
 from littlehorse.pydantic_ai.dependencies import InvalidDeps
 from littlehorse.pydantic_ai.journal import ConversationTooLarge, Entry, Journal
 from littlehorse.pydantic_ai.recorded_calls import UnrecordableResult
-from littlehorse.pydantic_ai.steps import StepError, Steps
+from littlehorse.pydantic_ai.steps import ANSWERS, StepError, Steps
 from littlehorse.utils import sendable
+from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.reports import truncate_text
 
 DECISIONS_OF_THE_LOOP = (UsageLimitExceeded, UnexpectedModelBehavior, UserError, RunCancelled)
@@ -39,7 +40,7 @@ async def after_error(steps: Steps, error: Exception, options: AgentOptions) -> 
     """
     causes = list(_causes(error))
     unhandled = [each for each in steps.errors if _is_unhandled(each, causes)]
-    failed = {each.step.key: each.step.options for each in unhandled if isinstance(each.error, Exception)}
+    failed = {each.step.key: each.step.options for each in unhandled if _is_attempt(each, steps.journal)}
     cancelled = [each.step.key for each in unhandled if each.step.key not in failed]
     is_of_step = any(each.error is error for each in unhandled)
     is_final = isinstance(error, NEVER_RETRIED) or (isinstance(error, DECISIONS_OF_THE_LOOP) and not is_of_step)
@@ -53,9 +54,10 @@ async def after_error(steps: Steps, error: Exception, options: AgentOptions) -> 
     return await _repeat(steps.journal, failed, cancelled, error, is_final=is_final)
 
 
-def error_text(error: BaseException) -> str:
-    """Formats an exception for the failure of a run."""
-    return truncate_text(sendable("".join(traceback.format_exception(error))), settings.ERROR_MAX_BYTES)
+def failure_of(error: BaseException) -> dict[str, str]:
+    """Returns the traceback of an exception, and the details by which a workflow can catch it."""
+    text = truncate_text(sendable("".join(traceback.format_exception(error))), settings.ERROR_MAX_BYTES)
+    return {"traceback": text, "details": describe(error).hex()}
 
 
 async def _repeat(
@@ -64,9 +66,10 @@ async def _repeat(
     attempts = {key: journal.failed_attempts[key] for key in others}
     attempts |= {key: journal.failed_attempts[key] + 1 for key in failed}
     entries: list[Entry] = [{"forget": key, "attempt": attempt} for key, attempt in attempts.items()]
+    journal.discard_notes()  # they may be what is too large, and the next pass makes them again
     summary = traceback.format_exception_only(error)[0].partition("\n")[0]
     if is_final or any(attempts[key] > options.retries for key, options in failed.items()):
-        await journal.write(f"failure: {summary}", *entries, {"failure": error_text(error)})
+        await journal.write(f"failure: {summary}", *entries, {"failure": failure_of(error)})
         return 0
     await journal.write(f"retry after {summary}", *entries)
     return max(_delay_ms(options, attempts[key]) for key, options in failed.items())
@@ -96,9 +99,14 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
 def _is_unhandled(raised: StepError, causes: list[BaseException]) -> bool:
     """Each tool call has its own asyncio task. If several fail at once, the loop raises only one exception."""
     task = raised.receiver
-    if raised.step.is_tool and task is not None and task.done():
+    if raised.step.is_tool and not isinstance(raised.error, ANSWERS) and task is not None and task.done():
         return task.cancelled() or task.exception() is not None
     return any(raised.error is cause for cause in causes)
+
+
+def _is_attempt(raised: StepError, journal: Journal) -> bool:
+    """A cancelled tool may have had its effect, so it is repeated only if it has a retry."""
+    return isinstance(raised.error, Exception) or "tool" in journal.records.get(raised.step.key, {})
 
 
 def _useless_responses(steps: Steps, are_rejected: bool) -> list[str]:

@@ -5,7 +5,7 @@ A checkpoint is a JSON array of entries, as text, so that the server changes no 
 * `{"begin": KEY, "attempt": N}`: a tool is about to be called. Without a later entry for it, its worker has crashed.
 * `{"end": KEY, "record": {...}}`: the outcome of a step.
 * `{"forget": KEY, "attempt": N}`: the step must be executed again, and N of its attempts have failed.
-* `{"failure": TEXT}`: the run fails. Only a rescue continues it.
+* `{"failure": {...}}`: the run fails. Only a rescue continues it.
 
 An entry that is stored twice has the same effect, so a checkpoint whose response was lost is sent again (04/TW-66).
 """
@@ -83,7 +83,7 @@ class Journal:
         self.begun: set[str] = set()
         """Tools without an outcome."""
         self.failed_attempts = Counter[str]()
-        self.failure = ""
+        self.failure: dict[str, str] = {}
         self.size = 0
         """Number of bytes in all checkpoints."""
 
@@ -92,7 +92,7 @@ class Journal:
         for task in finished:
             await self._read(task)
             if self.failure:  # the workflow has reported it, so this run was rescued
-                self.failure = ""
+                self.failure = {}
                 self.failed_attempts.clear()
         position = int(finished[-1]["task"].split("-")[1]) + 1 if finished else 1
         for task in await replaced_tasks(self._context, position):
@@ -106,6 +106,10 @@ class Journal:
         entry = {"end": key, "record": record}
         self._apply(entry)
         self._notes.append(entry)
+
+    def discard_notes(self) -> None:
+        """Omits the records of `note` from the next checkpoint."""
+        self._notes.clear()
 
     async def write(self, log: str, *entries: Entry) -> None:
         """Stores entries in a checkpoint. People read its `log`.
@@ -177,8 +181,8 @@ class Journal:
                 self.begun.discard(key)
                 self.records.pop(key, None)
                 self.failed_attempts[key] = attempt
-            case {"failure": text}:
-                self.failure = text
+            case {"failure": failure}:
+                self.failure = failure
             case _:
                 raise ValueError(f"A checkpoint has an unknown entry with {list(entry)}: the worker is too old")
 

@@ -98,6 +98,8 @@ class Steps:
             await asyncio.wait([task])
         if self._writes:
             await asyncio.wait(self._writes)
+        if self._interruption is None and task.cancelled():
+            raise RuntimeError("A tool or a hook of the agent has raised CancelledError")
         if self._interruption is None:
             return task.result()
         if not task.cancelled():

@@ -34,7 +34,7 @@ class CompiledWorkflow:
     """A WfSpec with everything that it needs."""
 
     request: PutWfSpecRequest
-    source: WfSpecSource
+    source: WfSpecSource | None
     tasks: list[TaskDefinition[..., Any]]
     steps: dict[str, Callable[..., Any]]
     """The task functions that evaluate its expressions, by the names of their TaskDefs."""
