@@ -22,6 +22,12 @@ FAILURE_VARIABLE = "_@failure"
 RAISE = "@raise"
 """Failure name of an EXIT node whose content describes the failure."""
 
+RAISED_AT = "raised_at"
+"""Key of a failure that a workflow has raised inside `try`: the name of a node with the line of the `raise`."""
+
+FUNCTION_TAG = "<function "
+"""Start of the text by which a variable refers to a function. The text ends with `>`."""
+
 NOW = "_@now"
 """INT variable that has the server's time whenever it is read, in milliseconds since the epoch."""
 

@@ -151,7 +151,15 @@ async def secretive(secrets: list[str]) -> list[str]:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    workflows: list[WorkflowDefinition[..., Any]] = [account, payment, approval, holding, batch, limited_batch, secretive]
+    workflows: list[WorkflowDefinition[..., Any]] = [
+        account,
+        payment,
+        approval,
+        holding,
+        batch,
+        limited_batch,
+        secretive,
+    ]
     with site_with(workflows, tmp_path_factory.mktemp("events")) as found:
         yield found
 

@@ -68,12 +68,16 @@ class RunFailed(ClientError):
 
     If a Python exception is known to have ended the run, `classes` has the names of its class and base classes, `text`
     its `str()`, and `fields` its public attributes. Otherwise they are empty.
+
+    `traceback` leads through the source of a Python workflow into the task, and is empty for other workflows. It is
+    also a note of the exception, so Python prints it.
     """
 
     def __init__(self, message: str, status: str, name: str, content: Any) -> None:
         super().__init__(message)
         self.classes: tuple[str, ...] = ()
         self.text = ""
+        self.traceback = ""
         self.fields: dict[str, Any] = {}
         self.status = status
         self.name = name

@@ -29,7 +29,7 @@ def reasons(story: Story) -> str:
     return "; ".join([*sentences, f"and {len(waits) - _REASONS_MAX} more"] if len(waits) > _REASONS_MAX else sentences)
 
 
-def failure_of(story: Story, exception: ExceptionDetails | None = None) -> RunFailed:
+def failure_of(story: Story, exception: ExceptionDetails | None = None, traceback: str = "") -> RunFailed:
     """Returns the exception for a run that has ended with a failure."""
     failure = final_failure(story)
     found = None if failure is None else failure.problem
@@ -41,4 +41,7 @@ def failure_of(story: Story, exception: ExceptionDetails | None = None) -> RunFa
     if exception is not None:
         error.classes, error.text = tuple(exception.classes), exception.text
         error.fields = json.loads(exception.fields) if exception.fields.startswith("{") else {}
+    if traceback:
+        error.traceback = traceback
+        error.add_note(traceback)
     return error

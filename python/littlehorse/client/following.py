@@ -13,6 +13,7 @@ from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import Status
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, LHStatus, NodeRun, NodeRunId, WfRun
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import visible_kind
 
 if TYPE_CHECKING:
     from littlehorse.admin.admin_pb2 import TaskProgress
@@ -143,7 +144,7 @@ class StepTracker:
             if self._statuses.get(place) == node.status:
                 continue
             self._statuses[place] = node.status
-            if (kind := node.WhichOneof("node_type") or "nop") not in _SILENT_KINDS:
+            if (kind := visible_kind(node)) not in _SILENT_KINDS:
                 changes.append(_change(node, kind))
             if node.status in _FINAL:
                 self._first_open[place[0]] = max(self._first_open.get(place[0], 0), place[1] + 1)

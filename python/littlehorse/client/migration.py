@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from littlehorse.client.python_migration.plan import StepPair, pair_steps
+from littlehorse.client.python_migration.version import Version
+from littlehorse.client.step_matcher import StepMatcher, purpose_of
 from littlehorse.model import Node, NodeMigrationPlan, PutWorkflowMigrationPlanRequest, ThreadSpec, WfSpec
+from littlehorse.story.generated_names import is_python
+from littlehorse.story.run_data import Call, fetch_program
 from littlehorse.story.step_order import steps_of
 
-_NAME = re.compile(r"\d+-(?P<title>.+)-[A-Z_]+")
 _REFERENCE = re.compile(r'(node_name|variable_name|lhs_name): "([^"]*)"')
 """The name of a node, or of the variable that is named after one, in the text form of a message."""
 
@@ -20,11 +23,37 @@ _REFERENCE = re.compile(r'(node_name|variable_name|lhs_name): "([^"]*)"')
 class Migration:
     """A plan, and the steps that it does not contain.
 
-    Runs that are at an `unmatched` step of the old version stay on it until they reach a step of the plan.
+    Runs that are at an `unmatched` step of the old version stay on it until they reach a step of the plan. For a
+    Python workflow, `pairs` has the steps of both versions, also those at which no run can move, and `added` the new
+    ones. Its steps are named by their labels, e.g. `charge:12`.
     """
 
     request: PutWorkflowMigrationPlanRequest
     unmatched: tuple[str, ...]
+    pairs: tuple[StepPair, ...] = ()
+    added: tuple[str, ...] = ()
+
+
+def fetch_migration(call: Call, old: WfSpec, new: WfSpec, renamed: Mapping[str, str] | None = None) -> Migration:
+    """Like `plan_migration`, with the sources that the server has."""
+    if not (is_python(old) or is_python(new)):
+        return plan_migration(old, new, renamed)
+    before, after = (Version(it, fetch_program(call, it.id)) for it in (old, new))
+    return plan_python_migration(before, after, renamed)
+
+
+def plan_python_migration(old: Version, new: Version, renamed: Mapping[str, str] | None = None) -> Migration:
+    """Like `plan_migration`, for Python workflows. `renamed` has labels, or titles that only one step has."""
+    request, pairs = _empty_plan(old.wf_spec, new.wf_spec), pair_steps(old, new, renamed or {})
+    request.thread_migrations[old.wf_spec.entrypoint_thread_name].new_thread_name = new.wf_spec.entrypoint_thread_name
+    for pair in pairs:
+        if not pair.obstacle:
+            (thread, step), (new_thread, new_step) = old.steps[pair.old], new.steps[pair.new]
+            request.thread_migrations[thread].new_thread_name = new_thread
+            request.thread_migrations[thread].node_migrations[step].new_node_name = new_step
+    sources, targets = {pair.old for pair in pairs}, {pair.new for pair in pairs}
+    unmatched, added = (it for it in old.steps if it not in sources), (it for it in new.steps if it not in targets)
+    return Migration(request, tuple(unmatched), tuple(pairs), tuple(added))
 
 
 def plan_migration(old: WfSpec, new: WfSpec, renamed: Mapping[str, str] | None = None) -> Migration:
@@ -35,12 +64,9 @@ def plan_migration(old: WfSpec, new: WfSpec, renamed: Mapping[str, str] | None =
     name, and if it is unclear whether a step has changed its place.
     """
     remaining = dict(renamed or {})
-    request = PutWorkflowMigrationPlanRequest(
-        name=f"{old.id.name}-{version_text(old)}-to-{version_text(new)}",
-        old_wfSpec=old.id,
-        major_version=new.id.major_version,
-        revision=new.id.revision,
-    )
+    if is_python(old) or is_python(new):
+        return plan_python_migration(Version(old, None), Version(new, None), renamed)
+    request = _empty_plan(old, new)
     # The names of failure handlers contain that of their node, so equal ones may belong to different steps.
     handlers = {name for it in old.thread_specs.values() for node in it.nodes.values() for _, name in _handlers(node)}
     by_name = sorted(old.thread_specs.keys() & new.thread_specs.keys() - handlers - {new.entrypoint_thread_name})
@@ -52,7 +78,7 @@ def plan_migration(old: WfSpec, new: WfSpec, renamed: Mapping[str, str] | None =
         before, after = old.thread_specs[name], new.thread_specs[new_name]
         entry = request.thread_migrations[name]
         entry.new_thread_name = new_name
-        for step, new_step in _StepMatcher(before, after).match(remaining).items():
+        for step, new_step in _match(before, after, remaining).items():
             entry.node_migrations[step].CopyFrom(NodeMigrationPlan(new_node_name=new_step))
             new_handlers = dict(_handlers(after.nodes[new_step]))
             pending += [(it, new_handlers[key]) for key, it in _handlers(before.nodes[step]) if key in new_handlers]
@@ -61,6 +87,15 @@ def plan_migration(old: WfSpec, new: WfSpec, renamed: Mapping[str, str] | None =
         raise ValueError(f"No thread has these steps in both versions: {pairs}")
     sources = {(name, step) for name, entry in request.thread_migrations.items() for step in entry.node_migrations}
     return Migration(request, _steps_except(old, sources))
+
+
+def _empty_plan(old: WfSpec, new: WfSpec) -> PutWorkflowMigrationPlanRequest:
+    return PutWorkflowMigrationPlanRequest(
+        name=f"{old.id.name}-{version_text(old)}-to-{version_text(new)}",
+        old_wfSpec=old.id,
+        major_version=new.id.major_version,
+        revision=new.id.revision,
+    )
 
 
 def version_text(wf_spec: WfSpec) -> str:
@@ -81,65 +116,14 @@ def _handlers(node: Node) -> Iterator[tuple[Hashable, str]]:
             yield (place, caught), it.handler_spec_name
 
 
-class _StepMatcher:
-    """Finds the steps of one thread that correspond in two versions."""
+def _match(old: ThreadSpec, new: ThreadSpec, renamed: dict[str, str]) -> dict[str, str]:
+    """Returns the new name of each step of a thread that has one; removes the pairs that it uses from `renamed`."""
+    before, after = ({step: purpose_of(step, it.nodes[step]) for step in steps_of(it)} for it in (old, new))
+    matcher = StepMatcher(before, after)
 
-    def __init__(self, old: ThreadSpec, new: ThreadSpec) -> None:
-        self._old, self._new = old, new
-        self._old_steps, self._new_steps = steps_of(old), steps_of(new)
-        self._pairs: dict[str, str] = {}
-        self._left_out: set[str] = set()
-
-    def match(self, renamed: dict[str, str]) -> dict[str, str]:
-        """Returns the new name of each step that has one; removes the pairs that it uses from `renamed`."""
-        for before, after in list(renamed.items()):
-            if before in self._old_steps and not after:
-                self._left_out.add(before)
-                del renamed[before]
-            elif before in self._old_steps and after in self._new_steps:
-                self._pairs[before] = renamed.pop(before)
-        given = dict(self._pairs)
-        # Each pair can distinguish the steps that use its result, so the surest rule is tried again after it.
-        rules = (
-            partial(self._pair_by, lambda *_: None, only_single=True),
-            partial(self._pair_by, partial(self._definition, with_edges=True)),
-            partial(self._pair_by, partial(self._definition, with_edges=False)),
-            partial(self._pair_by, lambda *_: None),
-            partial(self._pair_by, self._pairs_before),
-        )
-        while any(rule() for rule in rules):
-            pass
-        self._require_same_places()
-        # The target of a jump keeps its own counterpart (02/M-23).
-        for before, after in given.items():
-            own = [it for it in self._open_steps()[0] if _purpose(self._old, it) == _purpose(self._new, after)]
-            if len(own) == 1 and _purpose(self._old, before) != _purpose(self._new, after):
-                self._pairs[own[0]] = after
-        return self._pairs
-
-    def _open_steps(self) -> tuple[list[str], list[str]]:
-        taken = set(self._pairs.values())
-        old = [step for step in self._old_steps if step not in self._pairs and step not in self._left_out]
-        return old, [step for step in self._new_steps if step not in taken]
-
-    def _groups(self, key: Callable[[bool, str], Hashable]) -> list[tuple[list[str], list[str]]]:
-        """Groups the open steps of both versions by their purpose and by `key(is_new, step)`."""
-        groups: dict[Hashable, tuple[list[str], list[str]]] = defaultdict(lambda: ([], []))
-        for is_new, thread, steps in zip((False, True), (self._old, self._new), self._open_steps(), strict=True):
-            for step in steps:
-                groups[_purpose(thread, step), key(is_new, step)][is_new].append(step)
-        return list(groups.values())
-
-    def _pair_by(self, key: Callable[[bool, str], Hashable], *, only_single: bool = False) -> bool:
-        """Pairs the steps of groups of equal size in both versions, in order. Returns whether there were any."""
-        even = [(old, new) for old, new in self._groups(key) if len(old) == len(new)]
-        pairs = [it for old, new in even if len(old) == 1 or not only_single for it in zip(old, new, strict=True)]
-        self._pairs.update(pairs)
-        return bool(pairs)
-
-    def _definition(self, is_new: bool, step: str, *, with_edges: bool) -> str:
+    def definition(is_new: bool, step: str, *, with_edges: bool) -> str:
         """Returns what a step does, with the names that the nodes have in the new version."""
-        thread = self._new if is_new else self._old
+        thread = new if is_new else old
         node = thread.nodes[step]
         parts = [getattr(node, str(node.WhichOneof("node")))]
         if with_edges:
@@ -151,30 +135,8 @@ class _StepMatcher:
                 return f"{found[1]}: itself"
             if is_new or name not in thread.nodes:
                 return found[0]
-            return f'{found[1]}: "{self._pairs.get(name, "")}"'
+            return f'{found[1]}: "{matcher.pairs.get(name, "")}"'
 
         return _REFERENCE.sub(rename, "".join(map(str, parts)))
 
-    def _pairs_before(self, is_new: bool, step: str) -> frozenset[str]:
-        """Returns the paired steps before a step, by their new names."""
-        steps = self._new_steps if is_new else self._old_steps
-        before = steps[: steps.index(step)]
-        if is_new:
-            return frozenset(self._pairs.values()).intersection(before)
-        return frozenset(self._pairs[it] for it in before if it in self._pairs)
-
-    def _require_same_places(self) -> None:
-        """Raises ValueError if a step without a pair may have moved past one with a pair: a run could repeat it."""
-        for old, new in self._groups(lambda *_: None):
-            places = {self._pairs_before(False, it) for it in old} | {self._pairs_before(True, it) for it in new}
-            if old and new and len(places) > 1:
-                raise ValueError(
-                    f"It is unclear which of the steps {', '.join(old)} become {', '.join(new)}. Name each pair, or an "
-                    "old step with an empty new name if it has been removed"
-                )
-
-
-def _purpose(thread: ThreadSpec, step: str) -> tuple[str, str]:
-    """Returns the name of a step without its number, and its kind."""
-    found = _NAME.fullmatch(step)
-    return found["title"] if found else step, str(thread.nodes[step].WhichOneof("node"))
+    return matcher.match(renamed, [partial(definition, with_edges=it) for it in (True, False)])

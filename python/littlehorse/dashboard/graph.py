@@ -6,30 +6,41 @@ from typing import Any
 
 from littlehorse.dashboard.expressions import condition_of, mutation_text, text_of
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
+from littlehorse.dashboard.source_graph import python_nodes, source_of
 from littlehorse.dashboard.timeline.loops import loops_of
-from littlehorse.model import Node, ThreadSpec, ThreadVarDef, TypeDefinition, VariableDef, VariableType, WfSpec
+from littlehorse.model import Node, ThreadVarDef, TypeDefinition, VariableDef, VariableType, WfSpec
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_generated, is_python, named_variables
+from littlehorse.story.program import Program, thread_title
+from littlehorse.story.step_order import nodes_in_order, steps_of
 
 _FAILURES = ("any error", "any exception")
 
 
-def workflow(wf_spec: WfSpec) -> dict[str, Any]:
-    """Returns the threads, the entrypoint first, with the creation time and the parent of the version."""
+def workflow(wf_spec: WfSpec, program: Program | None = None) -> dict[str, Any]:
+    """Returns the threads, the entrypoint first, with the creation time, the parent and the source of the version."""
     names = sorted(wf_spec.thread_specs, key=lambda name: (name != wf_spec.entrypoint_thread_name, name))
     return {
         "name": wf_spec.id.name,
         "version": version(wf_spec.id),
         "created": to_json_value(wf_spec.created_at),
         "parent": wf_spec.parent_wf_spec.wf_spec_name,
-        "threads": [_thread(name, wf_spec.thread_specs[name]) for name in names],
+        "threads": [
+            _thread(wf_spec, name, program)
+            for name in names
+            if name == names[0]
+            or not is_python(wf_spec)
+            or not is_generated(name)
+            or steps_of(wf_spec.thread_specs[name])
+        ],
+        "isPython": is_python(wf_spec),
+        "source": source_of(program),
     }
 
 
 def inputs_of(wf_spec: WfSpec) -> list[ThreadVarDef]:
     """Returns the variables that a run has from its start; an empty list if the version was deleted."""
-    # Reading a missing key of a protobuf map would insert it.
-    name = wf_spec.entrypoint_thread_name
-    return list(wf_spec.thread_specs[name].variable_defs) if name in wf_spec.thread_specs else []
+    return named_variables(wf_spec, wf_spec.entrypoint_thread_name)
 
 
 def type_name(declared: VariableDef) -> str:
@@ -50,24 +61,27 @@ def _type(declared: TypeDefinition) -> str:
     return "STRUCT" if case == "inline_struct_def" else VariableType.Name(declared.primitive_type)
 
 
-def _thread(name: str, spec: ThreadSpec) -> dict[str, Any]:
-    loops = loops_of(spec)
-    nodes = sorted(spec.nodes.items(), key=lambda item: _number(item[0]))
+def _thread(wf_spec: WfSpec, name: str, program: Program | None) -> dict[str, Any]:
+    spec = wf_spec.thread_specs[name]
+    if is_python(wf_spec):
+        nodes = python_nodes(name, spec, program)
+    else:
+        loops = loops_of(spec)
+        nodes = [_node(it, spec.nodes[it], loops[it]) for it in nodes_in_order(spec)]
+    parameters = None if program is None else program.parameters()
     return {
         "name": name,
-        "nodes": [_node(name, node, loops[name]) for name, node in nodes],
-        "variables": [_variable(variable) for variable in spec.variable_defs],
+        "title": thread_title(program, name),
+        "nodes": nodes,
+        "variables": [
+            _variable(it) | {"isLocal": parameters is not None and it.var_def.name not in parameters}
+            for it in named_variables(wf_spec, name)
+        ],
         "interrupts": [
-            {"event": defined.external_event_def_id.name, "thread": defined.handler_spec_name}
+            {"event": defined.external_event_def_id.name, "thread": thread_title(program, defined.handler_spec_name)}
             for defined in spec.interrupt_defs
         ],
     }
-
-
-def _number(name: str) -> tuple[int, str]:
-    """Returns the sort key that puts nodes into the order of the source code."""
-    first = name.partition("-")[0]
-    return (int(first) if first.isdecimal() else 1 << 31, name)
 
 
 def _variable(declared: ThreadVarDef) -> dict[str, Any]:
@@ -90,6 +104,7 @@ def _node(name: str, node: Node, loops: tuple[str, ...]) -> dict[str, Any]:
         "name": name,
         "kind": kind,
         "title": title_of(name, kind, node),
+        "lines": [],
         "facts": _facts(kind, node),
         "handlers": [
             {

@@ -22,6 +22,8 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
+from littlehorse.story.program import Program
+from littlehorse.story.run_data import fetch_program
 
 if TYPE_CHECKING:
     from littlehorse.dashboard.search.recent_runs import RecentRun
@@ -71,6 +73,9 @@ class ServerClient:
         self._channel = channel or ServerChannel(target)
         self.tenant = tenant or target.tenant or DEFAULT_TENANT
         self._wf_specs: ExpiringCache[tuple[str, int, int], WfSpec] = ExpiringCache(
+            _DEFINITIONS_CACHED, _DEFINITION_SECONDS
+        )
+        self._programs: ExpiringCache[tuple[str, int, int], Program | None] = ExpiringCache(
             _DEFINITIONS_CACHED, _DEFINITION_SECONDS
         )
         self._creation_times: ExpiringCache[tuple[str, int, int], int] = ExpiringCache(
@@ -142,6 +147,10 @@ class ServerClient:
         """Returns a version of a workflow. If it was deleted, which its runs survive, it has no threads."""
         key = (id.name, id.major_version, id.revision)
         return self._wf_specs.get(key, lambda: self.find("GetWfSpec", id) or WfSpec(id=id))
+
+    def program(self, id: WfSpecId) -> Program | None:
+        """Returns the source of a version of a Python workflow; None for other workflows."""
+        return self._programs.get((id.name, id.major_version, id.revision), lambda: fetch_program(self.call, id))
 
     def created_ms(self, id: WfSpecId) -> int:
         """Returns when a version of a workflow was created, in ms since the epoch; 0 if it was deleted."""

@@ -7,15 +7,19 @@ from difflib import SequenceMatcher
 from typing import Any
 
 from littlehorse.dashboard.graph import workflow
-from littlehorse.model import WfSpec
+from littlehorse.dashboard.server_client import ServerClient
+from littlehorse.model import WfSpecId
 
 # With more differences, a comparison does not help.
 LINES_MAX = 100
 
 
-def changes(before: WfSpec, after: WfSpec) -> list[dict[str, str]]:
-    """Returns the lines that only `before` (`-`) or only `after` (`+`) has, in the order of steps."""
-    old, new = list(_lines(workflow(before))), list(_lines(workflow(after)))
+def changes(client: ServerClient, before: WfSpecId, after: WfSpecId) -> list[dict[str, str]]:
+    """Returns the lines that only `before` (`-`) or only `after` (`+`) has, in the order of steps.
+
+    The lines of a Python workflow are those of its source.
+    """
+    old, new = (list(_lines(workflow(client.wf_spec(id), client.program(id)))) for id in (before, after))
     found: list[dict[str, str]] = []
     for kind, old_from, old_to, new_from, new_to in SequenceMatcher(None, old, new, autojunk=False).get_opcodes():
         if kind != "equal":
@@ -26,8 +30,11 @@ def changes(before: WfSpec, after: WfSpec) -> list[dict[str, str]]:
 
 def _lines(workflow_data: dict[str, Any]) -> Iterator[str]:
     """Formats the workflow as text. Omits the numbers of nodes, because inserting a step changes all later ones."""
+    if workflow_data["source"]:
+        yield from (line for function in workflow_data["source"] for line in function["lines"] if line.strip())
+        return
     for thread in workflow_data["threads"]:
-        start = "" if thread is workflow_data["threads"][0] else f"{thread['name']}: "
+        start = "" if thread is workflow_data["threads"][0] else f"{thread['title']}: "
         for variable in thread["variables"]:
             flags = [name for name in ("isRequired", "isSearchable", "isMasked") if variable[name]]
             words = " ".join(flag.removeprefix("is").lower() for flag in flags)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 
 from littlehorse.model import (
     LHStatus,
@@ -13,7 +15,11 @@ from littlehorse.model import (
     ThreadType,
     Variable,
 )
+from littlehorse.spec_extensions import RAISED_AT
+from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_generated, is_internal
 from littlehorse.story.model import Failure, NamedValue, Step, Story, Thread, ThreadOrigin, UnclaimedEvent
+from littlehorse.story.program import Program, thread_title, variable_title
 from littlehorse.story.run_data import RunData
 from littlehorse.story.step_details import StepDetails, optional, problem, turn_of
 from littlehorse.story.stops import cancellation_of
@@ -32,6 +38,8 @@ def describe_run(data: RunData) -> Story:
     variables: dict[int, list[Variable]] = defaultdict(list)
     for variable in sorted(data.variables, key=lambda variable: variable.id.name):
         variables[variable.id.thread_run_number].append(variable)
+    parents = {thread.parent_thread_id for thread in threads}
+    threads = [it for it in threads if it.number in parents or not _is_hidden(it, nodes[it.number])]
     origins = _origins(threads, nodes)
     return Story(
         id=run.id,
@@ -41,7 +49,7 @@ def describe_run(data: RunData) -> Story:
         # A failed run keeps its end while its rescue waits for a limit.
         ended=None if run.status == LHStatus.STARTING else optional(run, "end_time"),
         threads=tuple(
-            _thread(thread, nodes[thread.number], variables[thread.number], origins.get(thread.number), details)
+            _thread(thread, nodes[thread.number], variables[thread.number], origins.get(thread.number), details, data)
             for thread in threads
         ),
         unclaimed_events=tuple(
@@ -51,6 +59,18 @@ def describe_run(data: RunData) -> Story:
         ),
         turn=turn_of(data),
         cancellation=cancellation_of(run),
+        program=data.program(run.wf_spec_id),
+    )
+
+
+def _is_hidden(thread: ThreadRun, nodes: list[NodeRun]) -> bool:
+    """Returns whether a thread is a generated one without steps of the source, and nothing has gone wrong in it."""
+    is_busy = any(node.HasField("task") and not node.HasField("end_time") for node in nodes)
+    return (
+        is_generated(thread.thread_spec_name)
+        and thread.status not in (LHStatus.ERROR, LHStatus.EXCEPTION)
+        and not is_busy
+        and all(is_internal(node.node_name) for node in nodes)
     )
 
 
@@ -60,7 +80,14 @@ def _thread(
     variables: list[Variable],
     origin: ThreadOrigin | None,
     details: StepDetails,
+    data: RunData,
 ) -> Thread:
+    program = data.program(thread.wf_spec_id)
+    titles = ((variable_title(program, it.id.name), it.value) for it in variables)
+    steps = [_step(node, details, data.program(node.wf_spec_id)) for node in nodes]
+    # After a migration, the name of a node may belong to another line.
+    if program and steps and not data.run.old_wf_spec_versions and (node := _raising_node(steps[-1], variables)):
+        steps[-1] = replace(steps[-1], frames=program.frames_of(thread.thread_spec_name, node))
     return Thread(
         number=thread.number,
         name=thread.thread_spec_name,
@@ -70,15 +97,30 @@ def _thread(
         ended=optional(thread, "end_time"),
         error=problem(LHStatus.Name(thread.status), thread.error_message) if thread.error_message else None,
         halted_by=tuple(_halt_text(reason) for reason in thread.halt_reasons),
-        variables=tuple(NamedValue(variable.id.name, variable.value) for variable in variables),
+        variables=tuple(NamedValue(title, value) for title, value in titles if title is not None),
         output=optional(thread, "output"),
-        steps=tuple(_step(node, details) for node in nodes),
+        steps=tuple(steps),
         origin=origin,
         is_stopped=details.stops.is_stopped(thread),
+        title=thread_title(program, thread.thread_spec_name),
     )
 
 
-def _step(node: NodeRun, details: StepDetails) -> Step:
+def _raising_node(step: Step, variables: list[Variable]) -> str | None:
+    """Returns the node at which the workflow has raised the failure of an exit, if that came through a `try`."""
+    if step.kind != "exit" or not step.failures:
+        return None
+    found = step.failures[-1].problem
+    texts = (it.value.json_obj for it in variables if is_generated(it.id.name) and RAISED_AT in it.value.json_obj)
+    nodes = {
+        it[RAISED_AT]
+        for it in map(json.loads, texts)
+        if RAISED_AT in it and it.get("name") == found.name and str(it.get("text", "")) in found.message
+    }
+    return str(nodes.pop()) if len(nodes) == 1 else None
+
+
+def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
     kind = node.WhichOneof("node_type") or "nop"
     failures = tuple(
         Failure(problem(failure.failure_name, failure.message, failure.content), failure.was_properly_handled)
@@ -86,6 +128,8 @@ def _step(node: NodeRun, details: StepDetails) -> Step:
     )
     failure_messages = {failure.message for failure in node.failures}
     status = LHStatus.Name(node.status)
+    internal = is_internal(node.node_name)
+    is_plain = (kind in _PASSING_KINDS and status == "COMPLETED") or (internal and status in ("COMPLETED", "HALTED"))
     return Step(
         position=node.id.position,
         node=node.node_name,
@@ -98,7 +142,9 @@ def _step(node: NodeRun, details: StepDetails) -> Step:
         error=problem(status, node.error_message)
         if node.error_message and node.error_message not in failure_messages
         else None,
-        passes_on=kind in _PASSING_KINDS and status == "COMPLETED" and not node.error_message and not failures,
+        passes_on=is_plain and not node.error_message and not failures,
+        name=node_title(node.node_name) if internal or program else node.node_name,
+        frames=() if program is None else program.frames_of(node.thread_spec_name, node.node_name),
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from littlehorse.model import InactiveThreadRun, InactiveThreadRunId, ThreadRun, VariableDef, WfRun, WfRunId, WfSpec
+from littlehorse.story.generated_names import named_variables
 from littlehorse.story.run_data import Call
 
 
@@ -11,7 +12,7 @@ def declared_variables(call: Call, wf_run_id: WfRunId, thread: int = 0) -> dict[
     wf_run: WfRun = call("GetWfRun", wf_run_id)
     thread_run = next((it for it in wf_run.thread_runs if it.number == thread), None) or _inactive(call, wf_run, thread)
     wf_spec: WfSpec = call("GetWfSpec", thread_run.wf_spec_id)
-    declared = wf_spec.thread_specs[thread_run.thread_spec_name].variable_defs
+    declared = named_variables(wf_spec, thread_run.thread_spec_name)
     return {variable.var_def.name: variable.var_def for variable in declared}
 
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.model import VariableValue, WfRunId, WfSpecId
+from littlehorse.story.program import Frame, Program
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,7 +215,11 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A NodeRun. `passes_on` is True if the step did nothing but let the thread continue."""
+    """A NodeRun. `passes_on` is True if the step did nothing but let the thread continue.
+
+    `name` is what people see: in a Python workflow the called function, otherwise `node`. `frames` has its lines in the
+    source of a Python workflow, the outermost call first.
+    """
 
     position: int
     node: str
@@ -226,6 +231,13 @@ class Step:
     failures: tuple[Failure, ...]
     error: Problem | None
     passes_on: bool
+    name: str = ""
+    frames: tuple[Frame, ...] = ()
+
+    @property
+    def place(self) -> str:
+        """The name, and the line if there is a source."""
+        return f"{self.name}, line {self.frames[-1].line}" if self.frames else self.name
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,7 +252,7 @@ class ThreadOrigin:
 class Thread:
     """A ThreadRun with its steps in order. `halted_by` describes why it is halted.
 
-    `is_stopped` is True if a client has stopped it, or a thread above it.
+    `is_stopped` is True if a client has stopped it, or a thread above it. People see `title`, not `name`.
     """
 
     number: int
@@ -256,6 +268,7 @@ class Thread:
     steps: tuple[Step, ...]
     origin: ThreadOrigin | None
     is_stopped: bool = False
+    title: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -284,7 +297,7 @@ class Story:
     """A WfRun from its start until now. `threads` are ordered by number, so each follows its origin.
 
     `turn` is None unless the run waits for a limit before it starts, `cancellation` unless it was cancelled or
-    replaced.
+    replaced. `program` is the source of a Python workflow.
     """
 
     id: WfRunId
@@ -296,3 +309,4 @@ class Story:
     unclaimed_events: tuple[UnclaimedEvent, ...]
     turn: Turn | None = None
     cancellation: Cancellation | None = None
+    program: Program | None = None

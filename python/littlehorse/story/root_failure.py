@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from littlehorse.story.error_causes import cause_of, node_title
-from littlehorse.story.final_failure import FAILED, final_failure
+from littlehorse.story.final_failure import FAILED, failure_path, final_failure, problem_of
 from littlehorse.story.model import Step, Story, Thread
 from littlehorse.story.tracebacks import reason_of
 
@@ -42,6 +42,11 @@ def root_failure(story: Story) -> RootFailure | None:
     others = tuple(other for other in story.threads if other is not thread)
     final = final_failure(replace(story, threads=(thread, *others)))
     last, problem = (step, None) if final is None else (final.step, final.problem)
+    if story.program is not None:
+        # The server rescues the step whose failure a Python workflow has raised again.
+        *_, (thread, step) = failure_path(story)
+        last = step
+        problem = problem if story.cancellation else problem_of(step) or problem
     text = "" if problem is None else reason_of(problem.message)
     return RootFailure(thread, step, node_title(last.node), last.status if problem is None else problem.name, text)
 

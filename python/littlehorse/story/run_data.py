@@ -8,7 +8,7 @@ from typing import Any
 
 import grpc
 
-from littlehorse.admin.admin_pb2 import GetPermitWaitRequest, GetPermitWaitResponse
+from littlehorse.admin.admin_pb2 import GetPermitWaitRequest, GetPermitWaitResponse, GetWfSpecSourceRequest
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
@@ -43,10 +43,12 @@ from littlehorse.model import (
     VariableList,
     WfRun,
     WfRunId,
+    WfSpecId,
     WorkflowEvent,
     WorkflowEventList,
 )
 from littlehorse.story.model import CheckpointLog
+from littlehorse.story.program import Program, program_of
 from littlehorse.story.stops import cancellation_of
 
 # Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError.
@@ -56,6 +58,9 @@ Call = Callable[[str, Any], Any]
 ARCHIVED_THREADS = 100
 # Maximum number of threads whose current steps are fetched. A run may wait in thousands of threads.
 THREADS_MAX = 20
+# The origin of a failure is searched among all steps of a run up to this number, otherwise among the newest ones.
+_LISTED_STEPS_MAX = 3000
+_NEWEST_STEPS = 200
 
 
 @dataclass(slots=True)
@@ -77,6 +82,12 @@ class RunData:
     checkpoints: dict[str, tuple[CheckpointLog, ...]] = field(default_factory=dict)
     # Number of older archived threads that were not fetched.
     left_out: int = 0
+    # The sources of a Python workflow, by major version and revision. A migrated run has several.
+    programs: dict[tuple[int, int], Program | None] = field(default_factory=dict)
+
+    def program(self, version: WfSpecId) -> Program | None:
+        """Returns the source of a version, if it has one that was fetched."""
+        return self.programs.get((version.major_version, version.revision))
 
 
 def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHIVED_THREADS) -> RunData:
@@ -97,7 +108,52 @@ def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHI
     data.archived = [_archived_thread(call, run, number) for number in archived[data.left_out :]]
     _fetch_workers(call, data)
     _fetch_permit_waits(call, data)
+    return with_programs(call, data)
+
+
+def with_programs(call: Call, data: RunData) -> RunData:
+    """Adds the source of each version that the run and the fetched steps have."""
+    for id in (data.run.wf_spec_id, *(node.wf_spec_id for node in data.nodes)):
+        if (id.major_version, id.revision) not in data.programs:
+            data.programs[id.major_version, id.revision] = fetch_program(call, id)
     return data
+
+
+def fetch_program(call: Call, id: WfSpecId) -> Program | None:
+    """Fetches the source of a version; None if the server has none, or the caller may not read it."""
+    absent = grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED
+    try:
+        return program_of(call("GetWfSpecSource", GetWfSpecSourceRequest(wf_spec_id=id)))
+    except grpc.RpcError as error:
+        if error.code() not in absent:
+            raise
+        return None
+
+
+def fetch_failed_steps(call: Call, run: WfRun) -> RunData:
+    """Fetches the current steps with their source. Of a Python workflow that has failed, fetches earlier steps too:
+    it may have raised their failure again."""
+    data = with_programs(call, fetch_current_steps(call, run))
+    if data.program(run.wf_spec_id) is None or run.status not in (ERROR, EXCEPTION):
+        return data
+    if count_steps(run) <= _LISTED_STEPS_MAX:
+        data.nodes = list_node_runs(call, run.id)
+    else:
+        data.nodes = fetch_newest_steps(call, run, _NEWEST_STEPS).nodes
+    data.variables = _all(call, "ListVariables", ListVariablesRequest(wf_run_id=run.id), VariableList())
+    tasks = [it for it in data.nodes if it.failures and it.task.HasField("task_run_id")]
+    for node in sorted(tasks, key=lambda it: it.arrival_time.ToNanoseconds())[-THREADS_MAX:]:
+        data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
+    present = {thread.number for thread in run.thread_runs}
+    failed = sorted({node.id.thread_run_number for node in data.nodes if node.failures} - present)
+    data.archived = [_archived_thread(call, run, number) for number in failed[-THREADS_MAX:]]
+    return with_programs(call, data)
+
+
+def count_steps(run: WfRun) -> int:
+    """Returns the least number of steps that a run has. Each archived thread has a first and a last one."""
+    archived = max(0, run.greatest_threadrun_number + 1 - len(run.thread_runs))
+    return sum(thread.current_node_position + 1 for thread in run.thread_runs) + 2 * archived
 
 
 def list_node_runs(call: Call, wf_run_id: WfRunId) -> list[NodeRun]:

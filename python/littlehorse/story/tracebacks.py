@@ -1,9 +1,12 @@
-"""Shortens tracebacks to what is relevant to the author of a task: the frames from the function on, or the reason."""
+"""Shortens the tracebacks of tasks to what is relevant to their author, and adds the frames of the workflow."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from itertools import dropwhile
+
+from littlehorse.story.program import Frame
 
 _BEGIN = "Traceback (most recent call last):"
 _FRAME = re.compile(r'\s*(?:\| +)?File "(?P<file>[^"]+)", line \d+')
@@ -28,6 +31,20 @@ def reason_of(message: str) -> str:
     words = (line.strip() for line in lines)
     text = " ".join(each for each in words if each and not each.startswith(_LINK)).removeprefix(_SERVERS_PREFIX)
     return text if len(text) <= _REASON_LENGTH_MAX else f"{text[:_REASON_LENGTH_MAX]}…"
+
+
+def with_frames(name: str, message: str, frames: Iterable[Frame]) -> str:
+    """Returns a failure as a traceback that begins with these frames, and continues with those of its message."""
+    own = [f'  File "{it.file}", line {it.line}, in {it.function}\n    {it.text}' for it in frames]
+    lines = own_part(message.removeprefix(_SERVERS_PREFIX)).splitlines()
+    # Python prints the causes of an exception before its own traceback.
+    begin = max((at for at, line in enumerate(lines) if line == _BEGIN), default=None)
+    if begin is None:
+        text = "\n".join(lines)
+        # The message of a technical error begins with the class of its exception.
+        parts = [text] if name == "TASK_FAILURE" and text else filter(None, (name, text))
+        return "\n".join([_BEGIN, *own, ": ".join(parts)])
+    return "\n".join([*lines[: begin + 1], *own, *lines[begin + 1 :]])
 
 
 def own_part(text: str) -> str:

@@ -9,7 +9,7 @@ from typing import Literal
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.run_ids import run_name
-from littlehorse.story.final_failure import FAILED, final_failure
+from littlehorse.story.final_failure import FAILED, failure_path, final_failure, problem_of
 from littlehorse.story.model import (
     AwaitedEvent,
     AwaitedThreads,
@@ -76,7 +76,7 @@ def _of_thread(thread: Thread) -> Iterator[WaitReason]:
         position_and_time = (0, thread.started) if step is None else (step.position, step.arrived)
         yield WaitReason(
             "resume",
-            thread.name,
+            thread.title,
             f"thread {thread.number} is stopped until it is resumed",
             thread.number,
             *position_and_time,
@@ -109,14 +109,14 @@ def _of_step(step: Step) -> tuple[Kind, str, str, Timestamp | None] | None:
         case AwaitedEvent(name=name, key=key):
             return "event", name, f"it waits for event {name}" + ("" if key is None else f" with key {key}"), None
         case Sleep(until=until):
-            return "sleep", step.node, "it sleeps until", until
+            return "sleep", step.name, "it sleeps until", until
         case ChildRun(id=id, is_awaited=True) if id is not None:
             return "run", run_name(id), f"it waits for child run {run_name(id)}", None
         case AwaitedThreads(threads=threads):
             numbers = [str(thread.number) for thread in threads if thread.state == "THREAD_IN_PROGRESS"]
             return "threads", ", ".join(numbers), f"it waits for thread {', '.join(numbers)}", None
         case Condition():
-            return "condition", step.node, f"it waits until the condition of {step.node} holds", None
+            return "condition", step.name, f"it waits until the condition of {step.place} holds", None
     return None
 
 
@@ -167,11 +167,15 @@ def _failures(story: Story) -> Iterator[WaitReason]:
     if failure is None:
         return
     problem, step = failure.problem, failure.step
+    thread = failure.thread
+    if story.program is not None:
+        *_, (thread, step) = failure_path(story)
+        problem = problem_of(step) or problem
     text = "" if problem is None else reason_of(problem.message)
-    words = f"it failed at {step.node}" + (f": {text}" if text else "")
+    words = f"it failed at {step.place}" + (f": {text}" if text else "")
     if story.cancellation is not None:
-        words = f"it was {story.cancellation.name} at {step.node}{story.cancellation.details}{_remaining_work(story)}"
-    yield WaitReason("failure", step.node, words, failure.thread.number, step.position, step.arrived)
+        words = f"it was {story.cancellation.name} at {step.place}{story.cancellation.details}{_remaining_work(story)}"
+    yield WaitReason("failure", step.name, words, thread.number, step.position, step.arrived)
 
 
 def _remaining_work(story: Story) -> str:

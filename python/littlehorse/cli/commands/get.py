@@ -11,9 +11,12 @@ from littlehorse.cli.commands import limit, schedule
 from littlehorse.cli.commands.run import get_wf_spec
 from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.source_listing import whole_source
 from littlehorse.cli.input.values import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import NodeRunId, TaskDefId, TaskRunId, VariableId
+from littlehorse.story.generated_names import is_python
+from littlehorse.story.run_data import fetch_program
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -70,7 +73,7 @@ def node_run(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         wf_run_id=parse_wf_run_id(text), thread_run_number=id_number(thread), position=id_number(position)
     )
     reply = connection.call("GetNodeRun", node_run_id)
-    return CommandResult(reply, show.node_run(reply))
+    return CommandResult(reply, show.node_run(reply, fetch_program(connection.call, reply.wf_spec_id)))
 
 
 def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -98,7 +101,8 @@ def wf_spec(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     """Calls GetLatestWfSpec or GetWfSpec."""
     (name,) = id_parts(arguments.id, "NAME")
     reply = get_wf_spec(connection, name, arguments.major, arguments.revision)
-    return CommandResult(reply, show.wf_spec(reply))
+    program = fetch_program(connection.call, reply.id) if is_python(reply) else None
+    return CommandResult(reply, [*show.wf_spec(reply, program), *(whole_source(program) if program else [])])
 
 
 def task_def(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

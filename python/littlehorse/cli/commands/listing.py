@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from littlehorse.cli.access.connection import Connection
@@ -26,6 +26,8 @@ from littlehorse.model import (
     VariableList,
     WorkflowEventList,
 )
+from littlehorse.story.program import Program
+from littlehorse.story.run_data import fetch_program
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -52,7 +54,21 @@ def node_runs(connection: Connection, arguments: argparse.Namespace) -> CommandR
     wf_run_id = parse_wf_run_id(arguments.wf_run)
     request = ListNodeRunsRequest(wf_run_id=wf_run_id, thread_run_number=arguments.thread)
     found = _all_of_run(connection, "ListNodeRuns", request, NodeRunList())
-    return CommandResult(found, [show.node_runs(found.results)])
+    return CommandResult(found, [show.node_runs(found.results, _program(connection, found.results))])
+
+
+def variables(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls ListVariables."""
+    request = ListVariablesRequest(wf_run_id=parse_wf_run_id(arguments.wf_run))
+    found = _all_of_run(connection, "ListVariables", request, VariableList())
+    return CommandResult(found, [show.variables(found.results, _program(connection, found.results))])
+
+
+def _program(connection: Connection, parts: Sequence[Any]) -> Program | None:
+    """Fetches the source of the latest version that one of these parts of a run has."""
+    versions = (part.wf_spec_id for part in parts)
+    latest = max(versions, key=lambda id: (id.major_version, id.revision), default=None)
+    return None if latest is None else fetch_program(connection.call, latest)
 
 
 def _parts(rpc: str, request: Any, found: Any, table: Callable[[Any], Table]) -> Callable[..., CommandResult]:
@@ -68,7 +84,6 @@ def _parts(rpc: str, request: Any, found: Any, table: Callable[[Any], Table]) ->
 
 task_runs = _parts("ListTaskRuns", ListTaskRunsRequest, TaskRunList, show.task_runs)
 user_task_runs = _parts("ListUserTaskRuns", ListUserTaskRunRequest, UserTaskRunList, show_user_task.user_task_runs)
-variables = _parts("ListVariables", ListVariablesRequest, VariableList, show.variables)
 external_events = _parts("ListExternalEvents", ListExternalEventsRequest, ExternalEventList, show.external_events)
 workflow_events = _parts("ListWorkflowEvents", ListWorkflowEventsRequest, WorkflowEventList, show.workflow_events)
 

@@ -17,6 +17,7 @@ from littlehorse.dashboard.json_view import value_text
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, STARTING, VariableValue
 from littlehorse.run_ids import run_name
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_generated
 
 if TYPE_CHECKING:
     from littlehorse.server.data_files.archive_diff import RunChange, RunState
@@ -112,7 +113,7 @@ def _changed_variables(change: RunChange) -> list[str]:
     words = []
     for name, variable in sorted(change.after.variables.items()):
         old = change.before.variables[name].value if name in change.before.variables else VariableValue()
-        if old != variable.value:
+        if old != variable.value and not is_generated(name):
             words.append(f"{name}: {short_text(value_text(old))} → {short_text(value_text(variable.value))}")
     return words
 

@@ -11,6 +11,7 @@ from littlehorse.cli.display.step_tree import draw_step, short_value
 from littlehorse.cli.display.terminal import faint, one_line, problem, status, visible
 from littlehorse.cli.display.tree import Branch
 from littlehorse.cli.input.durations import after, between
+from littlehorse.story.generated_names import is_internal
 from littlehorse.story.model import Step, Story, Thread, ThreadOrigin
 
 _ROLES = {"INTERRUPT": "interrupt handler ", "FAILURE_HANDLER": "failure handler "}
@@ -58,7 +59,7 @@ class RunTree:
     def _draw_thread(self, thread: Thread, branch: Branch) -> Iterator[tuple[Thread, Branch]]:
         """Draws a thread in its branch; yields the threads that it started, with their branches."""
         role = _ROLES.get(thread.role, "")
-        branch.text = f"{role}thread {thread.number} {one_line(thread.name)}  {status(thread.status)}  "
+        branch.text = f"{role}thread {thread.number} {one_line(thread.title)}  {status(thread.status)}  "
         branch.text += self.clock(thread.started, thread.ended)
         failure_messages = {failure.problem.message for step in thread.steps for failure in step.failures}
         if thread.error is not None and thread.error.message not in failure_messages:
@@ -71,6 +72,9 @@ class RunTree:
             branch.add(f"output: {short_value(thread.output)}")
         for step in thread.steps:
             started = self._started[ThreadOrigin(thread.number, step.position)]
+            if step.passes_on and (is_internal(step.node) or self._story.program):
+                yield from ((child, branch.add("")) for child in started)
+                continue
             if step.passes_on and not started and not self._has_all_steps:
                 self.folded += 1
                 continue
@@ -80,4 +84,6 @@ class RunTree:
         yield from ((child, branch.add("")) for child in self._started[ThreadOrigin(thread.number, None)])
 
     def _step_text(self, step: Step) -> str:
-        return f"[{step.position}] {one_line(step.node)}  {status(step.status)}  {self.clock(step.arrived, step.ended)}"
+        return (
+            f"[{step.position}] {one_line(step.place)}  {status(step.status)}  {self.clock(step.arrived, step.ended)}"
+        )

@@ -31,6 +31,10 @@ from littlehorse.model import (
     WorkflowEvent,
 )
 from littlehorse.run_ids import run_name
+from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_generated, is_internal, is_python, named_variables
+from littlehorse.story.program import Program, thread_title, variable_title
+from littlehorse.story.step_order import nodes_in_order
 
 
 def wf_run(run: WfRun, reason: str = "") -> list[Table | FieldList]:
@@ -40,7 +44,7 @@ def wf_run(run: WfRun, reason: str = "") -> list[Table | FieldList]:
         threads.rows.append(
             [
                 str(thread.number),
-                thread.thread_spec_name,
+                thread_title(None, thread.thread_spec_name),
                 LHStatus.Name(thread.status),
                 time_text(thread.start_time),
                 between(thread.start_time, thread.end_time) if thread.HasField("end_time") else "",
@@ -74,15 +78,18 @@ def scheduled_wf_run(scheduled: ScheduledWfRun, next_start: str = "") -> list[Ta
     return [FieldList(facts), Table(["VARIABLE", "VALUE"], inputs)]
 
 
-def node_runs(runs: Iterable[NodeRun]) -> Table:
-    """NodeRuns, one per row."""
+def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
+    """NodeRuns, one per row. Of a Python workflow, generated ones appear only if they are open or have failed."""
     table = Table(["THREAD", "POSITION", "NODE", "STATUS", "ARRIVED", "TOOK", "TASK RUN", "ERROR"])
     for run in runs:
+        is_hidden = is_internal(run.node_name) or is_generated(run.thread_spec_name)
+        if is_hidden and run.status == LHStatus.COMPLETED:
+            continue
         table.rows.append(
             [
                 str(run.id.thread_run_number),
                 str(run.id.position),
-                run.node_name,
+                _step_name(run, program),
                 LHStatus.Name(run.status),
                 time_text(run.arrival_time),
                 between(run.arrival_time, run.end_time) if run.HasField("end_time") else "",
@@ -93,11 +100,15 @@ def node_runs(runs: Iterable[NodeRun]) -> Table:
     return table
 
 
-def node_run(run: NodeRun) -> list[Table | FieldList]:
+def _step_name(run: NodeRun, program: Program | None) -> str:
+    return node_title(run.node_name) if program or is_internal(run.node_name) else run.node_name
+
+
+def node_run(run: NodeRun, program: Program | None = None) -> list[Table | FieldList]:
     """One NodeRun with its failures."""
     facts = [
         ("NodeRun", f"{run_name(run.id.wf_run_id)}/{run.id.thread_run_number}/{run.id.position}"),
-        ("Node", run.node_name),
+        ("Node", _step_name(run, program)),
         ("Kind", (run.WhichOneof("node_type") or "nop").replace("_", " ")),
         ("Status", LHStatus.Name(run.status)),
         ("Arrived", time_text(run.arrival_time)),
@@ -157,11 +168,12 @@ def task_run(run: TaskRun) -> list[Table | FieldList]:
     return [FieldList(facts), inputs, attempts]
 
 
-def variables(found: Iterable[Variable]) -> Table:
-    """Variables, one per row."""
+def variables(found: Iterable[Variable], program: Program | None = None) -> Table:
+    """Variables, one per row, without the temporary ones of a Python workflow."""
     table = Table(["THREAD", "NAME", "VALUE"])
     for variable in found:
-        table.rows.append([str(variable.id.thread_run_number), variable.id.name, value_text(variable.value)])
+        if (name := variable_title(program, variable.id.name)) is not None:
+            table.rows.append([str(variable.id.thread_run_number), name, value_text(variable.value)])
     return table
 
 
@@ -242,22 +254,23 @@ def workflow_event(event: WorkflowEvent) -> list[Table | FieldList]:
     ]
 
 
-def wf_spec(spec: WfSpec) -> list[Table | FieldList]:
-    """A WfSpec: its variables, and the nodes of each thread."""
+def wf_spec(spec: WfSpec, program: Program | None = None) -> list[Table | FieldList]:
+    """A WfSpec: its variables, and the nodes of each thread unless they are generated from Python."""
     facts = [
         ("WfSpec", wf_spec_id(spec.id)),
         ("Created", time_text(spec.created_at)),
-        ("Entrypoint", spec.entrypoint_thread_name),
+        ("Entrypoint", thread_title(program, spec.entrypoint_thread_name)),
         ("Parent", spec.parent_wf_spec.wf_spec_name),
     ]
     declared = Table(["VARIABLE", "THREAD", "TYPE", "REQUIRED", "SEARCHABLE", "ACCESS"])
     nodes = Table(["THREAD", "NODE", "KIND", "THEN"])
     for name, thread in sorted(spec.thread_specs.items()):
-        for declaration in thread.variable_defs:
+        title = thread_title(program, name)
+        for declaration in named_variables(spec, name):
             declared.rows.append(
                 [
                     declaration.var_def.name,
-                    name,
+                    title,
                     type_of(declaration.var_def),
                     "yes" if declaration.required else "",
                     ", ".join(
@@ -269,10 +282,11 @@ def wf_spec(spec: WfSpec) -> list[Table | FieldList]:
                     WfRunVariableAccessLevel.Name(declaration.access_level).removesuffix("_VAR").lower(),
                 ]
             )
-        for node_name, node in sorted(thread.nodes.items(), key=lambda item: _node_order(item[0])):
+        for node_name in nodes_in_order(thread):
+            node = thread.nodes[node_name]
             kind = (node.WhichOneof("node") or "").replace("_", " ")
             nodes.rows.append([name, node_name, kind, ", ".join(_edge(edge) for edge in node.outgoing_edges)])
-    return [FieldList(facts), declared, nodes]
+    return [FieldList(facts), declared, *([] if is_python(spec) else [nodes])]
 
 
 def task_def(found: TaskDef) -> list[Table | FieldList]:
@@ -312,11 +326,6 @@ def result_text(attempt: TaskAttempt) -> str:
 
 def _edge(edge: Edge) -> str:
     return edge.sink_node_name + (" if ..." if edge.WhichOneof("edge_condition") else "")
-
-
-def _node_order(name: str) -> tuple[int, str]:
-    number = name.partition("-")[0]
-    return (int(number) if number.isdecimal() else 0, name)
 
 
 def end_text(start: Timestamp | None, end: Timestamp | None) -> str:

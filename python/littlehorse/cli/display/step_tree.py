@@ -13,6 +13,7 @@ from littlehorse.cli.display.tree import Branch
 from littlehorse.cli.input.values import time_text, value_text
 from littlehorse.model import VariableValue
 from littlehorse.run_ids import run_name
+from littlehorse.story.generated_names import is_internal
 from littlehorse.story.model import (
     Attempt,
     AwaitedEvent,
@@ -43,7 +44,7 @@ def short_value(value: VariableValue) -> str:
 def draw_step(step: Step, branch: Branch, clock: Clock) -> None:
     """Adds all details of a step below its branch."""
     draw = _DRAWERS.get(type(step.detail))
-    if draw is not None:
+    if draw is not None and not is_internal(step.node):
         draw(step, step.detail, branch, clock)
     for failure in step.failures:
         _draw_failure(step, failure, branch)
@@ -145,7 +146,7 @@ def _draw_failure(step: Step, failure: Failure, branch: Branch) -> None:
 
 def _is_repeated(step: Step, found: Problem) -> bool:
     """Returns whether the last attempt of the step's task has this message, which the server repeats as failure."""
-    attempts = step.detail.attempts if isinstance(step.detail, Task) else ()
+    attempts = step.detail.attempts if isinstance(step.detail, Task) and not is_internal(step.node) else ()
     last = attempts[-1].problem if attempts else None
     return last is not None and last.told.endswith(found.told.partition(": ")[2] or found.told)
 

@@ -8,7 +8,8 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.input.values import time_text
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.model import COMPLETED, RUNNING, WfRun
-from littlehorse.story import Story, describe_run, fetch_current_steps, wait_reasons
+from littlehorse.story import Story, describe_run, wait_reasons
+from littlehorse.story.run_data import fetch_failed_steps
 
 # Maximum number of reasons that are shown. A run may wait in thousands of threads.
 REASONS_MAX = 5
@@ -23,7 +24,7 @@ def reasons(story: Story) -> str:
 
 def current_reasons(connection: Connection, run: WfRun) -> str:
     """Like `reasons`, for a WfRun whose steps have not been fetched yet."""
-    return reasons(describe_run(fetch_current_steps(connection.call, run)))
+    return reasons(describe_run(fetch_failed_steps(connection.call, run)))
 
 
 def obstacle(connection: Connection, run: WfRun, arguments: argparse.Namespace) -> str:

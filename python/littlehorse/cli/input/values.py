@@ -16,6 +16,7 @@ from littlehorse.cli.input.numbers import read_double, read_int
 from littlehorse.cli.input.timestamps import parse_time, time_text
 from littlehorse.model import ThreadVarDef, TypeDefinition, VariableType, VariableValue, WfSpec
 from littlehorse.run_ids import run_name
+from littlehorse.story.generated_names import named_variables
 from littlehorse.typed_text import plain, quoted, trimmed
 
 __all__ = [
@@ -35,7 +36,7 @@ __all__ = [
 
 def find_variable(wf_spec: WfSpec, name: str) -> ThreadVarDef:
     """Returns the variable of this name in the entrypoint thread. Raises CliError that lists the existing ones."""
-    variables = wf_spec.thread_specs[wf_spec.entrypoint_thread_name].variable_defs
+    variables = named_variables(wf_spec, wf_spec.entrypoint_thread_name)
     for variable in variables:
         if variable.var_def.name == name:
             return variable

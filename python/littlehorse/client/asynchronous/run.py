@@ -25,7 +25,7 @@ from littlehorse.client.events import Event, SentEvent
 from littlehorse.client.failures import failure_of, reasons
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, id_of_key
-from littlehorse.client.migration import plan_migration
+from littlehorse.client.migration import fetch_migration
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
@@ -63,11 +63,14 @@ from littlehorse.model import (
     WorkflowMigrationPlanId,
 )
 from littlehorse.run_ids import run_name
-from littlehorse.story import Story, WaitReason, describe_run, fetch_current_steps, fetch_run_data, wait_reasons
+from littlehorse.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
 from littlehorse.story.corrections import latest_correction
 from littlehorse.story.declared_variables import declared_variables
+from littlehorse.story.failure_trace import failure_traceback
 from littlehorse.story.find_step import find_step
+from littlehorse.story.generated_names import is_python, with_titles
 from littlehorse.story.rescue_target import rescue_target
+from littlehorse.story.run_data import fetch_failed_steps
 
 T = TypeVar("T")
 if TYPE_CHECKING:
@@ -169,7 +172,9 @@ class AsyncRun(Generic[R]):
         """
         run = await self._wait_for_end(timeout)
         if run.status != COMPLETED:
-            raise failure_of(await self._current_story(run), await self._exception())
+            story = await self._current_story(run)
+            traceback = await self._connection.fetch_with(partial(failure_traceback, story=story))
+            raise failure_of(story, await self._exception(), traceback)
         if variable is not None:
             return await self.variable(variable, annotation)
         output = next((thread.output for thread in run.thread_runs if thread.number == 0), VariableValue())
@@ -394,17 +399,18 @@ class AsyncRun(Generic[R]):
         correction = await self._connection.fetch_with(partial(latest_correction, wf_run_id=self.wf_run_id, name=name))
         return tuple(task.task_def_name for task in correction.tasks if task.was_running)
 
-    async def rerun(self, step: str, *, variables: Mapping[str, Any] | None = None) -> AsyncRun[R]:
+    async def rerun(self, step: str | int, *, variables: Mapping[str, Any] | None = None) -> AsyncRun[R]:
         """Starts a new run that begins with the history of this one up to a step, and returns it.
 
         Nothing before that step is executed again, and this run stays as it is. Raises InvalidRequest if there is no
         such step or variable, and Conflict with the reason if the history cannot be taken along.
 
         Args:
-            step: Name of the step, which means its latest execution, or `THREAD:POSITION`.
+            step: Name of the step, which means its latest execution, `THREAD:POSITION`, or a line of a Python
+                workflow.
             variables: Other values from that step on.
         """
-        find = partial(find_step, wf_run_id=self.wf_run_id, step=step)
+        find = partial(find_step, wf_run_id=self.wf_run_id, step=str(step))
         try:
             node = await self._connection.fetch_with(find)
         except ValueError as error:
@@ -435,10 +441,13 @@ class AsyncRun(Generic[R]):
         new = await self._connection.call(rpcs.GetLatestWfSpec, GetLatestWfSpecRequest(name=old.id.name))
         if old.id == new.id:
             return True
-        plan = plan_migration(old, new, renamed).request
+        plan = (await self._connection.fetch_with(partial(fetch_migration, old=old, new=new, renamed=renamed))).request
         await self._connection.call(rpcs.PutWorkflowMigrationPlan, plan)
         request = ApplyWorkflowMigrationPlanRequest(id=WorkflowMigrationPlanId(name=plan.name), wfRun_id=run.id)
-        run = await self._connection.call(rpcs.ApplyWorkflowMigrationPlan, request)
+        try:
+            run = await self._connection.call(rpcs.ApplyWorkflowMigrationPlan, request)
+        except Conflict as error:
+            raise Conflict(with_titles(error.message) if is_python(old) else error.message) from error.__cause__
         return bool(run.wf_spec_id == new.id)
 
     async def user_tasks(self) -> AsyncIterator[AsyncUserTask]:
@@ -467,7 +476,7 @@ class AsyncRun(Generic[R]):
     async def _current_story(self, run: WfRun | None = None) -> Story:
         """Returns the story with the current steps only, which is enough for wait reasons and failures."""
         run = run or await self._fetch()
-        return describe_run(await self._connection.fetch_with(partial(fetch_current_steps, run=run)))
+        return describe_run(await self._connection.fetch_with(partial(fetch_failed_steps, run=run)))
 
     async def _wait_for_end(self, timeout: float | None) -> WfRun:
         """Returns the run after it has ended; see `wait`."""

@@ -13,6 +13,9 @@ from littlehorse.dashboard.timeline.folding import Folding, Loop
 from littlehorse.dashboard.timeline.loops import loops_of
 from littlehorse.dashboard.timeline.recording import DONE, FAILED, OPEN, Recording, ThreadTimes
 from littlehorse.model import WfSpec
+from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_generated, is_python
+from littlehorse.story.program import Program, thread_title
 
 # Steps that are shorter than this part of the window are merged with their neighbours.
 _PARTS = 500
@@ -53,7 +56,8 @@ class Window:
 class Timeline:
     """The timeline of one run: its threads in lanes, and the rounds of loops that the user has opened."""
 
-    def __init__(self, recording: Recording, spec: WfSpec, window: Window) -> None:
+    def __init__(self, recording: Recording, spec: WfSpec, window: Window, program: Program | None = None) -> None:
+        self._program = program
         self._recording = recording
         self._window = window
         # Tasks are read last. Until then it is unknown how long they were in the queue.
@@ -84,6 +88,9 @@ class Timeline:
             if not start or start > window.end or end < window.start:
                 continue
             name = self._name(times)
+            if is_generated(name) and not any(self._waits[node] for node in times.nodes):
+                continue
+            name = thread_title(self._program, name)
             shared = open_lanes.setdefault((parent if number else -1, name), [])
             index = next((index for index in shared if ends[index] <= start), None)
             if index is None and len(lanes) >= LANES_MAX:
@@ -284,5 +291,5 @@ def _node(spec: WfSpec, thread: str, name: str, kind: str) -> dict[str, str]:
     threads = spec.thread_specs
     # Reading a missing key of a protobuf map would insert it.
     is_known = thread in threads and name in threads[thread].nodes
-    title = title_of(name, kind, threads[thread].nodes[name]) if is_known else name
+    title = title_of(name, kind, threads[thread].nodes[name]) if is_known and not is_python(spec) else node_title(name)
     return {"thread": thread, "node": name, "title": title, "kind": kind}

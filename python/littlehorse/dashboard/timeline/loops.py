@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from littlehorse.model import ThreadSpec
+from littlehorse.story.step_order import nodes_in_order
 
 # Names of the first nodes of all loops around a node, the outermost first. A loop contains its first node.
 LoopsOfNodes = dict[str, tuple[str, ...]]
@@ -11,15 +12,10 @@ LoopsOfNodes = dict[str, tuple[str, ...]]
 def loops_of(spec: ThreadSpec) -> LoopsOfNodes:
     """Returns the loops around each node."""
     edges = {name: [edge.sink_node_name for edge in node.outgoing_edges] for name, node in spec.nodes.items()}
-    order = _order(edges)
+    order = nodes_in_order(spec)
     found: LoopsOfNodes = dict.fromkeys(order, ())
     _add_loops(edges, order, found)
     return found
-
-
-def _order(edges: dict[str, list[str]]) -> list[str]:
-    """Returns the nodes in the order of the source code, by which the first node of a loop is its start."""
-    return sorted(edges, key=lambda name: (int(name.partition("-")[0]) if name[:1].isdecimal() else 1 << 31, name))
 
 
 def _add_loops(edges: dict[str, list[str]], nodes: list[str], found: LoopsOfNodes) -> None:

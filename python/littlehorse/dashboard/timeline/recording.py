@@ -24,6 +24,7 @@ from littlehorse.model import (
     WfRun,
     WfRunId,
 )
+from littlehorse.story.generated_names import visible_kind
 
 # A request reads steps for this time. Then the page shows what is there, and requests more.
 PORTION_SECONDS = 1.0
@@ -139,7 +140,7 @@ class Recording:
                         self._put_task(task)
 
     def _put_node(self, node: NodeRun) -> None:
-        key = (node.thread_spec_name, node.node_name, node.WhichOneof("node_type") or "nop")
+        key = (node.thread_spec_name, node.node_name, visible_kind(node))
         number = self._numbers.get(key)
         if number is None:
             number = self._numbers[key] = len(self.keys)

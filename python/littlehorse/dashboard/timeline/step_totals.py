@@ -9,6 +9,8 @@ from typing import Any
 
 from littlehorse.dashboard.timeline.recording import EXCEPTED, FAILED, NodeKey, Recording
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_internal
+from littlehorse.story.program import thread_title
 
 # Kinds of nodes that do nothing themselves.
 PASSING = ("entrypoint", "exit", "nop")
@@ -48,7 +50,7 @@ def step_names(keys: list[NodeKey]) -> dict[int, StepName]:
     found = {}
     for index in sorted(range(len(keys)), key=lambda index: (keys[index][0], _number(keys[index][1]))):
         thread, node, kind = keys[index]
-        if kind not in PASSING:
+        if kind not in PASSING and not is_internal(node):
             title = node_title(node)
             found[index] = (thread, title, seen[thread, title])
             seen[thread, title] += 1
@@ -69,7 +71,7 @@ def compare_totals(one: dict[StepName, StepTotals], other: dict[StepName, StepTo
             fields = [
                 None if side is None else {"times": side.times, "ms": side.ms, "failed": side.failed} for side in sides
             ]
-            yield {"thread": name[0], "title": name[1], "one": fields[0], "other": fields[1]}
+            yield {"thread": thread_title(None, name[0]), "title": name[1], "one": fields[0], "other": fields[1]}
 
     def difference(row: dict[str, Any]) -> int:
         return abs(int((row["one"] or {"ms": 0})["ms"]) - int((row["other"] or {"ms": 0})["ms"]))

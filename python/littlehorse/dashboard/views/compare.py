@@ -24,6 +24,7 @@ from littlehorse.model import (
 )
 from littlehorse.run_ids import run_name
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_generated, is_python
 
 _VARIABLES_MAX = 1000
 # Results are compared up to this number of tasks. Each costs four calls.
@@ -140,7 +141,7 @@ def _reasons(client: ServerClient, one: tuple[Recording, int], other: tuple[Reco
     for names in zip(*sides, strict=False):
         if names[0] != names[1]:
             thread = spec.thread_specs[spec.entrypoint_thread_name] if spec.thread_specs else None
-            if thread is None or last not in thread.nodes:
+            if thread is None or last not in thread.nodes or is_python(spec):
                 break
             edges = {edge.sink_node_name: condition_of(edge) for edge in thread.nodes[last].outgoing_edges}
             return edges.get(names[0], ""), edges.get(names[1], "")
@@ -179,7 +180,8 @@ def _different_variables(client: ServerClient, one: WfRun, other: WfRun) -> list
     sides = []
     for run in (one, other):
         listed = client.results("ListVariables", ListVariablesRequest(wf_run_id=run.id), _VARIABLES_MAX)
-        sides.append({variable.id.name: variable.value for variable in listed if not variable.id.thread_run_number})
+        own = (it for it in listed if not it.id.thread_run_number and not is_generated(it.id.name))
+        sides.append({variable.id.name: variable.value for variable in own})
     one_values, other_values = sides
     return [
         {

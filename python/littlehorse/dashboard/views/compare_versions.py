@@ -35,7 +35,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     return {
         "one": _version(client, ids[0], created[0]),
         "other": _version(client, ids[1], created[1]),
-        "changes": changes(specs[1], specs[0]),
+        "changes": changes(client, ids[1], ids[0]),
         "causes": sorted(causes, key=lambda cause: int(cause["first"]))[:_NEW_CAUSES_MAX],
         "steps": compare_totals(*steps),
     }

@@ -17,6 +17,7 @@ from littlehorse.dashboard.json_view import (
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.rows import key_values, wait_reason_rows
 from littlehorse.dashboard.server_client import ServerClient
+from littlehorse.dashboard.source_graph import lines_of
 from littlehorse.dashboard.views.run_history import run_history
 from littlehorse.model import (
     ExternalEventDef,
@@ -34,7 +35,12 @@ from littlehorse.run_ids import run_name
 from littlehorse.story import RunData, describe_run, fetch_newest_steps, fetch_run_data
 from littlehorse.story.checkpoints import fetch_checkpoints
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.failure_trace import failure_traceback
+from littlehorse.story.generated_names import is_internal
 from littlehorse.story.model import Step, Task, Thread
+from littlehorse.story.positions import positions
+from littlehorse.story.program import Program
+from littlehorse.story.run_data import count_steps, with_programs
 
 # Of a run with more steps, the page has only the newest ones, except in the timeline.
 STEPS_MAX = 3000
@@ -49,18 +55,23 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     data, left_out = _fetch(client, query)
     run = data.run
     story = describe_run(data)
-    waits = wait_reason_rows(story)
+    waits, program = wait_reason_rows(story), story.program
     return {
         "id": run_name(run.id),
         "parent": run_name(run.id.parent_wf_run_id) if run.id.HasField("parent_wf_run_id") else None,
-        "workflow": workflow(client.wf_spec(run.wf_spec_id)),
+        "workflow": workflow(client.wf_spec(run.wf_spec_id), program),
         "status": story.status,
         "started": to_milliseconds(story.started),
         "ended": to_json_value(story.ended),
         "about": key_values(client, run),
         "stands": [_with_event_type(client, wait) for wait in waits[:_WAITS_MAX]],
         "others": max(0, len(waits) - _WAITS_MAX),
-        "threads": [_thread(thread) for thread in story.threads],
+        "threads": [_thread(thread, program) for thread in story.threads],
+        "positions": [
+            {"thread": it.thread, "position": it.position, "state": it.state, "lines": lines_of(program, it.frames)}
+            for it in positions(story)
+        ],
+        "traceback": to_json_value(failure_traceback(client.call, story), DETAIL_TEXT_MAX),
         "events": to_json_value(story.unclaimed_events, LIST_TEXT_MAX),
         "children": _children(client, run),
         **run_history(client, run.id),
@@ -72,14 +83,12 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
 def _fetch(client: ServerClient, query: Query) -> tuple[RunData, int]:
     """Returns the data of the run `id`, and the number of its older steps that are left out."""
     run: WfRun = client.call("GetWfRun", query.run_id())
-    steps = sum(thread.current_node_position + 1 for thread in run.thread_runs)
-    # Each archived thread has at least a first and a last step.
-    steps += 2 * max(0, run.greatest_threadrun_number + 1 - len(run.thread_runs))
+    steps = count_steps(run)
     if steps <= STEPS_MAX:
         return fetch_run_data(client.call, run.id), 0
     data = fetch_newest_steps(client.call, run, NEWEST_STEPS)
     data.variables += client.results("ListVariables", ListVariablesRequest(wf_run_id=run.id), _VARIABLES_MAX)
-    return data, steps - len(data.nodes)
+    return with_programs(client.call, data), steps - len(data.nodes)
 
 
 def view_text(client: ServerClient, query: Query) -> dict[str, str]:
@@ -117,15 +126,18 @@ def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
     if node.throw_event.HasField("workflow_event_id"):
         data.thrown.append(client.call("GetWorkflowEvent", node.throw_event.workflow_event_id))
     fetch_checkpoints(client.call, data)
-    [step] = [step for thread in describe_run(data).threads for step in thread.steps]
+    [step] = [step for thread in describe_run(with_programs(client.call, data)).threads for step in thread.steps]
     details: dict[str, Any] = to_json_value(step, DETAIL_TEXT_MAX)
+    # The task of an internal step is no part of the source.
+    details |= {"kind": "nop", "detail": None} if is_internal(step.node) else {}
     return details | {"title": node_title(step.node)}
 
 
-def _thread(thread: Thread) -> dict[str, Any]:
+def _thread(thread: Thread, program: Program | None) -> dict[str, Any]:
     return {
         "number": thread.number,
         "name": thread.name,
+        "title": thread.title,
         "role": thread.role,
         "status": thread.status,
         "started": to_milliseconds(thread.started),
@@ -134,7 +146,7 @@ def _thread(thread: Thread) -> dict[str, Any]:
         "haltedBy": list(thread.halted_by),
         "origin": to_json_value(thread.origin),
         "variables": to_json_value(thread.variables, DETAIL_TEXT_MAX),
-        "steps": [_step(step) for step in thread.steps],
+        "steps": [_step(step) | {"lines": lines_of(program, step.frames)} for step in thread.steps],
     }
 
 
@@ -144,8 +156,8 @@ def _step(step: Step) -> dict[str, Any]:
     return {
         "position": step.position,
         "node": step.node,
-        "title": step.detail.name if isinstance(step.detail, Task) else node_title(step.node),
-        "kind": step.kind,
+        "title": step.detail.name if isinstance(step.detail, Task) and not step.frames else node_title(step.node),
+        "kind": "nop" if is_internal(step.node) else step.kind,
         "status": step.status,
         "arrived": to_milliseconds(step.arrived),
         "ended": to_json_value(step.ended),

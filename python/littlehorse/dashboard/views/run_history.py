@@ -12,6 +12,8 @@ from littlehorse.model import NodeRunId, WfRunId
 from littlehorse.run_ids import run_name
 from littlehorse.story.corrections import describe_tasks
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_generated, is_internal
+from littlehorse.story.program import variable_title
 
 
 def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
@@ -46,18 +48,21 @@ def view_moment(client: ServerClient, query: Query) -> dict[str, Any]:
         position=query.number("position", 0),
     )
     moment: WfRunMoment = client.call_admin("GetWfRunMoment", step)
+    program = client.program(client.call("GetNodeRun", step).wf_spec_id)
     return {
         "variables": [
             {
-                "name": variable.id.name,
+                "name": name,
                 "thread": variable.id.thread_run_number,
                 "value": to_json_value(variable.value, DETAIL_TEXT_MAX),
             }
             for variable in moment.variables
+            if (name := variable_title(program, variable.id.name)) is not None
         ],
         "places": [
             {"thread": place.thread_run_number, "position": place.position, "title": node_title(place.node_name)}
             for place in moment.places
+            if not is_internal(place.node_name)
         ],
-        "unknown": list(moment.unknown_variables),
+        "unknown": [name for name in moment.unknown_variables if not is_generated(name)],
     }

@@ -19,6 +19,8 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.run_ids import run_id_of
+from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_internal
 
 # Failures within this number of days are counted.
 DAYS = 7
@@ -59,20 +61,22 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
                 elif kind is not None and own.get(key, False):
                     numbers[key][kind] += step.threads
     runs, durations = step_durations(client, id)
-    total = sum(sum(values) for key, values in durations.items() if own.get(key, False)) or 1
+    total = (
+        sum(sum(values) for key, values in durations.items() if own.get(key, False) and not is_internal(key[1])) or 1
+    )
     return {
         "days": DAYS,
         "runs": runs,
         "elsewhere": other_versions,
         "steps": [
-            {"thread": key[0], "node": key[1]}
+            {"thread": key[0], "node": key[1], "title": node_title(key[1])}
             | {kind: numbers[key][kind] for kind in ("here", "stopped", "errors", "exceptions")}
             | {
                 "median": round(statistics.median(durations[key])) if key in durations else None,
                 "share": round(sum(durations.get(key, [])) / total, 3),
             }
             for key in own
-            if own[key] and (numbers[key] or key in durations)
+            if own[key] and (numbers[key] or (key in durations and not is_internal(key[1])))
         ],
     }
 

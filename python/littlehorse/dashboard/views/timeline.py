@@ -37,7 +37,8 @@ def _timeline(client: ServerClient, query: Query, recording: Recording) -> dict[
     ended = to_milliseconds(run.end_time) if run.HasField("end_time") else None
     first = query.number("from", started) or 0
     last = query.number("to", ended or now) or 0
-    timeline = Timeline(recording, client.wf_spec(run.wf_spec_id), Window(first, max(last, first + 1), ended or now))
+    window = Window(first, max(last, first + 1), ended or now)
+    timeline = Timeline(recording, client.wf_spec(run.wf_spec_id), window, client.program(run.wf_spec_id))
     lanes, left_out = timeline.lanes()
     children = _children(client, run)
     opened = [timeline.opened(*_numbers(text)) for text in query.all("open")[:_OPENED_MAX]]

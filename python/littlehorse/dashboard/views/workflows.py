@@ -61,12 +61,12 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     if not chosen:
         raise RequestError(404, "NOT_FOUND", f"There is no workflow {name[:100]} {selected[:20]}".rstrip() + ".")
     position = ids.index(chosen[0])
-    previous = client.wf_spec(ids[position - 1]) if position else None
+    previous = ids[position - 1] if position else None
     return {
-        "workflow": workflow(client.wf_spec(chosen[0])),
+        "workflow": workflow(client.wf_spec(chosen[0]), client.program(chosen[0])),
         "versions": [version(id) for id in reversed(ids)],
-        "before": None if previous is None else version(previous.id),
-        "changes": [] if previous is None else changes(previous, client.wf_spec(chosen[0])),
+        "before": None if previous is None else version(previous),
+        "changes": [] if previous is None else changes(client, previous, chosen[0]),
         "schedules": _schedules(client, _SCHEDULES_MAX, name),
     }
 

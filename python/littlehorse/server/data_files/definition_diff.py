@@ -14,6 +14,7 @@ from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.record_pb2 import MetaEntry
 from littlehorse.shard.scan import FORMAT, View
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import named_variables
 
 # First byte of the keys of metadata (`TABLE_META` in rust/lh_machine/src/key.rs).
 METADATA = b"M"
@@ -147,7 +148,7 @@ def _remove_node_numbers(message: Message) -> None:
 
 def _variables(spec: model.WfSpec) -> dict[str, list[bytes]]:
     variables: dict[str, list[bytes]] = {}
-    for thread in spec.thread_specs.values():
-        for variable in thread.variable_defs:
+    for thread in spec.thread_specs:
+        for variable in named_variables(spec, thread):
             variables.setdefault(variable.var_def.name, []).append(variable.SerializeToString(deterministic=True))
     return {name: sorted(definitions) for name, definitions in variables.items()}

@@ -24,6 +24,7 @@ from littlehorse.server.jobs.failures import RunWithNodes, is_stopped
 from littlehorse.server.rpc.definitions import migration_plan
 from littlehorse.server.rpc.definitions.wf_spec import resolve
 from littlehorse.server.services import Call, Services
+from littlehorse.story.error_causes import node_title
 from littlehorse.story.step_order import next_steps, reachable, steps_of
 
 _ENDED = (COMPLETED, ERROR, EXCEPTION)
@@ -116,7 +117,7 @@ def _delay(wf_run: WfRun, thread: ThreadRun, nodes: list[NodeRun]) -> str:
     if wf_run.status == STARTING:
         return "it waits for a limit, and moves when it begins"
     step = next((node.node_name for node in nodes if node.id.thread_run_number == thread.number), "")
-    return f"{subject} is at {step}, and moves when it finishes or reaches a step of the plan"
+    return f"{subject} is at {node_title(step)}, and moves when it finishes or reaches a step of the plan"
 
 
 def _open_nodes(row: RunWithNodes, version: WfSpecId) -> Iterator[NodeRun]:

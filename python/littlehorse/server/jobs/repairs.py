@@ -60,6 +60,7 @@ from littlehorse.server.search.run_index import RunIndex, decode, open_index
 from littlehorse.server.services import Call, Services
 from littlehorse.server.slots.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.shard.scan import Position
+from littlehorse.story.generated_names import is_python, with_titles
 
 # One step a second: it takes as many runs as the rate allows and checks the runs in progress.
 STEP_SECONDS = 1.0
@@ -84,6 +85,8 @@ class PlannedAction:
     omitted: str = ""
     # The reason why the command is not submitted.
     refusal: str | None = None
+    # Whether a rejection names steps by their titles, as those of a Python workflow are.
+    has_titles: bool = False
 
 
 class RepairRunner:
@@ -300,7 +303,9 @@ class RepairRunner:
                 # The text of the error is also in the run.
                 repair.watched.append(replace(action.failure, text=action.omitted))
             else:
-                repair.record_result(action.failure.run, "refused", rejection)
+                repair.record_result(
+                    action.failure.run, "refused", with_titles(rejection) if action.has_titles else rejection
+                )
                 repair.update_state("refused")
 
     def _submit(self, tenant: str, repair: RepairJob, command: Command) -> str | None:
@@ -347,9 +352,11 @@ class RepairRunner:
 
 def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: RunWithNodes) -> PlannedAction:
     """Adds why a run cannot move, or what it omits. Without a route, the machine names what has been deleted."""
+    action = replace(action, has_titles=route is not None and is_python(route.old))
     if refusal := refusal_of(row[0]) or (route and route.dead_end(row)):
         return replace(action, refusal=refusal)
-    return replace(action, omitted=shorten(", ".join(route.omitted_steps(row)))) if route else action
+    omitted = "" if route is None else ", ".join(route.omitted_steps(row))
+    return replace(action, omitted=shorten(with_titles(omitted) if action.has_titles else omitted))
 
 
 def _root(id: WfRunId) -> str:

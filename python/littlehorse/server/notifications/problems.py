@@ -174,7 +174,7 @@ def _long_waits(services: Services, tenant: str) -> Iterator[Problem]:
             if step in steps:
                 continue
             steps.add(step)
-            reason = f" It {wait.words.removeprefix('it ')}." if wait else ""
+            reason = f" It {wait.words.replace(wait.subject, step).removeprefix('it ')}." if wait else ""
             run = run_name(row.wf_run.id)
             yield Problem(
                 Topic.WAITS,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from littlehorse.admin.admin_pb2 import CreateRepairRequest
 from littlehorse.cli.access.connection import Connection
@@ -12,6 +13,9 @@ from littlehorse.cli.commands.run import get_wf_spec
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.model import PutWorkflowMigrationPlanRequest, WfSpec
+
+if TYPE_CHECKING:
+    from littlehorse.client.migration import Migration
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -29,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default=[],
         type=_renamed_step,
         metavar="OLD=NEW",
-        help="names of a step in the two versions, if they differ; OLD= leaves the step out of the plan; repeatable",
+        help="names of a step in the two versions, as the plan shows them; OLD= leaves it out of the plan; repeatable",
     )
     parser.add_argument("--plan-only", action="store_true", help="store and show the plan, but move no WfRun")
     repair.add_run_filters(parser)
@@ -38,7 +42,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Stores a migration plan, and creates a repair that applies it."""
-    from littlehorse.client.migration import plan_migration  # slow to import
+    from littlehorse.client.migration import fetch_migration  # slow to import
+    from littlehorse.story.generated_names import is_python
 
     old = get_wf_spec(connection, arguments.wf_spec, *arguments.old)
     new = get_wf_spec(connection, arguments.wf_spec, *(arguments.new or (None, None)))
@@ -46,11 +51,11 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
         version = f"{old.id.major_version}.{old.id.revision}"
         raise CliError(f"WfSpec {old.id.name} {version} is already the version to move to.")
     try:
-        migration = plan_migration(old, new, dict(arguments.step))
+        migration = fetch_migration(connection.call, old, new, dict(arguments.step))
     except ValueError as error:
         raise CliError(f"{error}. See --step in `lh migrate --help`.") from error
     plan = connection.call("PutWorkflowMigrationPlan", migration.request)
-    table = _plan_table(old, new, migration.request)
+    table = _python_table(migration) if is_python(old) or is_python(new) else _plan_table(old, new, migration.request)
     if arguments.plan_only:
         return CommandResult(plan, [table], f"Stored the migration plan {migration.request.name}.")
     request = CreateRepairRequest(
@@ -85,6 +90,18 @@ def _plan_table(old: WfSpec, new: WfSpec, plan: PutWorkflowMigrationPlanRequest)
     for name in _threads_of(new):
         added = [step for step in steps_of(new.thread_specs[name]) if (name, step) not in targets]
         table.rows += [[name, "(new)", f"{step} (WfRuns that are past it do not execute it)"] for step in added]
+    return table
+
+
+def _python_table(migration: Migration) -> Table:
+    """Lists the steps of a Python workflow with their lines."""
+    table = Table(["STEP", "BECOMES"], complete=["STEP", "BECOMES"])
+    for pair in migration.pairs:
+        table.rows.append(
+            [pair.old, f"{pair.new} (WfRuns do not move here: {pair.obstacle})" if pair.obstacle else pair.new]
+        )
+    table.rows += [[step, "(WfRuns move when they reach the next step)"] for step in migration.unmatched]
+    table.rows += [["(new)", f"{step} (WfRuns that are past it do not execute it)"] for step in migration.added]
     return table
 
 

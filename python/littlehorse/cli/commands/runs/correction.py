@@ -58,7 +58,8 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
         dest="step",
         required=True,
         metavar="STEP",
-        help="name of the first step to run again, as `lh describe` shows it; THREAD:POSITION for one round of a loop",
+        help="the first step to run again: its name as `lh describe` shows it, LINE or FILE:LINE of a Python workflow, "
+        "or THREAD:POSITION for one round of a loop",
     )
     parser.add_argument(
         "--var", action="append", default=[], metavar="NAME=VALUE", help="another value from that step on; repeatable"

@@ -12,6 +12,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.display.run_tree import RunTree
 from littlehorse.cli.display.show import end_text, wf_spec_id
+from littlehorse.cli.display.source_listing import Listing, listings
 from littlehorse.cli.display.wait_reasons import reasons
 from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
 from littlehorse.model import (
@@ -26,6 +27,8 @@ from littlehorse.run_ids import run_name
 from littlehorse.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
 from littlehorse.story.checkpoints import fetch_checkpoints
 from littlehorse.story.corrections import describe_tasks
+from littlehorse.story.error_causes import node_title
+from littlehorse.story.failure_trace import failure_traceback
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -34,7 +37,9 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     run = kinds.add_parser("wf-run", parents=[output], help="threads, steps, attempts and failures of a WfRun")
     run.add_argument("wf_run", metavar="WFRUN", help="id of the WfRun; for a child run PARENT_CHILD")
     run.add_argument(
-        "--all", action="store_true", help="also show steps that do nothing themselves: entrypoint, NOP, exit"
+        "--all",
+        action="store_true",
+        help="also show steps that do nothing themselves (entrypoint, NOP, exit), or all source of a Python workflow",
     )
     run.add_argument(
         "--archived",
@@ -66,10 +71,13 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         notes.append(f"Steps that do nothing themselves are hidden ({tree.folded}); --all shows them")
     if history.HasField("origin"):
         origin = history.origin
-        notes.insert(0, f"Run again from {origin.node_name} of {run_name(origin.wf_run_id)}, with its earlier steps")
+        step = origin.node_name if story.program is None else node_title(origin.node_name)
+        notes.insert(0, f"Run again from {step} of {run_name(origin.wf_run_id)}, with its earlier steps")
     notes += [sentence for correction in history.corrections for sentence in describe_tasks(correction)]
     notes += [f"Repeated as {run_name(id)}" for id in history.reruns]
-    return CommandResult(_messages(data), [_head(story), *trees, *_corrections(history)], "\n".join(notes))
+    traceback = failure_traceback(connection.call, story)
+    source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]
+    return CommandResult(_messages(data), [_head(story), *source, *trees, *_corrections(history)], "\n".join(notes))
 
 
 def _head(story: Story) -> FieldList:

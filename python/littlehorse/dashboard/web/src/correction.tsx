@@ -142,7 +142,7 @@ function RunState({ run, thread, position }: Place) {
         const step = other?.steps.find((one) => one.position === place.position);
         return (
           <li key={place.thread}>
-            Thread {place.thread} <bdi>{other?.name ?? ""}</bdi> was at <a href={to("run", { ...Object.fromEntries(read().fields), step: `${place.thread}-${place.position}` })}><bdi>{step?.title ?? place.title}</bdi></a>{step && ` (${kindWord(step.kind)})`}
+            Thread {place.thread} <bdi>{other?.title ?? ""}</bdi> was at <a href={to("run", { ...Object.fromEntries(read().fields), step: `${place.thread}-${place.position}` })}><bdi>{step?.title ?? place.title}</bdi></a>{step && ` (${kindWord(step.kind)})`}
           </li>
         );
       })}</ul>}

@@ -55,7 +55,7 @@ function layOut(thread: ThreadSpec): { nodes: Map<string, NodePosition>; lines: 
     graph.setNode(node.name, isPoint(node) ? { width: POINT, height: POINT } : { width: WIDTH, height: heightOf(node) });
   for (const node of thread.nodes)
     node.edges.forEach((edge, index) => {
-      const label = (edge.isLoop ? "↻ " : "") + short(edge.when || (node.edges.length > 1 ? "otherwise" : ""), 34);
+      const label = (edge.isLoop ? "↻ " : "") + short(edge.when || (node.edges.some(({ when }) => when) ? "otherwise" : ""), 34);
       const size = label ? { width: label.length * 6.4 + 12, height: 20, labelpos: "c" } : { width: 0, height: 0 };
       graph.setEdge(node.name, edge.to, { ...size, when: label, isLoop: edge.isLoop }, String(index));
     });
@@ -109,7 +109,7 @@ export function Diagram({ thread, version, steps, numbers, chosen, choose }: {
   const visits = new Map<string, Step[]>();
   for (const step of steps ?? []) visits.set(step.node, [...(visits.get(step.node) ?? []), step]);
   return (
-    <div class="diagram" ref={box} tabIndex={0} role="group" aria-label={`Diagram of ${thread.name}`}>
+    <div class="diagram" ref={box} tabIndex={0} role="group" aria-label={`Diagram of ${thread.title}`}>
       <svg viewBox={`0 0 ${width} ${height}`} width={width} height={height}>
         <defs>
           <marker id="arrow" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7" orient="auto-start-reverse">

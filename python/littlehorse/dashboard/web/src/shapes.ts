@@ -48,21 +48,27 @@ export interface RunResult { run: string; result: "good" | "same" | "other" | "r
 /** `isLoop`: the edge leads back to the beginning of a loop. */
 export interface Edge { to: string; when: string; sets: string[]; isLoop: boolean }
 export interface Node {
-  name: string; kind: string; title: string; facts: [string, string][];
+  name: string; kind: string; title: string; lines: SourceLine[]; facts: [string, string][];
   handlers: { thread: string; of: string }[]; edges: Edge[];
 }
 export interface Variable {
   name: string; type: string; isRequired: boolean; isSearchable: boolean; isMasked: boolean; isInherited: boolean;
-  default: Value | null;
+  /** A local of a Python workflow is no input. */
+  isLocal: boolean; default: Value | null;
 }
 export interface ThreadSpec {
-  name: string; nodes: Node[]; variables: Variable[]; interrupts: { event: string; thread: string }[];
+  name: string; title: string; nodes: Node[]; variables: Variable[]; interrupts: { event: string; thread: string }[];
 }
-export interface Workflow { name: string; version: string; created: number; parent: string; threads: ThreadSpec[] }
+export interface SourceFunction { name: string; file: string; firstLine: number; lines: string[] }
+/** The index of a function in `Workflow.source`, and a line of its file. */
+export type SourceLine = [number, number];
+export interface Workflow {
+  name: string; version: string; created: number; parent: string; threads: ThreadSpec[]; isPython: boolean; source: SourceFunction[];
+}
 
 /** Numbers of a step: threads that are there now, recent failures, and its share of the duration. */
 export interface StepNumbers {
-  thread: string; node: string; here: number; stopped: number; errors: number; exceptions: number;
+  thread: string; node: string; title: string; here: number; stopped: number; errors: number; exceptions: number;
   median: number | null; share: number;
 }
 export interface StepStatistics { days: number; runs: number; elsewhere: number; steps: StepNumbers[] }
@@ -70,11 +76,11 @@ export interface StepStatistics { days: number; runs: number; elsewhere: number;
 export interface Problem { name: string; message: string; told: string; content: Value | null }
 export interface Step {
   position: number; node: string; title: string; kind: string; status: string;
-  arrived: number; ended: number | null; attempts: number; passesOn: boolean; isHandled: boolean;
+  arrived: number; ended: number | null; attempts: number; passesOn: boolean; isHandled: boolean; lines: SourceLine[];
   problem: { name: string; text: string } | null;
 }
 export interface Thread {
-  number: number; name: string; role: string; status: string; started: number; ended: number | null;
+  number: number; name: string; title: string; role: string; status: string; started: number; ended: number | null;
   error: Problem | null; haltedBy: string[]; origin: { thread: number; position: number | null } | null;
   variables: Named[]; steps: Step[];
 }
@@ -88,6 +94,7 @@ export interface Run {
   children: { id: string; workflow: string; status: string }[];
   origin: { run: string; step: string } | null; reruns: string[];
   corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string; tasks: string[] }[];
+  positions: { thread: number; position: number; state: string; lines: SourceLine[] }[]; traceback: string;
   stepsLeftOut: number; threadsLeftOut: number;
 }
 

@@ -35,6 +35,7 @@ from littlehorse.durable.values.types import (
     join,
 )
 from littlehorse.model.common_enums_pb2 import VariableType
+from littlehorse.spec_extensions import FUNCTION_TAG
 
 
 def constant(code: Lowering, thing: Any, is_global: bool = False) -> Value:
@@ -74,9 +75,8 @@ def function_value(
     key = (id(target) if frame is None and not inspect.ismethod(target) else target, frame, len(arguments), *keywords)
     if key not in code.facts.tags:
         is_lambda = isinstance(target, ast.Lambda)
-        tag = text = (
-            ast.unparse(target) if is_lambda else getattr(target, "name", getattr(target, "__name__", "function"))
-        )
+        name = ast.unparse(target) if is_lambda else getattr(target, "name", getattr(target, "__name__", "function"))
+        tag = text = f"{FUNCTION_TAG}{name}>"
         while tag in code.facts.callees:
             tag = f"{text} #{code.numbered(f'tag {text}') + 1}"
         code.facts.tags[key] = tag

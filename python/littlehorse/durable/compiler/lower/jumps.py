@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from littlehorse.durable.compiler.expression import Expr, literal
+from littlehorse.durable.compiler.expression import Expr, call, literal
 from littlehorse.durable.compiler.lower import aliases
 from littlehorse.durable.compiler.lower.flow import NOT_ASSIGNED, Catch, Cleanup, Handling
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.scopes import Variable
 from littlehorse.durable.values.failures import failure_of
 from littlehorse.model import wf_spec_pb2
-from littlehorse.spec_extensions import RAISE
+from littlehorse.spec_extensions import RAISE, RAISED_AT
 
 
 def unbind(code: Lowering, variable: Variable) -> None:
@@ -46,6 +46,9 @@ def throw(code: Lowering, failure: Expr, reset: str | None = None) -> None:
         return
     catch = code.blocks[at]
     assert isinstance(catch, Catch)
+    if failure.op != "variable" and code.path.edges:
+        # The EXIT that may end the thread with it has another line.
+        failure = call("setitem", failure, literal(RAISED_AT), literal(code.add_nop().name))._replace(may_fail=False)
     code.assign(catch.variable, failure)
     if reset is not None:
         code.assign(reset, literal(None))

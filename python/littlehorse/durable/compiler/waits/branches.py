@@ -128,7 +128,7 @@ class Branches:
         Returns its name, and a value with the type and the objects of its output.
         """
         code, first = self.code, len(self.code.graph.threads)
-        name = f"{deferred.title}-branch-{code.numbered(f'{deferred.title} branch')}"
+        name = f"_{deferred.title}-branch-{code.numbered(f'{deferred.title} branch')}"
         for value in deferred.values:
             aliases.add(code.path.state, self._arguments, list_of(JSON), value)
         outer = next((block for block in code.blocks if isinstance(block, Branch)), None)

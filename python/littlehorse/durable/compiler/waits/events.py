@@ -116,18 +116,18 @@ def _on(code: Lowering, decorator: ast.expr, node: ast.FunctionDef | ast.AsyncFu
             _show_failure(code, name, error.expr)
             code.join(ended)
 
-    with code.new_thread(f"on-{name}", f"on {name}"), code.within(Branch(is_catchable=True, may_outlast=True)):
+    with code.new_thread(f"_on-{name}", f"on {name}"), code.within(Branch(is_catchable=True, may_outlast=True)):
         code.path, _ = catching(code, handle_all)  # its cancellation is its regular end
-    _start(code, f"on-{name}")
+    _start(code, f"_on-{name}")
 
 
 def _show_failure(code: Lowering, name: str, error: Expr) -> None:
     """Starts a thread that ends with the exception of a handler, so that people see it."""
     if code.path.edges:
-        with code.new_thread(f"on-{name}-failure", f"on {name}"):
+        with code.new_thread(f"_on-{name}-failure", f"on {name}"):
             code.declare("INPUT")
             throw(code, variable("INPUT"))
-        _start(code, f"on-{name}-failure", INPUT=error)
+        _start(code, f"_on-{name}-failure", INPUT=error)
 
 
 def _start(code: Lowering, thread: str, **inputs: Expr) -> None:

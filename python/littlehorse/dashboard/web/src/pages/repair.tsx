@@ -205,7 +205,7 @@ function RerunPlan({ filter, button, begin }: { filter: Record<string, string>; 
       <p>Each new run keeps the results of the earlier steps, and executes this step and the later ones again. The old runs stay as they are.</p>
       <label>From step <select value={step} onChange={(event) => choose(event.currentTarget.value)}>
         <option value="">choose one</option>
-        {steps.map(({ name, title }) => <option key={name} value={name}>{title}</option>)}
+        {steps.map(({ name, title, lines }) => <option key={name} value={name}>{[title, ...lines.map(([, line]) => line)].join(":")}</option>)}
       </select></label>
       <ValueChanges declared={declared} values={[]} draft={draft} />
       <Action isMain act={act}>{button}</Action>

@@ -11,6 +11,7 @@ import { Progress } from "../progress";
 import { isCancelled, sentence, shownStatus } from "../rows";
 import { apiAddress, runId, submit, useView, write } from "../server";
 import type { Run, WaitReason, Step, Thread, Value } from "../shapes";
+import { type LineMark, lineKey, Source } from "../source";
 import { StepPanel } from "../step";
 import { TimelineView } from "../timeline";
 import { clock, count, duration } from "../text";
@@ -29,7 +30,9 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
   const [thread, position] = chosenStep(data, fields.get("step"));
   const shown = data.threads.find(({ number }) => number === thread) ?? data.threads[0];
   const nodes = nodeNames(data.workflow);
-  const variables = shown?.variables.filter(({ name }) => !nodes.has(name)) ?? [];
+  // The branches of a Python workflow use the variables of its function.
+  const holder = data.workflow.isPython ? data.threads[0] : shown;
+  const variables = [...new Set([holder, shown])].flatMap((one) => one?.variables ?? []).filter(({ name }) => !nodes.has(name));
   return (
     <>
       <p class="path">
@@ -40,6 +43,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       <h1>{headline(data, first)}</h1>
       <Trouble error={error} />
       {first?.kind === "failure" && <p class="error large"><bdi>{first.text || first.failure!}</bdi></p>}
+      {data.traceback && <details class="problem" open><summary>Traceback</summary><pre tabIndex={0} aria-label="Traceback"><bdi>{data.traceback}</bdi></pre></details>}
       <OtherReasons run={data} />
       <Reruns run={data} />
       <Actions run={data} />
@@ -54,8 +58,8 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
         ))}
       </p>
       <Progress key={data.id} run={data} />
-      {shown && <History run={data} thread={shown} position={thread === shown.number ? position : -1} view={fields.get("view") ?? "diagram"} fields={fields} />}
-      {variables.length > 0 && <Section title="Variables"><Values of={variables} /><Corrections run={data} /><Correction key={`${data.id} ${shown!.number}`} run={data} thread={shown!.number} variables={variables} /></Section>}
+      {shown && <History run={data} thread={shown} position={thread === shown.number ? position : -1} view={fields.get("view") ?? (data.workflow.source.length ? "source" : "diagram")} fields={fields} />}
+      {variables.length > 0 && <Section title="Variables"><Values of={variables} /><Corrections run={data} /><Correction key={`${data.id} ${holder!.number}`} run={data} thread={holder!.number} variables={variables} /></Section>}
       <Relatives run={data} />
       <p class="soft"><a href={apiAddress("download/run", { id: data.id })} download>Download the whole run</a>, with complete values</p>
     </>
@@ -98,6 +102,8 @@ function chosenStep(run: Run, wanted: string | null): [thread: number, position:
     const [thread, position] = wanted.split("-").map(Number);
     return [thread!, position ?? -1];
   }
+  const origin = run.ended === null ? undefined : run.positions.at(-1);
+  if (origin) return [origin.thread, origin.position];
   const stands = run.stands.find(({ thread, position }) => run.threads.some(({ number, steps }) => number === thread && steps.some((step) => step.position === position)));
   if (stands) return [stands.thread, stands.position];
   const visibleSteps = run.threads[0]?.steps.filter((step) => !step.passesOn) ?? [];
@@ -195,12 +201,14 @@ function History({ run, thread, position, view, fields }: { run: Run; thread: Th
     <section class={{ text: "history alone", timeline: "history wide" }[view] ?? "history"} aria-label="What happened">
       <div class="course">
         <header class="row">
-          <div class="tabs" role="group" aria-label="Shown as">{tab("diagram", "Diagram")}{tab("timeline", "Timeline")}{tab("steps", "Steps")}{tab("text", "Text")}</div>
+          <div class="tabs" role="group" aria-label="Shown as">{run.workflow.source.length > 0 && tab("source", "Source")}{tab("diagram", "Diagram")}{tab("timeline", "Timeline")}{tab("steps", "Steps")}{tab("text", "Text")}</div>
           {run.threads.length > 1 && view !== "text" && view !== "timeline" && <Threads run={run} chosen={thread.number} />}
         </header>
-        {!spec && view === "diagram" && <p class="soft">This version of the workflow was deleted, so there is no diagram.</p>}
+        {!run.workflow.threads.length && view === "diagram" && <p class="soft">This version of the workflow was deleted, so there is no diagram.</p>}
         {view === "text" ? <Text run={run} /> : view === "timeline" ? <TimelineView key={run.id} id={run.id} chosen={chosen}
-          choose={({ run: id, thread: number, position: at }) => change({ step: `${number}-${at}`, of: id === run.id ? undefined : id })} /> : view === "diagram" && spec
+          choose={({ run: id, thread: number, position: at }) => change({ step: `${number}-${at}`, of: id === run.id ? undefined : id })} /> : view === "source" && run.workflow.source.length
+          ? <Source functions={run.workflow.source} marks={lineMarks(run, step)} />
+          : view === "diagram" && spec
           ? <Diagram thread={spec} version={`${run.workflow.name} ${run.workflow.version} ${run.workflow.created}`} steps={thread.steps} chosen={step?.node ?? ""} choose={chooseNode} />
           : <Steps thread={thread} visibleSteps={visibleSteps} position={position} />}
         {run.stepsLeftOut > 0 && view !== "timeline" && <p class="soft">{count(run.stepsLeftOut, "older step")} not shown here. The timeline has all.</p>}
@@ -212,6 +220,31 @@ function History({ run, thread, position, view, fields }: { run: Run; thread: Th
       </div>}
     </section>
   );
+}
+
+/** Returns the marks of the lines that the run has executed, and of those where its threads stand. */
+function lineMarks(run: Run, chosen: Step | undefined): Map<string, LineMark> {
+  const visits = new Map<string, [Thread, Step][]>();
+  for (const thread of run.threads) {
+    for (const step of thread.steps.filter((one) => one.kind !== "nop" || run.positions.some((at) => at.thread === thread.number && at.position === one.position))) {
+      for (const key of step.lines.map(lineKey)) visits.get(key)?.push([thread, step]) ?? visits.set(key, [[thread, step]]);
+    }
+  }
+  return new Map([...visits].map(([key, steps]) => {
+    steps.sort(([, one], [, other]) => one.arrived - other.arrived);
+    const here = run.positions.filter(({ lines }) => lines.map(lineKey).includes(key));
+    const now = steps.findIndex(([, step]) => step === chosen);
+    // Each further click selects the previous step of the line.
+    const [thread, step] = steps.at(Math.max(now, 0) - 1)!;
+    const last = steps.at(-1)![1];
+    const states = [...new Set(here.map(({ state }) => state))].join(", ");
+    const where = here.length > 1 ? ` in ${count(here.length, "thread")}` : here[0]?.thread ? ` in thread ${here[0].thread}` : "";
+    const past = [last.problem && "raised", steps.length > 1 && count(steps.length, "step")].filter(Boolean).join(", ");
+    return [key, {
+      tone: here.length ? { running: "busy", stopped: "wait", failed: "bad" }[here[0]!.state] ?? "neutral" : last.problem ? "bad" : tone(last.status),
+      note: here.length ? states + where : past, isCurrent: here.length > 0, isChosen: now >= 0, choose: () => choose(thread.number, step.position),
+    }];
+  }));
 }
 
 /** The history as text, which is accessible and can be searched, copied and shared. */
@@ -230,7 +263,7 @@ function Threads({ run, chosen }: { run: Run; chosen: number }) {
       <select value={chosen} onChange={(event) => choose(Number(event.currentTarget.value), -1)}>
         {run.threads.map((thread) => (
           <option key={thread.number} value={thread.number}>
-            {"\u00a0\u00a0".repeat(depth(thread))}{thread.number} {thread.name}, {statusWord(thread.status)}
+            {"\u00a0\u00a0".repeat(depth(thread))}{thread.number} {thread.title}, {statusWord(thread.status)}
           </option>
         ))}
       </select>
@@ -245,7 +278,7 @@ function Steps({ thread, visibleSteps, position }: { thread: Thread; visibleStep
   const end = Math.max(...visibleSteps.map((step) => step.ended ?? Date.now()), start + 1);
   const share = (ms: number) => `${(100 * ms) / (end - start)}%`;
   return (
-    <LongList items={visibleSteps} height={ROW} label={`Steps of ${thread.name}`} at={visibleSteps.findIndex((step) => step.position === position)}
+    <LongList items={visibleSteps} height={ROW} label={`Steps of ${thread.title}`} at={visibleSteps.findIndex((step) => step.position === position)}
       draw={(step) => {
         const took = (step.ended ?? end) - step.arrived;
         return (

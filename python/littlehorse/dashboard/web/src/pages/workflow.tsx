@@ -3,11 +3,12 @@
 import { useState } from "preact/hooks";
 import { change, go, to } from "../address";
 import { HistoryChart, useHistory } from "../chart";
-import { Diagram, kindWord } from "../diagram";
+import { Diagram, isPoint, kindWord } from "../diagram";
 import { useDraft } from "../drafts";
 import { Fields, type FieldSpec } from "../fields";
 import { Action, Blank, Moment, Section, Trouble, Until, Values, Waiting } from "../parts";
 import { submit, useView, write } from "../server";
+import { type LineMark, lineKey, Source } from "../source";
 import { useListView } from "../steady";
 import type { Named, Node, StepNumbers, StepStatistics, ThreadSpec, Workflow } from "../shapes";
 import { clock, count, duration } from "../text";
@@ -80,6 +81,11 @@ export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
   if (!data) return <Blank error={error} />;
   const { workflow } = data;
   const thread = workflow.threads.find((one) => one.name === fields.get("thread")) ?? workflow.threads[0]!;
+  const view = fields.get("view") ?? "diagram";
+  const tab = (name: string, text: string) => <button type="button" aria-pressed={view === name} onClick={() => change({ view: name })}>{text}</button>;
+  const marks = new Map<string, LineMark>(workflow.threads.flatMap(({ name: of, nodes }) => nodes.filter((one) => !isPoint(one)).flatMap((one) => one.lines.slice(-1).map((line) => [
+    lineKey(line), { tone: "", note: "", isCurrent: false, isChosen: one.name === node, choose: () => { choose(one.name); change({ thread: of }); } },
+  ]))));
   return (
     <>
       <header class="row">
@@ -95,14 +101,18 @@ export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
       {(many?.steps.length || history?.completed.some(Boolean) || history?.failed.some(Boolean)) && <HistoryChart of={chart} workflow={name} />}
       <section class="history" aria-label="Diagram">
         <div class="course">
-          {workflow.threads.length > 1 && (
-            <header class="row"><label>Thread <select value={thread.name} onChange={(event) => change({ thread: event.currentTarget.value })}>
-              {workflow.threads.map((one) => <option key={one.name} value={one.name}>{one.name}</option>)}
-            </select></label></header>
+          {(workflow.threads.length > 1 || workflow.source.length > 0) && (
+            <header class="row">
+              {workflow.source.length > 0 && <div class="tabs" role="group" aria-label="Shown as">{tab("diagram", "Diagram")}{tab("source", "Source")}</div>}
+              {workflow.threads.length > 1 && view !== "source" && <label>Thread <select value={thread.name} onChange={(event) => change({ thread: event.currentTarget.value })}>
+                {workflow.threads.map((one) => <option key={one.name} value={one.name}>{one.title}</option>)}
+              </select></label>}
+            </header>
           )}
-          <Diagram thread={thread} version={`${workflow.name} ${workflow.version} ${workflow.created}`} 
-            numbers={many?.steps.filter((one) => one.thread === thread.name) ?? []} chosen={node} choose={choose} />
-          {many && many.steps.length > 0 && <Legend many={many} />}
+          {view === "source" ? <Source functions={workflow.source} marks={marks} />
+            : <Diagram thread={thread} version={`${workflow.name} ${workflow.version} ${workflow.created}`}
+                numbers={many?.steps.filter((one) => one.thread === thread.name) ?? []} chosen={node} choose={choose} />}
+          {many && many.steps.length > 0 && view !== "source" && <Legend many={many} />}
         </div>
         <div class="panel">
           {node && thread.nodes.some((one) => one.name === node)
@@ -123,7 +133,7 @@ function Bottlenecks({ workflow, many }: { workflow: Workflow; many: StepStatist
   const most = (amount: (one: StepNumbers) => number) =>
     many.steps.reduce<StepNumbers | undefined>((best, one) => (amount(one) > (best ? amount(best) : 0) ? one : best), undefined);
   const title = (one: StepNumbers) =>
-    workflow.threads.find(({ name }) => name === one.thread)?.nodes.find(({ name }) => name === one.node)?.title ?? one.node;
+    workflow.threads.find(({ name }) => name === one.thread)?.nodes.find(({ name }) => name === one.node)?.title ?? one.title;
   const failed = most(({ errors }) => errors);
   const waiting = most(({ here }) => here);
   const slow = most(({ share }) => share);
@@ -203,7 +213,7 @@ const SCHEDULE: FieldSpec = {
 function Start({ workflow, isLatest, given }: { workflow: Workflow; isLatest: boolean; given: URLSearchParams }) {
   const like = given.get("like") ?? "";
   const { data: earlier, error } = useView<{ values: Named[] }>(like && "inputs", { id: like }, 60);
-  const declared = workflow.threads[0]!.variables.filter(({ isInherited }) => !isInherited);
+  const declared = workflow.threads[0]!.variables.filter(({ isInherited, isLocal }) => !isInherited && !isLocal);
   const hidden = declared.filter(({ isMasked }) => isMasked).map(({ name }) => name);
   const inputs = useDraft(`start ${workflow.name} ${like}`, hidden);
   const options = useDraft(`start-options ${workflow.name}`);
@@ -250,7 +260,7 @@ function VariablesTable({ thread }: { thread: ThreadSpec }) {
   if (!thread.variables.length) return null;
   return (
     <Section title="Variables">
-      <table aria-label={`Variables of ${thread.name}`}>
+      <table aria-label={`Variables of ${thread.title}`}>
         <thead><tr><th>Name</th><th>Type</th><th>Use</th></tr></thead>
         <tbody>
           {thread.variables.map((one) => (

@@ -1,0 +1,163 @@
+"""Pairs the steps of two versions of a Python workflow, and keeps the pairs at which a run can move."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Hashable, Mapping
+from dataclasses import dataclass
+from functools import partial
+
+from littlehorse.client.python_migration.values import OUTPUT, Values, action_of, equal_values, failure_variables
+from littlehorse.client.python_migration.version import NodeKey, Version, started_thread
+from littlehorse.client.step_matcher import StepMatcher, purpose_of
+from littlehorse.spec_extensions import NOW
+from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_generated, is_internal
+
+# A generated name, or that of a node, in the text form of a message. Their numbers change with other lines.
+_GENERATED = re.compile(r'(?<=variable_name: )"_[^"]*-[^"]*"|(?<=node_name: )"[^"]*"')
+
+
+@dataclass(frozen=True, slots=True)
+class StepPair:
+    """A step in both versions, by its labels. No run moves at it if there is an `obstacle`."""
+
+    old: str
+    new: str
+    obstacle: str = ""
+
+
+def pair_steps(old: Version, new: Version, renamed: Mapping[str, str]) -> list[StepPair]:
+    """Returns the steps that correspond, in the order of the old version. Raises ValueError as `plan_migration`."""
+    purposes = [{label: purpose_of(key[1], it.node(key)) for label, key in it.steps.items()} for it in (old, new)]
+    given = {_label(old, before): after and _label(new, after) for before, after in renamed.items()}
+    keys = [partial(_appearance, (old, new), *parts) for parts in ((True, True), (True, False), (False, True))]
+    pairs = StepMatcher(purposes[0], purposes[1]).match(given, keys)
+    obstacles = _Obstacles(old, new, pairs).find()
+    return [StepPair(label, pairs[label], obstacles.get(label, "")) for label in old.steps if label in pairs]
+
+
+def _label(version: Version, name: str) -> str:
+    """Returns the label of the step that a user names by its label, or by a title that only it has."""
+    found = [name] if name in version.steps else [it for it, key in version.steps.items() if node_title(key[1]) == name]
+    if len(found) != 1:
+        id = version.wf_spec.id
+        known = ", ".join(found or version.steps)
+        raise ValueError(f"{name!r} is not one step of version {id.major_version}.{id.revision}, which has {known}")
+    return found[0]
+
+
+def _appearance(
+    versions: tuple[Version, Version], by_text: bool, by_action: bool, is_new: bool, label: str
+) -> Hashable:
+    """Returns what distinguishes a step from others of its purpose: its lines of source, its arguments, or both."""
+    version = versions[is_new]
+    key = version.steps[label]
+    frames = version.program.frames_of(*key) if version.program and by_text else ()
+    action = _GENERATED.sub("", str(action_of(version.node(key)))) if by_action else ""
+    return tuple(frame.text for frame in frames), action
+
+
+def _inputs_of(version: Version, thread: str) -> list[str]:
+    """Returns what the nodes that start a branch pass to it."""
+    nodes = (node for spec in version.wf_spec.thread_specs.values() for node in spec.nodes.values())
+    actions = (str(action_of(node)).replace(f'"{thread}"', "") for node in nodes if started_thread(node) == thread)
+    return sorted(_GENERATED.sub("", action) for action in actions)
+
+
+class _Obstacles:
+    """Finds the pairs at which a run would get a wrong value, or repeat or skip a step without the server's notice."""
+
+    def __init__(self, old: Version, new: Version, pairs: Mapping[str, str]) -> None:
+        self._old, self._new = old, new
+        self._pairs = {label: (old.steps[label], new.steps[target]) for label, target in pairs.items()}
+        self._old_values, self._new_values = Values(old), Values(new)
+        numbers = [{keys[side]: number for number, keys in enumerate(self._pairs.values())} for side in (0, 1)]
+        before, after = self._old_values.definitions(numbers[0]), self._new_values.definitions(numbers[1])
+        self._changed = (before.keys() | after.keys()) - equal_values(before, after)
+        kept = self._new_values.functions()
+        removed = (key for text, keys in self._old_values.functions().items() if text not in kept for key in keys)
+        self._after_removed_functions = {it for key in removed for it in old.future(key, with_loops=True)}
+        self._sources = {after: before for before, after in self._pairs.values()}
+        nodes = (node for thread in new.wf_spec.thread_specs.values() for node in thread.nodes.values())
+        self._given = {NOW}.union(*map(failure_variables, nodes), (new.program and new.program.parameters()) or ())
+        self._entrypoints = old.wf_spec.entrypoint_thread_name, new.wf_spec.entrypoint_thread_name
+        self._threads = {(before[0], after[0]) for before, after in self._pairs.values()}
+
+    def find(self) -> dict[str, str]:
+        """Returns the reason for each such pair, by the old label."""
+        found = {
+            label: why
+            for label, keys in self._pairs.items()
+            if (why := self._of_thread(*keys) or self._of_values(*keys))
+        }
+        moved = {label: self._moved_past(*keys) for label, keys in self._pairs.items()}
+        copies = (label for label, keys in self._pairs.items() if self._is_other_copy(*keys, bool(moved[label])))
+        found |= dict.fromkeys(copies, "the try statement around it has changed")
+        # The server checks the order of the steps that the plan has for a thread, and of no others.
+        is_changed = True
+        while is_changed:
+            is_changed = False
+            for label, (key, _) in self._pairs.items():
+                unchecked = [it for it in moved[label] if it in found or self._pairs[it][0][0] != key[0]]
+                if unchecked and label not in found:
+                    found[label], is_changed = f"they could repeat or skip {', '.join(unchecked)}", True
+        return found
+
+    def _of_thread(self, old: NodeKey, new: NodeKey) -> str:
+        threads = old[0], new[0]
+        if threads == self._entrypoints:
+            return ""
+        is_shared = any((it[0] == old[0]) != (it[1] == new[0]) for it in (*self._threads, self._entrypoints))
+        # A branch moves independently of its parent, so both versions must exchange the same values.
+        shared = self._old_values.shared(old[0])
+        is_shared |= _inputs_of(self._old, old[0]) != _inputs_of(self._new, new[0])
+        if is_shared or shared != self._new_values.shared(new[0]) or shared & self._changed:
+            return "the branch around it has changed"
+        return ""
+
+    def _of_values(self, old: NodeKey, new: NodeKey) -> str:
+        before, after = self._old.node(old), self._new.node(new)
+        # A thread can move after a failure that only the old version has caught.
+        if {it.handler_spec_name for it in before.failure_handlers} - {
+            it.handler_spec_name for it in after.failure_handlers
+        }:
+            return "the try statement around it has changed"
+        if old in self._after_removed_functions:
+            return "they may hold a function that has changed"
+        kept, needed = self._old_values.live(old), self._new_values.live(new) - self._given
+        own = {name for name in needed if not is_generated(name) and not name.startswith(OUTPUT)}
+        if lacking := sorted(own - kept - self._old_values.assigned(old)):
+            return f"they would lack a value for {', '.join(lacking)}"
+        if not all(self._is_kept(name, new[0], kept) for name in needed - own):
+            return "the statement, loop or call around it has changed"
+        return ""
+
+    def _is_kept(self, name: str, thread: str, kept: set[str]) -> bool:
+        """Returns whether the old version still needs a generated value of the new one, and means the same by it."""
+        if not name.startswith(OUTPUT):
+            return name in kept and name not in self._changed
+        node = thread, name.removeprefix(OUTPUT)
+        if node in self._sources:
+            return OUTPUT + self._sources[node][1] in kept
+        return is_internal(node[1]) and name in kept and node not in self._changed
+
+    def _is_other_copy(self, old: NodeKey, new: NodeKey, has_moved: bool) -> bool:
+        """Returns whether the pair may join different copies of a `finally` clause. Each way out has its own."""
+        counts = self._old.copies(old), self._new.copies(new)
+        if counts == (1, 1):
+            return False
+        live = [
+            set(filter(is_generated, it)) - self._given
+            for it in (self._old_values.live(old), self._new_values.live(new))
+        ]
+        return counts[0] != counts[1] or has_moved or live[0] != live[1]
+
+    def _moved_past(self, old: NodeKey, new: NodeKey) -> list[str]:
+        """Returns the steps that lie ahead of a step in only one version."""
+        futures = [(self._old.future(old, with_loops=it), self._new.future(new, with_loops=it)) for it in (False, True)]
+        return [
+            label
+            for label, keys in self._pairs.items()
+            if keys[0] != old and any((keys[0] in before) != (keys[1] in after) for before, after in futures)
+        ]

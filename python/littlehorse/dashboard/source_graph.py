@@ -1,0 +1,57 @@
+"""Converts a Python workflow to the data of its diagram and its source view. They have the steps of the source only."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from littlehorse.model import ThreadSpec
+from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_internal
+from littlehorse.story.program import Frame, Program
+from littlehorse.story.step_order import next_steps, nodes_in_order, steps_of
+
+
+def source_of(program: Program | None) -> list[dict[str, Any]]:
+    """Returns the functions with their lines, the workflow first."""
+    return [
+        {"name": it.name, "file": it.file, "firstLine": it.first_line, "lines": it.lines}
+        for it in (() if program is None else program.functions)
+    ]
+
+
+def lines_of(program: Program | None, frames: Iterable[Frame]) -> list[list[int]]:
+    """Returns the number of the function and the line of each frame that this version of the source has."""
+    functions = () if program is None else program.functions
+    return [[at, frame.line] for frame in frames for at, it in enumerate(functions) if it.frame(frame.line) == frame]
+
+
+def python_nodes(name: str, spec: ThreadSpec, program: Program | None) -> list[dict[str, Any]]:
+    """Describes the start, the steps and the regular end of a thread. An edge leads to each that can come next."""
+    steps = set(steps_of(spec))
+    ends = {it for it, node in spec.nodes.items() if node.HasField("exit") and not node.exit.HasField("failure_def")}
+    shown = [it for it in nodes_in_order(spec) if it in steps or it in ends or spec.nodes[it].HasField("entrypoint")]
+    order = {node: at for at, node in enumerate(shown)}
+    described = []
+    for node_name in shown:
+        node = spec.nodes[node_name]
+        frames = () if program is None else program.frames_of(name, node_name)
+        following = {it for edge in node.outgoing_edges for it in next_steps(spec, edge.sink_node_name, order)}
+        facts = [[f"line {frame.line}", frame.text] for frame in frames]
+        facts += [["retries", str(node.task.retries)]] if node.task.retries else []
+        facts += [["timeout", f"{node.task.timeout_seconds} s"]] if node.task.timeout_seconds else []
+        described.append(
+            {
+                "name": node_name,
+                "kind": node.WhichOneof("node") or "nop",
+                "title": "" if is_internal(node_name) else node_title(node_name),
+                "lines": lines_of(program, frames),
+                "facts": facts,
+                "handlers": [],
+                "edges": [
+                    {"to": it, "when": "", "sets": [], "isLoop": order[it] <= order[node_name]}
+                    for it in sorted(following, key=order.__getitem__)
+                ],
+            }
+        )
+    return described

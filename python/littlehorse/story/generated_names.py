@@ -1,0 +1,50 @@
+"""Recognises the names that the compiler of Python workflows generates. People never see them.
+
+Lists of runs, notifications and followers have no WfSpec, so the names themselves say what is generated.
+"""
+
+from __future__ import annotations
+
+import re
+
+from littlehorse.model import NodeRun, ThreadVarDef, WfSpec
+from littlehorse.spec_extensions import PYTHON_RULES
+
+_INTERNAL_SUFFIX = "-INTERNAL"
+_NODE = re.compile(r"(?<![\w-])\d+-([\w.-]+?)-[A-Z][A-Z_]+(?![\w-])")
+
+
+def is_internal(node_name: str) -> bool:
+    """Returns whether a node is no step of the source. Its title is the name of the enclosing function."""
+    return node_name.endswith(_INTERNAL_SUFFIX)
+
+
+def is_generated(name: str) -> bool:
+    """Returns whether a variable or thread of a Python workflow has a name that is no name of the source."""
+    return name.startswith("_") and ("-" in name or "@" in name)
+
+
+def is_python(wf_spec: WfSpec) -> bool:
+    """Returns whether a WfSpec was compiled from a Python function."""
+    return PYTHON_RULES in wf_spec.thread_specs
+
+
+def named_variables(wf_spec: WfSpec, thread: str) -> list[ThreadVarDef]:
+    """Returns the variables of a ThreadSpec without the generated ones; none if there is no such ThreadSpec."""
+    # Reading a missing key of a protobuf map would insert it.
+    declared = wf_spec.thread_specs[thread].variable_defs if thread in wf_spec.thread_specs else []
+    return [it for it in declared if not (is_python(wf_spec) and _is_temporary(it.var_def.name))]
+
+
+def _is_temporary(name: str) -> bool:
+    return is_generated(name) or name == "INPUT"
+
+
+def visible_kind(node: NodeRun) -> str:
+    """Returns the kind of a step. That of an internal one is `nop`."""
+    return "nop" if is_internal(node.node_name) else node.WhichOneof("node_type") or "nop"
+
+
+def with_titles(text: str) -> str:
+    """Replaces the names of nodes in a text about a Python workflow by their titles."""
+    return _NODE.sub(r"\1", text)

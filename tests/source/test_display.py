@@ -1,0 +1,198 @@
+"""People see the source of a Python workflow, and no generated name."""
+
+from __future__ import annotations
+
+import json
+import pickle
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from littlehorse.client import Client, RunFailed
+from littlehorse.config import LHConfig
+from littlehorse.dashboard.listener import Dashboard, serve
+from littlehorse.model import GetLatestWfSpecRequest
+from littlehorse.story.program import Frame
+from littlehorse.story.tracebacks import with_frames
+from littlehorse.testing import Server
+from tests.dashboard.chromium import chromium
+from tests.dashboard.conftest import Browser, wait_until_loaded
+from tests.source import shop
+from tests.source.conftest import CARD, Lh, Runs, line_of, start, wait_for_approval
+from tests.support.driver import DEADLINE_SECONDS
+
+FILE = "tests/source/shop.py"
+# Fields of the dashboard's views that identify nodes and threads. No page displays them.
+KEYS = {"node", "to", "thread"}
+
+
+@pytest.fixture(scope="module")
+def dashboard(server: Server) -> Iterator[Dashboard]:
+    """The dashboard of the server."""
+    served = serve("127.0.0.1:0", server.address)
+    assert served is not None
+    yield served
+    served.close()
+
+
+def generated_names() -> re.Pattern[str]:
+    """Matches each name of the deployed WfSpecs that is no word of the source."""
+    names = {"INTERNAL"}
+    with LHConfig() as config:
+        for workflow in ("checkout", "payment"):
+            threads = config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name=workflow)).thread_specs
+            names |= {node for thread in threads.values() for node in thread.nodes}
+            variables = (it.var_def.name for thread in threads.values() for it in thread.variable_defs)
+            names |= {name for name in (*threads, *variables) if name.startswith("_")}
+    assert len(names) > 20
+    return re.compile("|".join(rf"(?<!\w){re.escape(name)}" for name in sorted(names)))
+
+
+def marked(text: str) -> dict[int, str]:
+    """Returns the marks of the source that `lh describe` prints, by line."""
+    return {int(line): mark for line, mark in re.findall(r"^> +(\d+) .* <- (.*)$", text, re.MULTILINE)}
+
+
+def frames(traceback: str) -> list[tuple[int, str]]:
+    """Returns line and function of each frame in the shop."""
+    return [(int(line), name) for line, name in re.findall(rf'{FILE}", line (\d+), in (\w+)', traceback)]
+
+
+def test_describe_shows_where_each_thread_stands(runs: Runs, lh: Lh) -> None:
+    """In the workflow and in its helper, with the variables of both. A masked one stays masked."""
+    text = lh(f"describe wf-run {runs.waiting.id}").out
+    assert f"checkout in {FILE}" in text
+    assert f"pay in {FILE}" in text
+    assert marked(text) == {
+        line_of("asyncio.gather"): "running in threads 0, 1",
+        line_of('receive("approved")'): "running in thread 1",
+    }
+    for variable in ("card = *****", "share = 1", "pay.total = 2", '"CUP reserved"'):
+        assert variable in text
+    assert CARD not in text
+    assert f"reserve, line {line_of('item.upper')}  COMPLETED" in text
+    assert marked(lh(f"describe wf-run {runs.completed.id}").out) == {}
+
+
+def test_a_traceback_leads_into_the_task(runs: Runs, lh: Lh, dashboard: Dashboard) -> None:
+    """Through `finally`, a branch, a helper and a child workflow; the same in client, command line and dashboard."""
+    with pytest.raises(RunFailed) as failure:
+        runs.failed.result()
+    traceback = failure.value.traceback
+    assert frames(traceback) == [
+        (line_of("asyncio.gather"), "checkout"),
+        (line_of("await payment"), "pay"),
+        (line_of("await charge"), "payment"),
+        (line_of("raise ConnectionError"), "charge"),
+    ]
+    assert traceback.endswith("\nConnectionError: the bank does not answer")
+    assert pickle.loads(pickle.dumps(failure.value)).__notes__ == [traceback]
+    text = lh(f"describe wf-run {runs.failed.id}").out
+    assert traceback in text
+    assert set(marked(text)) == {line_of("asyncio.gather"), line_of("await payment")}
+    assert Browser(dashboard.url).view("run", id=runs.failed.id)["traceback"] == traceback
+
+
+def test_an_error_of_the_workflow_has_its_line(runs: Runs) -> None:
+    """Also if that line has no step."""
+    with pytest.raises(RunFailed, match=f"it failed at checkout, line {line_of('price // parts')}") as failure:
+        runs.broken.result()
+    assert frames(failure.value.traceback) == [(line_of("price // parts"), "checkout")]
+    assert failure.value.traceback.splitlines()[-1].startswith("ZeroDivisionError: ")
+
+
+def test_a_raise_keeps_its_line_through_finally(client: Client, runs: Runs) -> None:
+    """So does the place of a cancellation."""
+    with pytest.raises(RunFailed) as failure:
+        start(client, -1).result()
+    assert frames(failure.value.traceback) == [(line_of("raise ValueError"), "checkout")]
+    assert failure.value.traceback.endswith("\nValueError: -1 is no price")
+    assert f"cancelled at approved, line {line_of('await receive')}" in runs.cancelled.explain()
+
+
+def test_a_rescue_repeats_the_task_that_has_failed(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Although the run has ended at the end of `finally`, and the task belongs to a child of a branch."""
+    run = wait_for_approval(start(client, 500))
+    run.send_event("approved")
+    assert run.wait(DEADLINE_SECONDS) == "ERROR"
+    monkeypatch.setitem(shop.BANK, "is_down", False)
+    run.rescue()
+    assert run.result(timeout=DEADLINE_SECONDS) == "receipt 1000, gift reserved"
+
+
+def test_the_causes_of_an_exception_come_before_the_workflow() -> None:
+    """As Python prints them."""
+    begin = "Traceback (most recent call last):"
+    cause = f'{begin}\n  File "a.py", line 1, in f\nKeyError: 1\n\nDuring handling:\n\n'
+    text = with_frames(
+        "TASK_FAILURE", f'{cause}{begin}\n  File "a.py", line 3, in f\nOSError', [Frame("w", "w.py", 7, "f()")]
+    )
+    assert text == f'{cause}{begin}\n  File "w.py", line 7, in w\n    f()\n  File "a.py", line 3, in f\nOSError'
+
+
+def displayed(view: Any) -> Any:
+    """Returns a view without its keys. What has a title is displayed by that."""
+    if isinstance(view, dict):
+        return {k: displayed(v) for k, v in view.items() if k not in KEYS and not (k == "name" and "title" in view)}
+    return [displayed(it) for it in view] if isinstance(view, list) else view
+
+
+def texts(runs: Runs, client: Client, lh: Lh, browser: Browser) -> Iterator[tuple[str, str]]:
+    """Yields each place where people look, and what it shows."""
+    commands = ["get wf-spec checkout", "search wf-run checkout", "run checkout --var no=1"]
+    commands += ["run checkout --var items=[] --var price=1 --var parts=0 --follow"]
+    views: list[tuple[str, dict[str, str]]] = [("now", {}), ("runs", {"workflow": "checkout"})]
+    views += [(name, {"name": "checkout"}) for name in ("workflow", "steps")]
+    for run in vars(runs).values():
+        commands += [f"{it} {run.id}" for it in ("describe wf-run", "describe wf-run --all", "get wf-run")]
+        commands += [f"list node-runs {run.id}", f"list variables {run.id}", f"diff {run.id} {runs.completed.id}"]
+        commands += [f"rerun {run.id} --from nothing", f"set variable {run.id} nothing 1"]
+        views += [(name, {"id": run.id}) for name in ("run", "text", "timeline", "inputs")]
+        views += [("compare", {"one": run.id, "other": runs.completed.id})]
+        for thread in run.story().threads if run in (runs.failed, runs.broken) else ():
+            for step in (it for it in thread.steps if not it.passes_on):
+                commands += [f"get node-run {run.id}/{thread.number}/{step.position}"]
+                place = {"id": run.id, "thread": str(thread.number), "position": str(step.position)}
+                views += [("step", place), ("moment", place)]
+        yield "explain", run.explain()
+        if run is not runs.waiting:
+            yield "follow", str(list(run.follow()))
+    for command in commands:
+        result = lh(command)
+        yield f"lh {command}", result.out + result.err
+    for name, fields in views:
+        yield f"view {name} {fields}", json.dumps(displayed(browser.view(name, **fields)))
+
+
+def test_no_generated_name_is_shown(runs: Runs, client: Client, lh: Lh, dashboard: Dashboard) -> None:
+    """Of a temporary variable, a node or a thread; nor a masked value."""
+    names = generated_names()
+    found = {
+        place: sorted(set(names.findall(text)) | ({CARD} if CARD in text else set()))
+        for place, text in texts(runs, client, lh, Browser(dashboard.url))
+    }
+    assert {place: shown for place, shown in found.items() if shown} == {}
+
+
+@pytest.mark.slow
+def test_the_page_of_a_run_shows_its_source(runs: Runs, dashboard: Dashboard) -> None:
+    """As text, with a button for each executed line. No view of the page has a generated name."""
+    names = generated_names()
+    with chromium() as browser:
+        page = browser.new_page()
+        page.goto(f"{dashboard.url}#/run?id={runs.waiting.id}")
+        source = page.get_by_role("group", name="Source")
+        source.get_by_text("Its source has <b>markup</b>.").wait_for()
+        assert "running in thread 1" in source.get_by_role("button", name='receive("approved")').inner_text()
+        source.get_by_role("button", name="item.upper()").click()
+        page.locator(".panel").get_by_text("TEA reserved").wait_for()
+
+        views = ("source", "diagram", "timeline", "steps", "text")
+        addresses = [f"run?id={run.id}&view={view}" for run in (runs.waiting, runs.failed) for view in views]
+        for address in (*addresses, "workflow?name=checkout", "workflow?name=checkout&view=source", "now"):
+            page.goto("about:blank")
+            page.goto(f"{dashboard.url}#/{address}")
+            wait_until_loaded(page)
+            assert names.findall(page.locator("main").aria_snapshot()) == [], address

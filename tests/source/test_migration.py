@@ -1,0 +1,245 @@
+"""After an edit, the runs of a Python workflow move to the new version with the right values, or stay on theirs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import importlib.util
+import itertools
+import os
+import random
+import sys
+import textwrap
+from collections import Counter
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from littlehorse.client import Client, Conflict, Run
+from littlehorse.durable import deploy
+from littlehorse.story.model import Task
+from tests.source.conftest import Lh
+from tests.support.driver import DEADLINE_SECONDS, eventually
+
+HEAD = """\
+import asyncio
+from littlehorse.durable import on, receive, workflow
+from tests.source.shop import charge, reserve
+
+async def visit(city: str) -> None:
+    await receive("go")
+    await reserve(city)
+
+@workflow(name={name!r})
+async def program({parameters}) -> None:
+"""
+# The first line of a program's body.
+FIRST = HEAD.count("\n") + 1
+_NUMBERS = itertools.count()
+Version = Callable[..., Any]
+
+
+@pytest.fixture
+def version(client: Client, tmp_path: Path) -> Iterator[Version]:
+    """Returns a function that deploys the next version of a workflow of the test's own, from its statements."""
+    name, modules = f"edited-{next(_NUMBERS)}", list[str]()
+
+    def write(*statements: str, parameters: str = "") -> Any:
+        path = tmp_path / f"edited_{next(_NUMBERS)}.py"
+        path.write_text(
+            HEAD.format(name=name, parameters=parameters) + textwrap.indent("\n".join(statements), "    ") + "\n"
+        )
+        spec = importlib.util.spec_from_file_location(path.stem, path)
+        assert spec is not None
+        assert spec.loader is not None
+        module = sys.modules[path.stem] = importlib.util.module_from_spec(spec)
+        modules.append(path.stem)
+        spec.loader.exec_module(module)
+        deploy(module.program)
+        return module.program
+
+    yield write
+    for module in modules:
+        del sys.modules[module]
+
+
+def is_idle(run: Run[Any]) -> bool:
+    """Returns whether a run has ended, or waits for events only."""
+    return run.status() != "RUNNING" or {it.kind for it in run.waits_for()} == {"event"}
+
+
+def advance(run: Run[Any], events: int = 0) -> Run[Any]:
+    """Lets a run pass this number of events."""
+    for _ in range(events):
+        run.send_event("go")
+    eventually(lambda: is_idle(run), "the run waits for an event")
+    return run
+
+
+def finish(run: Run[Any], events: int = 8) -> list[str]:
+    """Lets a run complete; returns what it has reserved, in order."""
+    for _ in range(events):
+        run.send_event("go")
+    run.result(timeout=DEADLINE_SECONDS)
+    steps = sorted(
+        (it for thread in run.story().threads for it in thread.steps), key=lambda it: it.arrived.ToNanoseconds()
+    )
+    return [it.detail.inputs[0].value.str for it in steps if isinstance(it.detail, Task) and it.name == "reserve"]
+
+
+def call(text: str) -> str:
+    """Returns a statement that reserves this item."""
+    return f'await reserve("{text}")'
+
+
+WAIT = 'await receive("go")'
+
+
+def test_calls_of_one_task_are_paired_by_their_arguments(version: Version, client: Client, lh: Lh) -> None:
+    """One is inserted before the run, one is removed, and two change their order after it."""
+    old = version(call("a"), WAIT, call("b"), call("c"), call("d"))
+    run = advance(client.start(old))
+    version(call("new"), call("a"), WAIT, call("d"), call("c"), call("last"))
+    result = lh(f"migrate {old.name} --from 0.0 --step reserve:{FIRST + 2}=")
+    rows = [line.split(maxsplit=1) for line in result.out.splitlines()]
+    for before, after in ((0, 1), (3, 4), (4, 3)):
+        assert [f"reserve:{FIRST + before}", f"reserve:{FIRST + after}"] in rows
+    assert "does not execute the new reserve" in result.out
+    assert finish(run) == ["a", "d", "c", "last"]
+
+
+def test_a_step_that_has_moved_past_the_run_is_not_repeated(version: Version, client: Client) -> None:
+    """The reason names steps as the source does."""
+    run = advance(client.start(version(call("a"), WAIT, call("b"))))
+    version(WAIT, call("a"), call("b"))
+    with pytest.raises(Conflict, match=r"From step go on, it would repeat reserve\."):
+        run.migrate()
+    assert finish(run) == ["a", "b"]
+
+
+def loop(items: str, *body: str) -> str:
+    """Returns a loop over letters."""
+    return f"for item in {list(items)}:\n" + textwrap.indent("\n".join(body), "    ")
+
+
+def test_a_run_moves_within_a_loop(version: Version, client: Client) -> None:
+    """It keeps its place in the list."""
+    run = advance(client.start(version(loop("abc", WAIT, "await reserve(item)"))), events=1)
+    version(call("new"), loop("abc", WAIT, "await reserve(item)", "await reserve(item + '!')"))
+    assert run.migrate()
+    assert finish(run) == ["a", "b", "b!", "c", "c!"]
+
+
+def test_a_run_moves_within_a_helper_and_into_a_try(version: Version, client: Client) -> None:
+    """The helper keeps its argument, and the new handler catches the failure of a later step."""
+    run = advance(client.start(version('await visit("Rome")')))
+    version("try:", '    await visit("Rome")', "    await charge(500)", "except ConnectionError:", f"    {call('b')}")
+    assert run.migrate()
+    assert finish(run) == ["Rome", "b"]
+
+
+def test_a_run_whose_temporary_value_has_another_meaning_is_listed(version: Version, client: Client, lh: Lh) -> None:
+    """The new loop gets the generated names of the old one."""
+    old = version(loop("ab", WAIT, "await reserve(item)"))
+    run = advance(client.start(old))
+    version(loop("xyz", "await charge(1)"), loop("ab", WAIT, "await reserve(item)"))
+    result = lh(f"migrate {old.name} --from 0.0")
+    assert result.exit_code == 1
+    assert "WfRuns do not move here: the statement, loop or call around it has changed" in result.out
+    assert "no step of the plan follows go, so it ends on version 0.0" in result.out
+    assert finish(run) == ["a", "b"]
+
+
+def test_a_variable_that_is_now_set_behind_the_run_is_not_read_empty(version: Version, client: Client, lh: Lh) -> None:
+    """The run has the variable, but no value. A parameter with a default is the way out."""
+    old = version(WAIT, "item = 'old'", "await reserve(item)")
+    run = advance(client.start(old))
+    version("item = 'new'", WAIT, "await reserve(item)")
+    assert "they would lack a value for item" in lh(f"migrate {old.name} --from 0.0 --plan-only").out
+    version(WAIT, "await reserve(gift)", parameters="gift: str = 'default'")
+    assert run.migrate()
+    assert finish(run) == ["default"]
+
+
+def test_a_run_with_a_handler_of_events_moves(version: Version, client: Client) -> None:
+    """The handler continues to set the variable."""
+    handler = "item = 'a'\n@on('change')\ndef change() -> None:\n    nonlocal item\n    item = 'b'"
+    run = advance(client.start(version(handler, WAIT, "await reserve(item)")))
+    version("await reserve('x'.upper() + str(1))", handler, WAIT, "await reserve(item)", call("new"))
+    assert run.migrate()
+    run.send_event("change")
+    eventually(lambda: run.variable("item") == "b", "the handler has set the variable")
+    assert finish(run) == ["b", "new"]
+
+
+def test_a_run_that_holds_a_changed_function_stays(version: Version, client: Client) -> None:
+    """The new version would call another one in its place."""
+    undo = "undo = [lambda: reserve({!r}), lambda: reserve('b')]"
+    rest = WAIT, "for step in undo:", "    await step()"
+    run = advance(client.start(version(undo.format("a"), *rest)))
+    version(undo.format("changed"), *rest)
+    with contextlib.suppress(Conflict):
+        assert not run.migrate()
+    assert finish(run) == ["a", "b"]
+
+
+def statement(kind: int, tag: str) -> str:
+    """Returns a statement that reserves only items with this tag, each once. Most need temporary values."""
+    return [
+        call(tag),
+        WAIT,
+        f'await visit("{tag}")',
+        f'for item in ["{tag}1", "{tag}2"]:\n    {WAIT}\n    await reserve(item)',
+        f'await reserve(await reserve("{tag}1") + str(await receive("go")) + await reserve("{tag}2"))',
+        f'await asyncio.gather(visit("{tag}1"), reserve("{tag}2"))',
+        f'try:\n    await visit("{tag}1")\nfinally:\n    await reserve("{tag}2")',
+    ][kind]
+
+
+def edited(statements: list[str], random: random.Random, tag: str) -> list[str]:
+    """Inserts, removes or moves a statement."""
+    result = statements.copy()
+    how = random.choice(["insert", "insert", "remove", "move"])
+    taken = statement(random.randrange(7), tag) if how == "insert" else result.pop(random.randrange(len(result)))
+    if how != "remove":
+        result.insert(random.randint(0, len(result)), taken)
+    return result
+
+
+def items_of(statements: list[str]) -> set[str]:
+    """Returns what Python reserves with these statements."""
+    found: set[str] = set()
+
+    async def reserve(item: str) -> str:
+        found.add(item)
+        return f"{item} reserved"
+
+    async def receive(_name: str) -> None:
+        pass
+
+    names: dict[str, Any] = {"reserve": reserve, "visit": reserve, "receive": receive, "asyncio": asyncio}
+    exec("async def program():\n" + textwrap.indent("\n".join(statements), "    "), names)
+    asyncio.run(names["program"]())
+    return found
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("LH_EDITS", "8"))))
+def test_no_edit_repeats_skips_or_confuses_a_call(version: Version, client: Client, seed: int) -> None:
+    """Runs at different places of a generated program get only calls that Python makes for one of the versions, none
+    twice, and all that both have."""
+    chance = random.Random(seed)
+    old = [statement(chance.randrange(7), tag) for tag in "abcd"]
+    new = edited(edited(old, chance, "x"), chance, "y")
+    program = version(*old)
+    runs = [advance(client.start(program), events) for events in range(3)]
+    version(*new)
+    before, after = items_of(old), items_of(new)
+    for run in runs:
+        # A refusal, or a question about the pairs, leaves the run as it is.
+        with contextlib.suppress(Conflict, ValueError):
+            run.migrate()
+        calls = Counter(finish(run, events=12))
+        assert before & after <= set(calls) <= before | after, (old, new)
+        assert max(calls.values(), default=1) == 1, (old, new)
