@@ -1,15 +1,18 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run test ready test-rust test-python test-wire verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
+.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-python test-rust test-python test-wire test-rust-slow test-python-slow test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
+# The programs that .ci/install has installed.
+export PATH := $(CURDIR)/.tools/bin:$(PATH)
 
 VENV := .venv
 WIRE := .venv-wire
 LOCUST := .venv-locust
 STAMPS := $(VENV)/stamps
+WEB := python/littlehorse/dashboard/web
 PY := $(VENV)/bin/python
 PROTOS := $(wildcard proto/littlehorse/*.proto proto/admin/*.proto proto/internal/*.proto)
 RUST := $(shell find rust -name '*.rs' -o -name 'Cargo.toml' -o -name 'protoc.sh')
@@ -28,8 +31,11 @@ BY_PROFILE = CARGO_TARGET_DIR="$(CURDIR)/target/pgo" CARGO_BUILD_TARGET="$$(rust
 WHEEL = $(PY) -m pip wheel --disable-pip-version-check --no-deps
 # maturin checks which libraries the extension needs, and tags the wheel with the oldest systems that have them.
 PORTABLE = MATURIN_PEP517_ARGS="--compatibility pypi $$MATURIN_PEP517_ARGS"
-# Additional parts of `make test`, which run before the tests: ALSO=verify, as in the continuous integration.
-ALSO ?=
+# The Python tests of `make check`.
+QUICK_TESTS := tests/admin tests/dashboard/test_built_page.py tests/durable/compiler tests/sdk/values tests/sdk/workflow \
+	tests/shard tests/story tests/wire/calls tests/wire/runs
+# Parts of the names of the Rust tests that only `make test-all` runs. Python tests have the mark `slow` instead.
+SLOW_RUST := planted_ no_seed_with_moving
 # Number of concurrent Python tests: two more than processors, because tests wait most of the time.
 TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
 # Duration of `make load`, and other options of its driver.
@@ -67,8 +73,16 @@ run: build ## run the quickstart process on its own server, step by step
 	@$(PY) examples/quickstart/run.py
 
 ##@ Check
-test: ## run all tests (machine, server, SDK, the published client) and show how long each part took
-	@MAKE="$(MAKE)" tools/parts.sh ready 'test-rust&' $(ALSO) test-python test-wire
+check: ## lints, types and the quick tests: for every change
+	@MAKE="$(MAKE)" tools/parts.sh ready 'check-python&' verify check-rust
+
+test: ## test every feature (machine, server, SDK, the published clients), and show how long each part took
+	@MAKE="$(MAKE)" tools/parts.sh ready 'test-rust&' test-python test-wire
+
+test-all: test test-rest ## both: all tests
+
+test-rest: ## what `make test` leaves out: soaks, the kill walk, long browser tests, upgrades, packages, other versions
+	@MAKE="$(MAKE)" tools/parts.sh ready 'test-python-slow&' test-rust-slow test-packaging test-versions
 
 verify: build ## check style, types, lints and layout; never writes
 	$(VENV)/bin/ruff check .
@@ -161,24 +175,51 @@ status: build ## print which RPCs of the contract are built, from the route tabl
 	@$(PY) tools/status.py
 
 clean: ## remove all built files
-	rm -rf $(VENV) $(WIRE) $(LOCUST) target dist bench/out loadtest/out
+	rm -rf $(VENV) $(WIRE) $(LOCUST) $(WEB)/node_modules .tools target dist bench/out loadtest/out
 
-# --- parts of `test` -------------------------------------------------------------------------------------------------
+# --- parts of the tiers of tests -------------------------------------------------------------------------------------
 # Everything that the tests need. Published clients are downloaded while the extension compiles.
 ready:
-	@$(MAKE) --no-print-directory -j 4 build $(WIRE)/stamp $(STAMPS)/browser $(STAMPS)/java
+	@$(MAKE) --no-print-directory -j 5 build $(WIRE)/stamp $(STAMPS)/browser $(STAMPS)/java $(STAMPS)/web
+
+check-rust: build
+	cargo test --locked --workspace --quiet --lib --test machine -- --skip control::
+
+check-python: ready
+	$(PY) -m pytest $(QUICK_TESTS) -q -m "not slow" -n 2
 
 test-rust: build
 	@echo "== Rust tests"
-	cargo test --locked --workspace
+	cargo test --locked --workspace --quiet -- $(SLOW_RUST:%=--skip %)
 
-test-python: build $(WIRE)/stamp $(STAMPS)/browser $(STAMPS)/java
+test-rust-slow: build
+	@echo "== Slow Rust tests"
+	cargo test --locked --workspace --quiet --tests -- $(SLOW_RUST)
+
+test-python: ready
 	@echo "== Python tests, our own SDK"
-	$(PY) -m pytest tests $(TOGETHER) $(if $(findstring verify,$(ALSO)),--ignore tests/tidy)
+	$(PY) -m pytest tests -m "not slow" --ignore tests/packaging $(TOGETHER)
+
+test-python-slow: ready
+	@echo "== Slow Python tests"
+	$(PY) -m pytest tests -m slow --ignore tests/packaging $(TOGETHER)
 
 test-wire: build $(WIRE)/stamp
 	@echo "== The published client against this server"
 	$(WIRE)/bin/python -m pytest tests/wire -m "not once" $(TOGETHER)
+
+# In one process, because the tests share their wheels.
+test-packaging: build
+	@echo "== Packages"
+	$(PY) -m pytest tests/packaging
+
+# The server's wheel has the extension of `make build`.
+test-versions: ready
+	@rm -rf $(VENV)/versions
+	@MAKEFLAGS= $(VENV)/bin/maturin build --quiet --locked --features $(QUICK_FEATURES) --interpreter $(PY) \
+		--auditwheel skip --compression-method stored --out $(VENV)/versions
+	@$(WHEEL) --quiet --no-build-isolation --wheel-dir $(VENV)/versions ./sdk
+	$(PY) -m tests.versions $(VENV)/versions $(VERSIONS) -- $(TOGETHER)
 
 # --- what the targets need -------------------------------------------------------------------------------------------
 $(STAMPS)/prerequisites:
@@ -234,8 +275,7 @@ $(WIRE)/stamp: requirements/wire.txt | $(STAMPS)/prerequisites
 # Runs after `build`, because both install into the same environment.
 $(STAMPS)/browser: requirements/browser.txt $(STAMPS)/requirements | $(STAMPS)/$(EXTENSION)
 	@if command -v chromium >/dev/null || command -v chromium-browser >/dev/null; then \
-		$(PY) -m pip install --quiet --disable-pip-version-check -r requirements/browser.txt; fi
-	@touch $@
+		$(PY) -m pip install --quiet --disable-pip-version-check -r requirements/browser.txt && touch $@; fi
 
 # Needs Maven and a network. Without them its test is skipped, and the next build tries again.
 $(STAMPS)/java: tests/java/pom.xml | $(STAMPS)/prerequisites
@@ -243,6 +283,11 @@ $(STAMPS)/java: tests/java/pom.xml | $(STAMPS)/prerequisites
 		echo "== the published Java client, in $(VENV)/java"; rm -rf $(VENV)/java; \
 		mvn --batch-mode --quiet -Dstyle.color=never --file $< dependency:copy-dependencies -DoutputDirectory="$(CURDIR)/$(VENV)/java" \
 			&& touch $@ || echo "Maven could not download it: its test is skipped"; fi
+
+# Without npm, the tests of the dashboard's source are skipped.
+$(STAMPS)/web: $(WEB)/package-lock.json | $(STAMPS)/prerequisites
+	@if command -v npm >/dev/null; then \
+		echo "== the packages of the dashboard's source"; npm ci --prefix $(WEB) --silent --no-audit --no-fund && touch $@; fi
 
 $(STAMPS)/fuzz: requirements/fuzz.txt $(STAMPS)/requirements
 	@$(PY) -m pip install --quiet --disable-pip-version-check -r requirements/fuzz.txt

@@ -21,6 +21,7 @@ RUNS = 10
 ARCHIVE_SECONDS = 60
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_each_server_archives_all_shards(tmp_path: Path) -> None:
     """Each part restores moments before and after another server began to lead."""
@@ -90,6 +91,7 @@ def test_servers_archive_the_shards_that_they_store(tmp_path: Path) -> None:
             archive_restore.restore_until(part.path, tmp_path / "alone", moment_ms)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_the_archive_and_backups_continue_after_a_split(tmp_path: Path) -> None:
     """Moments before and after it can be restored, and a backup has the new shard."""

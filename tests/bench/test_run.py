@@ -46,6 +46,7 @@ def test_the_whole_bench_detects_a_server_without_an_engine(
     assert "chain10: wrong when read back" in printed.err
 
 
+@pytest.mark.slow
 def test_cases_against_the_real_server(driver: Path, tmp_path: Path) -> None:
     """Nothing is lost, delivered twice or left unfinished; each case has the metrics that comparisons need."""
     out = tmp_path / "latest.json"
@@ -75,6 +76,7 @@ def test_cases_against_the_real_server(driver: Path, tmp_path: Path) -> None:
     assert not list(tmp_path.glob("*data")), "the data directories are removed"
 
 
+@pytest.mark.slow
 def test_the_case_move_moves_a_replica(driver: Path, tmp_path: Path) -> None:
     """No call fails at any of the five servers, and the ballast arrives at the new one."""
     out = tmp_path / "latest.json"

@@ -16,8 +16,6 @@ from littlehorse.testing import Server
 from littlehorse.worker import LHType, Workers
 from littlehorse.workflow import Workflow, WorkflowThread
 
-pytest.importorskip("littlehorse._core", reason="the extension is not built")
-
 
 @lh_struct_def("account")
 class Account:

@@ -25,12 +25,14 @@ PROBE = "import sys, urllib.request; urllib.request.urlopen(sys.argv[1], timeout
 
 
 def missing() -> str | None:
-    """Returns what this machine lacks for namespaces; None if they work."""
-    if os.geteuid() != 0 or shutil.which("ip") is None:
-        return "root and iproute2"
+    """Returns why network namespaces do not work here; None if they do."""
+    if os.geteuid() != 0:
+        return "only root can create network namespaces"
+    if shutil.which("ip") is None:
+        return "needs iproute2"
     probe = f"lh-{uuid.uuid4().hex[:6]}"
     if _ip("netns", "add", probe, check=False).returncode != 0:
-        return "the right to create network namespaces"
+        return "needs the right to create network namespaces"
     _ip("netns", "delete", probe)
     return None
 

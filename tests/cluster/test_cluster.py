@@ -42,6 +42,7 @@ LONGEST_SECONDS = 2.0
 PUBLISHED = ROOT / ".venv-wire/bin/python"
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_cluster_survives_all_kinds_of_faults(tmp_path: Path) -> None:
     """I1, I2, I20: the cluster grows under load; then servers are killed, restarted, isolated, paused and replaced."""

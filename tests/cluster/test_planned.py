@@ -49,6 +49,7 @@ def test_no_call_fails_while_servers_are_drained(tmp_path: Path) -> None:
         assert probe.failures == []
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_no_call_fails_at_the_others_while_servers_restart(tmp_path: Path) -> None:
     """Fault 23: in a rolling restart, a server transfers its leadership before it stops."""

@@ -20,8 +20,8 @@ RESTARTS = int(os.environ.get("POD_RESTARTS", "2"))
 @pytest.fixture
 def running(tmp_path: Path) -> Iterator[Pods]:
     """Three pods that are ready."""
-    if lacking := pods.missing():
-        pytest.skip(f"needs {lacking}")
+    if reason := pods.missing():
+        pytest.skip(reason)
     with Pods(tmp_path) as three:
         three.start(*three.names)
         three.wait_ready(START_SECONDS)

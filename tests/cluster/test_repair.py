@@ -67,6 +67,7 @@ def start_cluster(servers: Cluster) -> None:
         LittleHorseStub(channel).PutWfSpec(specs.wf_spec("keeps", lambda thread: thread.declare_str("text")))
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_a_data_copy_restores_a_majority(tmp_path: Path) -> None:
     """I1: the third server is down, so work stops until the second has the data. It is killed during the copy, too."""
@@ -93,6 +94,7 @@ def test_a_data_copy_restores_a_majority(tmp_path: Path) -> None:
         wait_until_found(stale.address, runs)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_copies_of_planned_shards_restore_a_majority(tmp_path: Path) -> None:
     """I1, with `--copies`: the third voter is down, and the second lacks compacted entries of a run shard and of the

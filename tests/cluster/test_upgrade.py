@@ -139,6 +139,7 @@ def upgrade(servers: Cluster, at: int) -> None:
     eventually(is_known, f"server {number} is known to be newer")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_servers_are_upgraded_one_after_the_other(tmp_path: Path) -> None:
     """Old and new servers lead in turn. The new version is used when all support it; then no downgrade is possible."""

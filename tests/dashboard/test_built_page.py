@@ -48,12 +48,24 @@ def test_packages_are_locked_without_addresses(repository: Path) -> None:
     assert all(entry["version"] and entry["integrity"] and "resolved" not in entry for entry in packages.values())
 
 
-def test_the_committed_page_is_what_the_source_builds(repository: Path, tmp_path: Path) -> None:
+@pytest.fixture
+def source(repository: Path) -> Path:
+    """The folder of the page's source, with its packages."""
+    folder = repository / "python/littlehorse/dashboard/web"
+    if not (folder / "node_modules").exists():
+        pytest.skip("needs the packages of the page, which `make test` installs where there is npm")
+    return folder
+
+
+def test_the_source_has_no_type_errors(source: Path) -> None:
+    """Vite removes types without checking them."""
+    done = subprocess.run(["npm", "run", "--silent", "check"], cwd=source, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_committed_page_is_what_the_source_builds(source: Path, tmp_path: Path) -> None:
     """Byte by byte. A change of the source must include the built files."""
-    source = repository / "python/littlehorse/dashboard/web"
     vite = source / "node_modules/vite/bin/vite.js"
-    if not vite.exists():
-        pytest.skip("needs the packages of the page: npm ci in python/littlehorse/dashboard/web")
     command = ["node", str(vite), "build", "--outDir", str(tmp_path), "--emptyOutDir", "--logLevel", "error"]
     subprocess.run(command, cwd=source, check=True, timeout=110)
     built = {path.name: path.read_bytes() for path in tmp_path.iterdir()}

@@ -90,6 +90,7 @@ def type_everywhere(page: Any) -> int:
     return int(fields.count() + choices.count())
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_user_task_takes_every_letter(open_page: Callable[..., Any], task: UserTaskRunId) -> None:
     """All types of fields, and the comment."""
@@ -97,6 +98,7 @@ def test_user_task_takes_every_letter(open_page: Callable[..., Any], task: UserT
     assert type_everywhere(page) == len(FORM_TYPES) + 1
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_start_form_takes_every_letter(open_page: Callable[..., Any], shop: Client) -> None:
     """All types of inputs, also optional and composite ones, the schedule and the id."""
@@ -106,6 +108,7 @@ def test_start_form_takes_every_letter(open_page: Callable[..., Any], shop: Clie
     assert type_everywhere(page) == len(INPUT_TYPES) + 3 + 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("address", "fields"), [("events", 2), ("run?id=back-4714", 1), ("inbox", 2), ("notifications", 6)]
 )
@@ -132,6 +135,7 @@ def test_corrections_take_every_letter(open_page: Callable[..., Any], shop: Clie
     shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("address", "label"),
     [

@@ -208,6 +208,7 @@ def test_deletions_free_space(disk: Path, script: Script) -> None:
     eventually(lambda: not one_more(), "there is room again", ROOM_SECONDS)
 
 
+@pytest.mark.slow
 def test_a_store_without_room_catches_up(disk: Path, server: ServerProcess, script: Script) -> None:
     """Fault 7: writes that RocksDB could not store are kept in memory and log; a kill in that state loses nothing."""
     for _ in range(SMALL_RUNS):

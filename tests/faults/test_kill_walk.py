@@ -11,6 +11,7 @@ from tests.faults.walk import doctor, run_script, run_with_fault
 SURFACE = {surface.name: surface for surface in SURFACES}
 
 
+@pytest.mark.slow
 @needs_strace
 @pytest.mark.parametrize(
     ("surface", "call", "kind", "number"),

@@ -70,6 +70,7 @@ def data_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return server.data_dir
 
 
+@pytest.mark.slow
 def test_the_doctor_reads_a_store_in_pieces(data_dir: Path) -> None:
     """It also checks each backup, within the memory limit of the server's container."""
     command = [sys.executable, "-c", PRINT_PEAK_KIB, LH, "doctor", str(data_dir)]
@@ -79,6 +80,7 @@ def test_the_doctor_reads_a_store_in_pieces(data_dir: Path) -> None:
     assert int(done.stdout) << 10 < READER_BYTES_MAX
 
 
+@pytest.mark.slow
 def test_the_first_start_after_an_upgrade_reads_a_store_in_pieces(data_dir: Path) -> None:
     """The first stored format has no counts of runs, so the start reads all runs."""
     store = Store(data_dir / "shards/0", StoreMemory.share(16 * MIB, 1))

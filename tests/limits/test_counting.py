@@ -56,6 +56,7 @@ def test_a_limit_with_another_subject_forgets_the_former_one(wire: WireClient) -
         assert uses(wire.address, "bank") == {"": (1, 0)}
 
 
+@pytest.mark.slow
 def test_stored_runs_are_counted_during_a_split_and_a_restart(tmp_path: Path) -> None:
     """04/L-10: the count has several steps."""
 

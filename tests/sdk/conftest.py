@@ -20,11 +20,9 @@ def no_client_settings(monkeypatch: pytest.MonkeyPatch) -> None:
             monkeypatch.delenv(key)
 
 
-@pytest.fixture(params=["extension", "grpc"])
+@pytest.fixture(params=[pytest.param("extension", marks=pytest.mark.extension), "grpc"])
 def transport(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
     """The transport between workers and server; each test runs with both."""
-    if request.param == "extension":
-        pytest.importorskip("littlehorse._core", reason="the extension is not built")
     monkeypatch.setattr(littlehorse.worker, "USE_EXTENSION", request.param == "extension")
     return str(request.param)
 

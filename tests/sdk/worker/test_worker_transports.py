@@ -16,7 +16,7 @@ from littlehorse.worker.transport import open_transport
 from tests.sdk.fake_server import scheduled
 from tests.sdk.working import TEXT, greet, task_def, text, working
 
-pytest.importorskip("littlehorse._core", reason="the extension is not built")
+pytestmark = pytest.mark.extension
 
 
 class ConfigWithChannels(LHConfig):

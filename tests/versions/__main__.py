@@ -1,0 +1,72 @@
+"""Runs the SDK's tests as users get it: from a wheel, with dependencies that pip resolves without the lock file.
+
+Usage: python -m tests.versions WHEELS [NAME...] [-- PYTEST_OPTION...]
+
+WHEELS is a folder with the wheel of the server and that of the SDK. Each combination gets a new environment beside them.
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.versions.combinations import EXTRAS, Combination, combinations
+
+ROOT = Path(__file__).resolve().parents[2]
+# What the tests themselves import.
+TEST_PACKAGES = ("pytest>=9,<10", "pytest-timeout", "pytest-xdist", "django>=5.2,<6")
+SDK_TESTS = ("tests/sdk", "tests/client", "tests/durable", "tests/security/test_login.py")
+# The tests of the parts of the server and the extras that use a dependency.
+SERVER_TESTS = (
+    "tests/mcp_server",
+    "tests/pydantic_ai",
+    "tests/security/test_tokens.py",
+    "tests/server/monitoring/test_health.py",
+    "tests/shard",
+    "tests/testing",
+)
+
+
+def install(combination: Combination, wheels: Path) -> Path:
+    """Creates the environment of a combination; returns the folder of its programs."""
+    python = shutil.which(combination.python)
+    if python is None:
+        raise SystemExit(f"{combination.python} is not on the PATH: install it, for example with .ci/install")
+    folder = wheels / combination.name
+    subprocess.run([python, "-m", "venv", "--clear", "--without-pip", folder], check=True)
+    (wheel,) = wheels.glob("*-abi3-*.whl" if combination.has_server else "*-none-any.whl")
+    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(folder / "bin" / "python")]
+    packages = [f"{wheel}[{','.join(EXTRAS)}]", *TEST_PACKAGES, *combination.pins]
+    subprocess.run([*pip, "install", "--quiet", "--no-compile", *packages], check=True)
+    frozen = subprocess.run([*pip, "freeze", "--exclude", "littlehorse-engine"], check=True, stdout=subprocess.PIPE)
+    print(" ".join(frozen.stdout.decode().split()), flush=True)
+    return folder / "bin"
+
+
+def passes(combination: Combination, wheels: Path, options: list[str]) -> bool:
+    """Installs a combination and runs its tests."""
+    print(f"== {combination.name}, on {combination.python}", flush=True)
+    programs = install(combination, wheels)
+    if combination.has_server:
+        server, selection = programs / "lh", ["-m", "not slow and not locked", *SDK_TESTS, *SERVER_TESTS]
+    else:
+        server, selection = ROOT / ".venv/bin/lh", ["-m", "not slow and not locked and not extension", *SDK_TESTS]
+    command = [programs / "python", "-m", "pytest", "-q", "-p", "no:cacheprovider", *options, *selection]
+    return subprocess.run(command, cwd=ROOT, env=os.environ | {"LH_BINARY": str(server)}).returncode == 0
+
+
+def main(words: list[str]) -> None:
+    """Runs the combinations with these names, or all; exits with the names of those that failed."""
+    end = words.index("--") if "--" in words else len(words)
+    (wheels, *names), options = words[:end], words[end + 1 :]
+    known = {combination.name: combination for combination in combinations(ROOT)}
+    if unknown := set(names) - known.keys():
+        raise SystemExit(f"no such combination: {', '.join(sorted(unknown))}; choose from {', '.join(known)}")
+    failed = [name for name in names or known if not passes(known[name], Path(wheels).resolve(), options)]
+    if failed:
+        raise SystemExit(f"tests failed with: {', '.join(failed)}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
