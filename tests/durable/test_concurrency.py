@@ -34,6 +34,5 @@ def test_a_run_does_what_cpython_does(site: Site, program: WorkflowDefinition[[]
     try:
         found = run.result(timeout=60)
     except RunFailed as failure:
-        assert failure.classes, str(failure)
-        found = failure.classes[0], failure.text
+        found = (failure.classes[0], failure.text) if failure.classes else str(failure)
     assert (found, NOTES) == (expected, expected_notes)

@@ -44,7 +44,8 @@ CASES = [
     ("a branch has a copy", "a = [[1]]\nawait asyncio.gather(*[grow(it) for it in a])  #"),
     (
         "use asyncio.TaskGroup or return_exceptions=True",
-        "while count:\n    try:\n        await asyncio.gather(step(1), receive('a'))  #\n    except Exception:\n        pass",
+        "while count:\n    try:\n        await asyncio.gather(step(1), receive('a'))  #\n"
+        "    except Exception:\n        pass",
     ),
     (
         "behind the block",

@@ -28,6 +28,9 @@ class Page:
     number: int
     text: str
 
+    async def area(self) -> int:
+        return await square(self.number)
+
 
 async def is_noted(text: str) -> bool:
     return text in NOTES
@@ -169,7 +172,81 @@ async def branches_lose_no_update() -> str:
     return f"{total} {sorted(seen)}"
 
 
+@compared
+@workflow
+async def gather_is_retried_in_a_loop() -> str:
+    for attempt in range(3):
+        try:
+            first, second = await asyncio.gather(square(attempt - 2), page(attempt))
+        except ValueError:
+            continue
+        return f"{first} {second.text}"
+    return "unreachable"
+
+
+@compared
+@workflow
+async def gather_takes_methods_and_timeouts() -> list[list[int]]:
+    pages = [Page(2, "a"), Page(-3, "b"), Page(4, "c")]
+    outcomes = await asyncio.gather(*[asyncio.wait_for(it.area(), 3600) for it in pages], return_exceptions=True)
+    mixed = await asyncio.gather(square(2), asyncio.sleep(0.001, 7))
+    failed = [at for at, it in enumerate(outcomes) if isinstance(it, ValueError)]
+    return [[it for it in outcomes if not isinstance(it, BaseException)], failed, list(mixed)]
+
+
+async def collect_into(found: list[int], number: int) -> None:
+    found.append(await square(number))
+
+
+@compared
+@workflow
+async def branches_share_a_list_that_is_passed_to_them() -> list[int]:
+    found: list[int] = []
+    await asyncio.gather(*[collect_into(found, n) for n in range(4)])
+    return sorted(found)
+
+
+@compared
+@workflow
+async def branches_signal_to_each_other() -> None:
+    is_ready = asyncio.Event()
+    stage = 0
+
+    async def follow() -> None:
+        await is_ready.wait()
+        await note("woken")
+        await until(lambda: stage == 2 and not is_ready.is_set())
+        await note("followed")
+
+    async def lead() -> None:
+        nonlocal stage
+        await note("leads")
+        is_ready.set()
+        is_ready.clear()
+        await note("continues", after="woken")
+        stage = 2
+
+    await asyncio.gather(follow(), lead())
+
+
 # ---- each and semaphores
+
+
+@compared
+@workflow
+async def each_skips_its_calls_before_the_next_round() -> None:
+    for names in (["b", "skipped", "skipped", "skipped"], ["c"]):
+        try:
+            await each((fail(name) for name in names), at_once=1)
+        except Declined:
+            continue
+
+
+@compared
+@workflow
+async def a_timeout_cancels_each() -> None:
+    async with asyncio.timeout(0.05):
+        await each((sleeper(name, "") for name in ["a", "unreachable", "unreachable"]), at_once=1)
 
 
 @compared
@@ -407,6 +484,38 @@ async def a_return_waits_for_the_group() -> str:
             return "early"
     finally:
         await note("finally")
+
+
+@compared
+@workflow
+async def a_group_binds_arguments_early_and_closures_late() -> list[int]:
+    async def current() -> int:
+        return number
+
+    async with asyncio.TaskGroup() as group:
+        early, late = {}, []
+        for number in range(3):
+            early[f"n{number}"] = group.create_task(square(number))
+            late.append(group.create_task(current()))
+    return [early["n1"].result(), *[it.result() for it in late]]
+
+
+@compared
+@workflow
+async def except_star_raises_again_and_anew() -> str:
+    try:
+        try:
+            await fail("a")
+        except* Declined:
+            await note("logged")
+            raise
+    except* Declined as errors:
+        await note(str(errors))
+    try:
+        await square(-1)
+    except* Declined:
+        await note("unreachable")
+    return "unreachable"
 
 
 # ---- child workflows

@@ -131,7 +131,7 @@ def _unchanging_variable(code: Lowering, value: Value) -> Variable | None:
     frame: Frame | None = code.frame
     while frame is not None and value.shares and value.expr.op == "variable":
         for variable in frame.variables.values():
-            if variable.stored == value.expr.data and frame.thread == code.thread.name:
+            if variable.stored == value.expr.data and (frame.thread == code.thread.name or variable.is_fixed):
                 return variable if variable.is_steady else None
         frame = frame.caller
     return None

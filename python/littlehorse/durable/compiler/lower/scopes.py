@@ -6,7 +6,7 @@ import ast
 from dataclasses import dataclass, field
 
 from littlehorse.durable.compiler.lower.value import Value
-from littlehorse.durable.compiler.parse.names import names_assigned_in_expressions
+from littlehorse.durable.compiler.parse.names import is_assigned_once, names_assigned_in_expressions
 from littlehorse.durable.compiler.parse.source import Source
 from littlehorse.durable.values.types import Type
 
@@ -41,6 +41,11 @@ class Variable:
     def is_steady(self) -> bool:
         """Whether it keeps its object while an expression is evaluated."""
         return self.name not in names_assigned_in_expressions(self.frame.tree)
+
+    @property
+    def is_fixed(self) -> bool:
+        """Whether it keeps its first object until its frame ends, whatever other threads do."""
+        return is_assigned_once(self.frame.tree, self.name)
 
     @property
     def flag(self) -> str:

@@ -62,3 +62,24 @@ def names_in(node: ast.AST) -> frozenset[str]:
 def has_effects(node: ast.AST) -> bool:
     """Returns whether evaluating an expression may change a variable."""
     return any(isinstance(each, (ast.Call, ast.Await, ast.NamedExpr)) for each in ast.walk(node))
+
+
+@functools.lru_cache(maxsize=1024)
+def is_assigned_once(tree: ast.AST, name: str) -> bool:
+    """Returns whether a variable of a function is assigned only once: as a parameter, or by a top-level statement."""
+    if not isinstance(tree, (ast.FunctionDef, ast.AsyncFunctionDef)):
+        return False
+    if any(isinstance(each, ast.Nonlocal) and name in each.names for each in ast.walk(tree)):
+        return False
+    if name in parameter_names(tree.args):
+        return name not in assigned_names(tree)
+    stores = [each for each in own_nodes(tree) if _binds(each, name)]
+    simple = (each for each in tree.body if isinstance(each, (ast.Assign, ast.AnnAssign)))
+    top_level = [*tree.body, *(child for each in simple for child in ast.iter_child_nodes(each))]
+    return len(stores) == 1 and stores[0] in top_level
+
+
+def _binds(node: ast.AST, name: str) -> bool:
+    if isinstance(node, ast.Name):
+        return node.id == name and not isinstance(node.ctx, ast.Load)
+    return getattr(node, "name", None) == name

@@ -13,7 +13,6 @@ from littlehorse.durable.compiler.lower import hooks, variables
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.scopes import Frame, Variable
 from littlehorse.durable.compiler.lower.value import UNKNOWN, Value, known
-from littlehorse.durable.compiler.parse.names import assigned_names, own_nodes, parameter_names
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 
 _TAKE_CALLS = (asyncio.gather, asyncio.wait_for, primitives.each)
@@ -49,27 +48,6 @@ def is_async(callee: object) -> bool:
     """Returns whether calls of a function can be awaited."""
     is_definition = isinstance(callee, (TaskDefinition, WorkflowDefinition))
     return is_definition or inspect.iscoroutinefunction(callee) or hooks.awaited.find(callee) is not None
-
-
-def is_fixed(variable: Variable) -> bool:
-    """Returns whether a variable of a function is assigned only once: as a parameter, or by a top-level statement."""
-    tree, name = variable.frame.tree, variable.name
-    if not isinstance(tree, (ast.FunctionDef, ast.AsyncFunctionDef)):
-        return False
-    if name in parameter_names(tree.args):
-        return name not in assigned_names(tree) and variable.is_steady
-    if any(isinstance(each, ast.Nonlocal) and name in each.names for each in ast.walk(tree)):
-        return False
-    stores = [each for each in own_nodes(tree) if _binds(each, name)]
-    simple = (each for each in tree.body if isinstance(each, (ast.Assign, ast.AnnAssign)))
-    top_level = [*tree.body, *(child for each in simple for child in ast.iter_child_nodes(each))]
-    return len(stores) == 1 and stores[0] in top_level
-
-
-def _binds(node: ast.AST, name: str) -> bool:
-    if isinstance(node, ast.Name):
-        return node.id == name and not isinstance(node.ctx, ast.Load)
-    return getattr(node, "name", None) == name
 
 
 def defer(code: Lowering, node: ast.expr, is_awaited_next: bool = False, holder: Frame | None = None) -> DeferredCall:
@@ -130,7 +108,7 @@ def _part(code: Lowering, node: ast.expr, values: list[Value], holder: Frame) ->
     found = code.frame.find(node.id) if isinstance(node, ast.Name) else None
     value = code.value(node)
     variables.require_lasting(code, value.type, holder)
-    if isinstance(found, Variable) and is_fixed(found) and holder.is_inside(found.frame):
+    if isinstance(found, Variable) and found.is_fixed and holder.is_inside(found.frame):
         return lambda _: known(variables.read(code, found, node), node)
     if value.static is not UNKNOWN:
         return lambda _: known(value, node)

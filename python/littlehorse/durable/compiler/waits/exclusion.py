@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from littlehorse.durable.compiler.lower import hooks
 from littlehorse.durable.compiler.lower.lowering import Lowering
-from littlehorse.durable.compiler.waits.calls import is_fixed
 from littlehorse.model import wf_spec_pb2
 from littlehorse.spec_extensions import EXCLUSIVE
 
@@ -23,7 +22,7 @@ def _mark_nodes(code: Lowering) -> None:
     if len(code.graph.threads) == 1:
         return
     variables = (each for frame in code.facts.frames.values() for each in frame.variables.values() if each.is_shared)
-    shares_changes = bool(code.signals) or any(len(each.types) > 1 or not is_fixed(each) for each in variables)
+    shares_changes = bool(code.signals) or any(len(each.types) > 1 or not each.is_fixed for each in variables)
     for node in (each for thread in code.graph.threads for each in thread.nodes):
         computes = node.message.task.task_def_id.name in code.graph.step_tasks
         if node.message.WhichOneof("node") in _IMMEDIATE or (computes and shares_changes):

@@ -268,13 +268,15 @@ def _each(code: Lowering, node: ast.Call) -> Value:
     throw_unless(code, call("lt", literal(0), bound.expr), ValueError("at_once must be at least 1"))
     fan_out = _FanOut(code, node, "each")
     running, failed = new_variable(code, "each-running", 0), new_variable(code, "each-failed", 0)
-    skipped = new_variable(code, "each-skipped", None)
+    skipped, waiting = new_variable(code, "each-skipped", None), code.temporary("each-waiting", INT)
+    code.assign(waiting, _size(calls))
 
     def lower(run: Callable[[], Value]) -> Value:
         """Waits while another call has failed, since a rescue may still let that one succeed."""
         has_failed = new_variable(code, "each-has-failed", False)
         may_begin = call("if", is_set(skipped), literal(True), call("eq", variable(failed), literal(0)))
         when(code, call("not", may_begin), lambda: wait_for_condition(code, may_begin))
+        count(code, waiting, -1)
         when(code, is_set(skipped), lambda: end_thread(code, NULL))
         count(code, running, 1)
 
@@ -297,6 +299,7 @@ def _each(code: Lowering, node: ast.Call) -> Value:
 
     limited = call("if", call("lt", bound.expr, literal(_AT_ONCE_MAX)), bound.expr, literal(_AT_ONCE_MAX))
     numbers = fan_out.start(calls, lower, limited)
-    outputs = fan_out.finish_before_raising(numbers, call("eq", variable(running), literal(0)), skip_the_rest)
+    busy = call("add", variable(running), call("if", is_set(skipped), variable(waiting), literal(0)))
+    outputs = fan_out.finish_before_raising(numbers, call("eq", busy, literal(0)), skip_the_rest)
     when(code, is_set(skipped), lambda: throw(code, outcomes.fatal(_NOT_RESCUABLE)))
     return fan_out.results(calls, outputs)

@@ -13,7 +13,7 @@ from littlehorse.durable.compiler.lower.jumps import throw, throw_unless
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.value import NONE_VALUE, Value, known, plain
 from littlehorse.durable.compiler.waits.branches import count, new_variable, wait_for_condition, when
-from littlehorse.durable.compiler.waits.calls import callee_of, is_fixed, named_arguments
+from littlehorse.durable.compiler.waits.calls import callee_of, named_arguments
 from littlehorse.durable.values.types import BOOL, INT, STATIC, list_of
 
 _CLASSES = (asyncio.Semaphore, asyncio.BoundedSemaphore, asyncio.Lock, asyncio.Event)
@@ -80,7 +80,7 @@ class Event:
 
     def is_set(self, code: Lowering) -> Value:
         """Lowers `event.is_set()`."""
-        return Value(variable(self._flag), BOOL)
+        return Value(call("bool", variable(self._flag)), BOOL)
 
     def wait(self, code: Lowering) -> Value:
         """Lowers `await event.wait()`."""
@@ -95,7 +95,7 @@ def _create(code: Lowering, name: str, node: ast.expr) -> Value | None:
     cls = callee_of(code, node)
     if not isinstance(node, ast.Call) or not any(cls is each for each in _CLASSES):
         return None
-    if name not in code.frame.names or not is_fixed(code.frame.variable(name)):
+    if name not in code.frame.names or not code.frame.variable(name).is_fixed:
         return _misplaced(code, node)
     title, takes_value = name.strip("_"), cls in (asyncio.Semaphore, asyncio.BoundedSemaphore)
     arguments = named_arguments(code, node, *(["value"] if takes_value else []), required=0)
