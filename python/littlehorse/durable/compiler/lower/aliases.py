@@ -160,6 +160,12 @@ def _link(state: State, name: str, shares: Iterable[Share], is_whole: bool) -> N
                 state.links[share.name] = state.links.get(share.name, _NONE) | {Share(name, share.type, is_whole)}
 
 
+def may_contain(state: State, value: Value, change: Change) -> bool:
+    """Returns whether a value may contain the changed object."""
+    shares = (share for share in expand(state, value.shares) if share.name == change.name)
+    return any(_contains(it.type, change.type) and (it.is_whole or not change.is_whole) for it in shares)
+
+
 def reached_by(state: State, change: Change) -> set[str]:
     """Returns the other variables that a change reaches in Python. They may include GLOBAL and REPEATED."""
     names = {share.name for share in state.links.get(change.name, ()) if _contains(share.type, change.type)}

@@ -39,7 +39,10 @@ class State:
             first, second = mine.get(variable, NOT_ASSIGNED), theirs.get(variable, NOT_ASSIGNED)
             if first is not second:
                 assignments[variable] = first | second
-        links = self.links | {name: each | self.links.get(name, each) for name, each in other.links.items()}
+        links = other.links | self.links
+        for name, shares in other.links.items():
+            if links[name] is not shares:
+                links[name] |= shares
         return State(assignments, links, other.outdated | self.outdated)
 
 

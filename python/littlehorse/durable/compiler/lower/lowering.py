@@ -6,6 +6,7 @@ import ast
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import islice
 from typing import Any, TypeVar
 
 from littlehorse.converter import UnsupportedAnnotation
@@ -71,7 +72,7 @@ class Lowering:
         """The TaskGroups whose blocks are being lowered."""
         self.loop_depth = 0
         self._counts: Counter[str] = Counter()
-        self._temporaries: list[str] = []
+        self._temporaries: dict[str, Thread] = {}
         self.thread, self.path = self._new_thread(MAIN, ""), Path()
         self.path.edges = [self.thread.nodes[0].add_edge()]
         names = assigned_names(source.tree).union(parameter_names(source.tree.args))
@@ -100,7 +101,7 @@ class Lowering:
                 lower(self, node)
             except (UnsupportedAnnotation, Unstorable) as error:
                 raise self.refusal(str(error)) from error
-            for name in self._temporaries[first:]:
+            for name in islice(reversed(self._temporaries), len(self._temporaries) - first):
                 aliases.forget(self.path.state, name)
         self.lines[-1] = outer
 
@@ -166,12 +167,12 @@ class Lowering:
         """Declares a hidden variable of the current thread, named after its content, for the current statement."""
         name = f"_{content}-{self.numbered(f'_{content}')}"
         self.declare(name, type)
-        self._temporaries.append(name)
+        self._temporaries[name] = self.thread
         return name
 
     def hold(self, value: Value, content: str = "value") -> Value:
         """Returns the value in a form that later assignments and steps do not change."""
-        is_temporary = value.expr.op == "variable" and value.expr.data in self._temporaries[-8:]
+        is_temporary = value.expr.op == "variable" and self._temporaries.get(value.expr.data) is self.thread
         return value if value.expr.op == "literal" or is_temporary else self.copy(value, content)
 
     def copy(self, value: Value, content: str) -> Value:

@@ -89,6 +89,8 @@ def change(code: Lowering, place: ast.expr, before: Sequence[Type], after: Value
         if variable and variable.is_shared and (made, code.thread.name) not in code.facts.shared_changes:
             code.facts.shared_changes[made, code.thread.name], code.facts.has_changed = None, True
     for part in added:
+        if aliases.may_contain(state, part, Change(name, before[0].present, root is place, reason)):
+            raise code.refusal("this may make an object contain itself, which a run cannot store: add a copy")
         aliases.add(state, name, after.type, part)
 
 
@@ -258,7 +260,7 @@ def _augmented(code: Lowering, node: ast.AugAssign) -> None:
                 current.type, "update" if current.type.kind is Kind.DICT else "extend", [operand], {}
             )
         result = compute(code, builtin(f"operator.{_IN_PLACE[name]}"), [current, operand], type)
-        added = aliases.with_repetitions(current) if name == "mul" else aliases.items_of(operand)
+        added = aliases.with_repetitions(aliases.items_of(current)) if name == "mul" else aliases.items_of(operand)
         change(code, place, [current.type], result, [added])
     elif isinstance(place, ast.Name):
         assign(code, place, binary(code, name, current, operand))
