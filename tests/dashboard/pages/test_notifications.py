@@ -6,16 +6,16 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from tests.server.notifications.receiver import receiver
+from tests.server.notifications.receiver import endpoint
 
 
 def test_a_channel_is_set_up_on_the_page(open_page: Callable[..., Any]) -> None:
     """From the start page in one click. The page shows the secret once, and whether the first message was accepted."""
     page = open_page("now")
     page.get_by_role("link", name="Notify me").click()
-    with receiver() as (url, messages):
+    with endpoint() as chat:
         page.get_by_label("Name").fill("on-call")
-        page.get_by_label("E-mail addresses or a URL").fill(url)
+        page.get_by_label("E-mail addresses or a URL").fill(chat.url)
         page.get_by_label("an unusually long wait").uncheck()
         page.get_by_label("Quiet hours").fill("25:00")
         page.get_by_role("button", name="Notify", exact=True).click()
@@ -28,7 +28,14 @@ def test_a_channel_is_set_up_on_the_page(open_page: Callable[..., Any]) -> None:
         card.get_by_text(
             "a new cause of failures, tasks that no worker takes, a full disk or a silent server"
         ).wait_for()
-        assert page.url.partition("#")[0] in messages[0]["text"]
+        assert page.url.partition("#")[0] in chat.messages[0]["text"]
+        card.get_by_role("button", name="Send a trial message").click()
+        card.get_by_text("The trial message was accepted.").wait_for()
+        assert any("trial message" in message["text"] for message in chat.messages)
+        chat.answers = [(403, {})] * 5
+        card.get_by_role("button", name="Send a trial message").click()
+        card.get_by_text(re.compile("The trial message to on-call failed: .* answered 403")).wait_for()
+        chat.answers = []
         card.get_by_role("button", name="Change").click()
         page.get_by_label("Quiet hours").fill("22:00-07:00")
         page.get_by_role("button", name="Save", exact=True).click()

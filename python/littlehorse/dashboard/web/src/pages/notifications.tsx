@@ -8,7 +8,7 @@ import { useView, write } from "../server";
 import { count, zoneName } from "../text";
 
 interface Channel {
-  name: string; target: string; smtp: string; sender: string; topics: string[]; quiet: string; zone: string;
+  name: string; target: string; format: string; smtp: string; sender: string; topics: string[]; quiet: string; zone: string;
   sent: number; lastSent: number | null; failures: number; error: string;
 }
 
@@ -35,18 +35,25 @@ export function NotificationsPage() {
 
 function ChannelCard({ channel, edit }: { channel: Channel; edit: () => void }) {
   const topics = TOPICS.filter(([topic]) => channel.topics.includes(topic)).map(([, title]) => title);
+  const [isTried, setTried] = useState(false);
+  const sendTrial = () => {
+    setTried(false);
+    return write("TestNotificationChannel", { name: channel.name });
+  };
   return (
     <li class={channel.error ? "card bad" : "card"}>
       <div>
         <h3><bdi>{channel.name}</bdi></h3>
-        <p><bdi>{channel.target}</bdi></p>
+        <p><bdi>{channel.target}</bdi>{channel.format && channel.format !== "json" && ` (${channel.format})`}</p>
         <p class="soft">
           {topics.length ? topics.join(", ") : "about everything"}{channel.quiet && `, quiet ${channel.quiet} ${channel.zone}`}.{" "}
           {channel.lastSent === null ? "No message has been accepted yet." : <>{count(channel.sent, "message")}, the last <Ago at={channel.lastSent} />.</>}
         </p>
         {channel.error && <p class="error"><bdi>{channel.error}</bdi></p>}
+        {isTried && <p class="saved" role="status">The trial message was accepted.</p>}
       </div>
       <p class="links">
+        <Action act={sendTrial} done={() => setTried(true)}>Send a trial message</Action>
         <button type="button" onClick={edit}>Change</button>
         <Action act={() => write("DeleteNotificationChannel", { name: channel.name })} ask={`Delete ${channel.name}?`}>Delete</Action>
       </p>
@@ -64,7 +71,7 @@ function ChannelForm({ before, done }: { before: Channel | null; done: () => voi
   const isMail = target !== "" && !target.includes("://");
   const where: FieldSpec[] = [
     ...(before ? [] : [{ name: "name", title: "Name", type: "ID", isRequired: true, help: "Lower-case letters, digits and hyphens, such as on-call." }]),
-    { name: "target", title: "E-mail addresses or a URL", type: "ID", isRequired: !before, help: before ? "Leave it empty to keep it." : "ann@example.com, ops@example.com; or a URL that accepts JSON.", value: value(before && !before.target.includes("*") ? before.target : undefined) },
+    { name: "target", title: "E-mail addresses or a URL", type: "ID", isRequired: !before, help: before ? "Leave it empty to keep it." : "ann@example.com, ops@example.com; or the URL of Slack, Teams, Discord, Google Chat, PagerDuty or your own program.", value: value(before && !before.target.includes("*") ? before.target : undefined) },
   ];
   const [scheme, host] = (before?.smtp ?? "").split("://");
   const mail: FieldSpec[] = [
