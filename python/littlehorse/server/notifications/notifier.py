@@ -126,7 +126,7 @@ class Notifier:
             return
         texts = [ProblemText(problem, deployment_before(self._services, tenant, problem)) for problem in new]
         causes = sorted(reported_key(problem) for problem in new)
-        id = message_id(key, channel.last_sent_ms or self._found_channels[key], channel.sent, causes)
+        id = message_id(key, channel.target, channel.last_sent_ms or self._found_channels[key], channel.sent, causes)
         message = compose(id, tenant, texts, channel.dashboard, channel.time_zone)
         self._loop.start(key, partial(_send, channel, message), lambda: channel.on_sent(new, clock_ms()))
 
