@@ -10,8 +10,9 @@ from fastapi import FastAPI, Request
 from fastapi.responses import JSONResponse
 from pydantic import BaseModel
 
-from examples.web_app.process import TASKS, Order, register
+from examples.web_app.process import Order, sell
 from littlehorse.client import AsyncClient, AsyncRun, ClientError, Conflict, InvalidRequest, NotFound, RunEvents
+from littlehorse.durable import deploy
 from littlehorse.worker import Workers
 
 logger = logging.getLogger(__name__)
@@ -32,9 +33,9 @@ def create_app() -> FastAPI:
     @asynccontextmanager
     async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         """Runs the workers in the event loop of the application, for as long as it lives."""
-        async with AsyncClient() as client, Workers(TASKS) as workers:
-            await workers.ready()  # they have registered their tasks, which the workflow needs
-            await asyncio.to_thread(register)
+        await asyncio.to_thread(deploy, sell)
+        async with AsyncClient() as client, Workers([sell]) as workers:
+            await workers.ready()
             app.state.client, app.state.workers = client, workers
             yield
 
@@ -52,7 +53,7 @@ def create_app() -> FastAPI:
     @app.post("/orders", status_code=202)
     async def place(order: Order) -> dict[str, Any]:
         """Accepts an order. If a browser sends it twice, the customer still buys once."""
-        run = await client().start("sell", key=order.number, inputs={"order": order})
+        run = await client().start(sell, order, key=order.number)
         return {"number": order.number, "is_new": run.is_new}
 
     async def find(scope: MutableMapping[str, Any], number: str) -> AsyncRun | None:

@@ -59,12 +59,12 @@ def accepting(canned: CannedServer) -> CannedServer:
     return canned
 
 
-def test_the_quickstart_is_deployed_unchanged(accepting: CannedServer, lh: Lh) -> None:
-    """A function named `workflow` defines the workflow; its task functions have the names of their TaskDefs."""
+def test_the_quickstart_is_deployed_unchanged(real_lh: Lh) -> None:
+    """Its decorated functions are found, and have the names of their definitions."""
     example = Path(__file__).parents[2] / "examples" / "quickstart" / "process.py"
     modules_before = set(sys.modules)
     try:
-        result = lh(f"deploy {example}")
+        result = real_lh(f"deploy {example}")
     finally:
         for name in set(sys.modules) - modules_before:
             if name == example.stem:

@@ -1,16 +1,33 @@
-"""Provides a server for each example, started like the example's own one."""
+"""Provides an empty server for each example, and the steps and results of its runs."""
 
 from collections.abc import Iterator
-from pathlib import Path
+from typing import TypeVar
 
 import pytest
 
-from examples.stage import server
-from littlehorse.config import LHConfig
+from littlehorse.client import Client, Run
+from littlehorse.story.model import Task
+from littlehorse.testing import Server
+from littlehorse.testing.plugin import lh_server, lh_server_of_session
+
+__all__ = ["lh_server", "lh_server_of_session"]
+T = TypeVar("T")
 
 
 @pytest.fixture
-def config(tmp_path: Path) -> Iterator[LHConfig]:
-    """The client configuration of a running server."""
-    with server(tmp_path) as reached:
-        yield reached
+def client(lh_server: Server) -> Iterator[Client]:
+    """A client of the server that the environment names."""
+    with Client() as connected:
+        yield connected
+
+
+def details_of(run: Run, kind: type[T]) -> list[T]:
+    """Returns the steps of one kind that the source has, in the order in which they began."""
+    steps = [step for thread in run.story().threads for step in thread.steps]
+    steps.sort(key=lambda step: step.arrived.ToNanoseconds())
+    return [step.detail for step in steps if isinstance(step.detail, kind) and not step.passes_on]
+
+
+def tasks_of(run: Run) -> list[str]:
+    """Returns the names of the tasks of a run, in order."""
+    return [task.name for task in details_of(run, Task)]

@@ -2,41 +2,29 @@
 
 import asyncio
 
-from examples.approvals.process import APPROVERS, play, user_tasks_of
-from examples.stage import tasks_of, variables_of
-from littlehorse.config import LHConfig
-from littlehorse.model import LHStatus, UserTaskRun, UserTaskRunStatus
+import pytest
+
+from examples.approvals.process import APPROVERS, play
+from littlehorse.client import Client, Run, RunFailed
+from littlehorse.story.model import Task, UserTask
+from tests.examples.conftest import details_of, tasks_of
 
 
-def audit_log(task: UserTaskRun) -> list[str]:
-    """Returns the events of a user task: the assignee for assignments, otherwise the type of event."""
-    return [
-        event.assigned.new_user_id if event.HasField("assigned") else event.WhichOneof("event") or "nothing"
-        for event in task.events
-    ]
+def audit_logs(run: Run) -> list[list[str]]:
+    """Returns the events of each user task: the assignee for assignments, otherwise the type of event."""
+    return sorted([it.owner.user if it.owner else it.kind for it in task.log] for task in details_of(run, UserTask))
 
 
-def test_deputies_answer_and_a_rejection_ends_the_rest(config: LHConfig) -> None:
+def test_deputies_answer_and_a_rejection_ends_the_rest(client: Client) -> None:
     """The audit log contains the reassignment; an open user task is cancelled when another approver rejects."""
-    approved, rejected = asyncio.run(play(config))
-    stub = config.stub()
-    assert (approved.status, rejected.status) == (LHStatus.COMPLETED, LHStatus.EXCEPTION)
+    approved, rejected = map(client.run_by_id, asyncio.run(play()))
 
-    open_tasks = user_tasks_of(stub, approved.id)
-    assert {name: audit_log(task) for name, task in open_tasks.items()} == {
-        name: [name, deputy, "completed"] for name, deputy in APPROVERS.items()
-    }
-    found = variables_of(stub, approved.id)
-    assert (found["approvals"], found["outcome"]) == (3, "paid 1")
-    assert tasks_of(stub, approved.id) == ["pay"]
+    assert audit_logs(approved) == sorted([name, f"{name}-deputy", "completed"] for name in APPROVERS)
+    assert (approved.result(), tasks_of(approved)) == ("paid 1", ["pay"])
 
-    open_tasks = user_tasks_of(stub, rejected.id)
-    assert {name: task.status for name, task in open_tasks.items()} == {
-        "legal": UserTaskRunStatus.DONE,
-        "finance": UserTaskRunStatus.DONE,
-        "boss": UserTaskRunStatus.CANCELLED,
-    }
-    assert audit_log(open_tasks["boss"]) == ["boss", "cancelled"]
-    found = variables_of(stub, rejected.id)
-    assert (found["approvals"], found["outcome"]) == (1, "sent 2 back")
-    assert tasks_of(stub, rejected.id) == ["send-back"]
+    assert audit_logs(rejected) == [["boss", "cancelled"], ["finance", "completed"], ["legal", "completed"]]
+    [task] = details_of(rejected, Task)
+    assert (task.name, task.attempts[-1].output.str) == ("send-back", "sent 2 back")  # type: ignore[union-attr]
+    with pytest.raises(RunFailed) as failure:
+        rejected.result()
+    assert (failure.value.status, failure.value.name) == ("EXCEPTION", "rejected")

@@ -3,23 +3,19 @@
 import asyncio
 
 from examples.fan_out.process import BOOK, play
-from examples.stage import variables_of
-from littlehorse.config import LHConfig
-from littlehorse.model import LHStatus, ListNodeRunsRequest
+from littlehorse.client import Client
+from littlehorse.run_ids import run_name
+from littlehorse.story.model import ChildRun
+from tests.examples.conftest import details_of
 
 
-def test_every_chapter_has_a_child(config: LHConfig) -> None:
-    """One child thread and one child workflow per item; the failed one is skipped, the others are summed."""
-    (book,) = asyncio.run(play(config))
-    stub = config.stub()
-    assert book.status == LHStatus.COMPLETED
-    found = variables_of(stub, book.id)
-    assert (found["total"], found["unreadable"]) == (3 + 6 + 4, 1)
+def test_every_chapter_has_a_child(client: Client) -> None:
+    """One child workflow per item; the failed one is skipped, the others are summed."""
+    [book] = map(client.run_by_id, asyncio.run(play()))
+    assert book.result() == {"total": 3 + 6 + 4, "unreadable": 1}
 
-    nodes = stub.ListNodeRuns(ListNodeRunsRequest(wf_run_id=book.id)).results
-    started = [node.run_child_wf for node in nodes if node.HasField("run_child_wf")]
-    children = [stub.GetWfRun(child.child_wf_run_id) for child in started]
-    assert len(children) == len(BOOK)
-    assert all(child.id.parent_wf_run_id == book.id for child in children)
-    expected = {text: LHStatus.COMPLETED if text else LHStatus.EXCEPTION for text in BOOK}
-    assert {variables_of(stub, child.id)["text"]: child.status for child in children} == expected
+    ids = [child.id for child in details_of(book, ChildRun) if child.id is not None]
+    assert [id.parent_wf_run_id for id in ids] == [book.wf_run_id] * len(BOOK)
+    children = [client.run_by_id(run_name(id)) for id in ids]
+    expected = {text: "COMPLETED" if text else "EXCEPTION" for text in BOOK}
+    assert {child.variable("text"): child.status() for child in children} == expected

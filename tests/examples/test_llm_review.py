@@ -2,34 +2,31 @@
 
 import asyncio
 
+import pytest
+
+from examples.llm_review import process
 from examples.llm_review.model import OfflineModel
-from examples.llm_review.process import play, reviews_of
-from examples.stage import tasks_of, variables_of
-from littlehorse.config import LHConfig
-from littlehorse.model import LHStatus, ListTaskRunsRequest, TaskStatus
+from littlehorse.client import Client
+from littlehorse.story.model import Task, UserTask
+from tests.examples.conftest import details_of, tasks_of
 
 
-def test_a_text_is_written_until_it_is_approved(config: LHConfig) -> None:
+def test_a_text_is_written_until_it_is_approved(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """Feedback reaches the model; a failed model call is retried; only the approved draft is published."""
     model = OfflineModel()
-    (article,) = asyncio.run(play(config, model))
-    stub = config.stub()
-    assert article.status == LHStatus.COMPLETED
-    assert tasks_of(stub, article.id) == ["write-draft", "write-draft", "publish"]
+    monkeypatch.setattr(process, "MODEL", model)
+    [article] = map(client.run_by_id, asyncio.run(process.play()))
+    assert tasks_of(article) == ["write-draft", "write-draft", "publish"]
     assert model.calls == 3
 
-    found = variables_of(stub, article.id)
-    assert found["feedback"] == ["mention the little ones", "fine"]
-    assert found["outcome"] == "published: All about horses. (mention the little ones)"
+    assert article.variable("feedback") == ["mention the little ones", "fine"]
+    assert article.result() == "published: All about horses. (mention the little ones)"
 
-    first, second = reviews_of(stub, article.id)
+    first, second = details_of(article, UserTask)
     assert (first.notes, second.notes) == ("All about horses.", "All about horses. (mention the little ones)")
-    assert (first.user_id, second.user_id) == ("ada", "bob")
+    assert (first.owner.user, second.owner.user) == ("ada", "bob")
     for review in (first, second):
-        assert [event.WhichOneof("event") for event in review.events] == ["assigned", "assigned", "completed"]
+        assert [entry.kind for entry in review.log] == ["assigned", "assigned", "completed"]
 
-    attempts = {
-        tuple(attempt.status for attempt in task.attempts)
-        for task in stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=article.id)).results
-    }
-    assert attempts == {(TaskStatus.TASK_FAILED, TaskStatus.TASK_SUCCESS), (TaskStatus.TASK_SUCCESS,)}
+    attempts = {tuple(attempt.status for attempt in task.attempts) for task in details_of(article, Task)}
+    assert attempts == {("TASK_FAILED", "TASK_SUCCESS"), ("TASK_SUCCESS",)}

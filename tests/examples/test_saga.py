@@ -3,23 +3,24 @@
 import asyncio
 
 from examples.saga.process import play
-from examples.stage import tasks_of, variables_of
-from littlehorse.config import LHConfig
-from littlehorse.model import LHStatus
+from littlehorse.client import Client, Run
+from littlehorse.story.model import Task
+from tests.examples.conftest import details_of, tasks_of
 
 
-def test_bookings_are_undone_last_first(config: LHConfig) -> None:
-    """Only completed bookings are cancelled, in reverse order; the handler determines how the trip ends."""
-    fine, no_car, no_hotel = asyncio.run(play(config))
-    stub = config.stub()
-    assert [ended.status for ended in (fine, no_car, no_hotel)] == [
-        LHStatus.COMPLETED,
-        LHStatus.EXCEPTION,
-        LHStatus.EXCEPTION,
-    ]
+def cancelled(run: Run) -> list[str]:
+    """Returns the bookings that a run has cancelled, in order."""
+    return [task.inputs[0].value.str for task in details_of(run, Task) if task.name == "cancel"]
+
+
+def test_bookings_are_undone_last_first(client: Client) -> None:
+    """Only completed bookings are cancelled, in reverse order; the trip ends with the exception."""
+    fine, no_car, no_hotel = map(client.run_by_id, asyncio.run(play()))
+    assert [run.status() for run in (fine, no_car, no_hotel)] == ["COMPLETED", "EXCEPTION", "EXCEPTION"]
     booking = ["book-flight", "book-hotel", "book-car"]
-    assert tasks_of(stub, fine.id) == booking
-    assert tasks_of(stub, no_car.id) == [*booking, "cancel-hotel", "cancel-flight"]
-    assert tasks_of(stub, no_hotel.id) == [*booking[:2], "cancel-flight"]
-    assert variables_of(stub, fine.id)["car"] == "car-in-Rome"
-    assert variables_of(stub, no_car.id)["car"] is None
+    assert tasks_of(fine) == booking
+    assert tasks_of(no_car) == [*booking, "cancel", "cancel"]
+    assert tasks_of(no_hotel) == [*booking[:2], "cancel"]
+    assert cancelled(no_car) == ["hotel-in-Venice", "flight-to-Venice"]
+    assert cancelled(no_hotel) == ["flight-to-Nowhere"]
+    assert fine.result() == ["flight-to-Rome", "hotel-in-Rome", "car-in-Rome"]

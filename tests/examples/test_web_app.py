@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from littlehorse.testing import Server
-from littlehorse.testing.plugin import lh_server, lh_server_of_session
 
 pytest.importorskip("fastapi", reason="the example needs fastapi: pip install fastapi httpx")
 httpx = pytest.importorskip("httpx", reason="the example needs httpx: pip install fastapi httpx")
@@ -17,7 +16,6 @@ httpx = pytest.importorskip("httpx", reason="the example needs httpx: pip instal
 from examples.web_app import process  # noqa: E402  # needs the packages that are checked above
 from examples.web_app.app import create_app  # noqa: E402
 
-__all__ = ["lh_server", "lh_server_of_session"]
 TEA = {"number": "2026/001", "item": "tea", "amount": 9.9}
 
 

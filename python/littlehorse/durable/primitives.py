@@ -85,7 +85,16 @@ async def until(condition: Callable[[], object], /) -> None:
                 await mailbox.wait_for_change()
 
 
-async def ask(form: type[T], /, *, user: str | None = None, group: str | None = None, notes: str | None = None) -> T:
+async def ask(
+    form: type[T],
+    /,
+    *,
+    user: str | None = None,
+    group: str | None = None,
+    notes: str | None = None,
+    reassign_after: int | None = None,
+    reassign_to: str | None = None,
+) -> T:
     """Assigns a user task to a user or a group, and returns their answers.
 
         approval = await ask(Approval, group="finance", notes=f"{order.total} for {order.customer}")
@@ -97,6 +106,9 @@ async def ask(form: type[T], /, *, user: str | None = None, group: str | None = 
         user: Id of the user.
         group: Id of the group, each of whose members can take the task.
         notes: Text that is shown with the form.
+        reassign_after: Seconds after which an open task goes to `reassign_to`, with its draft and comments. Without
+            that user, it returns to its group this long after each assignment to a user.
+        reassign_to: Id of the user that gets the task then.
     """
     if user is None and group is None:
         raise ValueError("ask() needs a user or a group")

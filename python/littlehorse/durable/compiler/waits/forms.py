@@ -18,8 +18,8 @@ from littlehorse.durable.compiler.lower.value import NO_VALUE, Value
 from littlehorse.durable.compiler.waits.calls import named_arguments
 from littlehorse.durable.compiler.waits.contents import read_content
 from littlehorse.durable.values.annotations import fields_of
-from littlehorse.durable.values.types import Kind
-from littlehorse.model import PutUserTaskDefRequest, VariableType, wf_spec_pb2
+from littlehorse.durable.values.types import INT, STR, Kind
+from littlehorse.model import PutUserTaskDefRequest, UTActionTrigger, VariableType, wf_spec_pb2
 
 _FIELD_TYPES = {Kind.STR: "STR", Kind.INT: "INT", Kind.FLOAT: "DOUBLE", Kind.BOOL: "BOOL"}
 _CANCELLED = "user-task-cancelled"
@@ -60,9 +60,28 @@ def _add_definition(code: Lowering, request: PutUserTaskDefRequest) -> None:
     code.graph.definitions.append(request)
 
 
+def _reassignment(code: Lowering, values: dict[str, Value], node: ast.Call) -> list[UTActionTrigger]:
+    """Returns the action that hands the task on after a time, if there is one. Removes its arguments from `values`."""
+    delay, user = values.pop("reassign_after", None), values.pop("reassign_to", None)
+    if delay is None and user is None:
+        return []
+    if delay is None or delay.type != INT:
+        raise code.refusal("reassign_after is a number of seconds: pass an int", node)
+    if (user is None and "group" not in values) or (user is not None and user.type != STR):
+        raise code.refusal("reassign_after needs a new owner: pass a str as reassign_to, or a group", node)
+    action = UTActionTrigger(delay_seconds=code.assignment(delay.expr))
+    if "group" in values:
+        action.reassign.user_group.CopyFrom(code.assignment(values["group"].expr))
+    if user is None:
+        action.hook = UTActionTrigger.UTHook.ON_TASK_ASSIGNED
+    else:
+        action.reassign.user_id.CopyFrom(code.assignment(user.expr))
+    return [action]
+
+
 @hooks.awaited(primitives.ask)
 def _ask(code: Lowering, node: ast.Call) -> Value:
-    arguments = named_arguments(code, node, "form", *_OPTIONS, required=1)
+    arguments = named_arguments(code, node, "form", *_OPTIONS, "reassign_after", "reassign_to", required=1)
     form = code.static(arguments.pop("form"))
     request = _definition(code, form)
     _add_definition(code, request)
@@ -70,6 +89,7 @@ def _ask(code: Lowering, node: ast.Call) -> Value:
     values = dict(zip(names, code.values([arguments[name] for name in names]), strict=True))
     if not values.keys() & {"user", "group"}:
         raise code.refusal("a user task needs an owner: write user=... or group=...", node)
+    reassignment = _reassignment(code, values, node)
     if wrong := [name for name, it in values.items() if it.type.kind not in (Kind.STR, Kind.NONE, Kind.NEVER)]:
         raise code.refusal(f"{wrong[0]} is a str, not {values[wrong[0]].type}: put str() around it", node)
     user, group = (values[name].expr if name in values else NULL for name in ("user", "group"))
@@ -80,6 +100,7 @@ def _ask(code: Lowering, node: ast.Call) -> Value:
     task = wf_spec_pb2.UserTaskNode(
         user_task_def_name=request.name, on_cancellation_exception_name=to_assignment(literal(_CANCELLED))
     )
+    task.actions.extend(reassignment)
     for name, value in values.items():
         getattr(task, _OPTIONS[name]).CopyFrom(code.assignment(value.expr))
     answers: list[Expr] = []

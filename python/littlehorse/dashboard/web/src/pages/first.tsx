@@ -8,24 +8,18 @@ import { useView } from "../server";
 /** The first program of docs/guide.md. */
 const PROGRAM = `"""A café."""
 
-from littlehorse.workflow import Workflow, WorkflowThread
+from littlehorse.durable import task, workflow
 
 
+@task
 async def brew(drink: str) -> str:
     return f"a cup of {drink}"
 
 
-TASKS = {"brew": brew}
-
-
-def order(thread: WorkflowThread) -> None:
-    drink = thread.declare_str("drink").required()
-    cup = thread.declare_str("cup")
-    cup.assign(thread.execute("brew", drink))
-
-
-def workflow() -> Workflow:
-    return Workflow("order", order)
+@workflow
+async def order(drink: str) -> str:
+    cup = await brew(drink)
+    return cup
 `;
 const WORKFLOWS_NAMED = 5;
 
@@ -46,7 +40,7 @@ export function FirstSteps() {
       <ol class="first-steps">
         <li>
           <h3>1. Save this as cafe.py</h3>
-          <p class="soft">A task is an ordinary function. The workflow says which tasks run, with which inputs.</p>
+          <p class="soft">Tasks and workflows are ordinary functions. The server stores each step of a workflow.</p>
           <Code text={PROGRAM} name="cafe.py" />
         </li>
         <li>
