@@ -57,6 +57,19 @@ class Program:
         """Returns the title of a step with its lines, e.g. `charge:12`, or `charge:12:40` within a helper."""
         return ":".join([node_title(node), *(str(frame.line) for frame in self.frames_of(thread, node))])
 
+    def blocks_around(self, frame: Frame) -> tuple[str, ...]:
+        """Returns the first lines of the compound statements that contain a line, the innermost first."""
+        function = next(it for it in self.functions if it.frame(frame.line) == frame)
+        found: list[str] = []
+        depth = None
+        for line in reversed(function.lines[: frame.line - function.first_line + 1]):
+            indent = len(line) - len(line.lstrip())
+            if line.strip() and (depth is None or indent < depth):
+                found.append(line.strip())
+                depth = indent
+        # The first one is the line itself, the last one the function.
+        return tuple(found[1:-1])
+
     def parameters(self) -> set[str] | None:
         """Returns the names of the workflow's parameters; None if its text is no function."""
         try:

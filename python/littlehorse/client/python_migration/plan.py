@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
@@ -16,6 +16,8 @@ from littlehorse.story.generated_names import is_generated, is_internal
 
 # A generated name, or that of a node, in the text form of a message. Their numbers change with other lines.
 _GENERATED = re.compile(r'(?<=variable_name: )"_[^"]*-[^"]*"|(?<=node_name: )"[^"]*"')
+# Distinguishes a step from others of its purpose.
+Part = Callable[[Version, NodeKey], Hashable]
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +33,8 @@ def pair_steps(old: Version, new: Version, renamed: Mapping[str, str]) -> list[S
     """Returns the steps that correspond, in the order of the old version. Raises ValueError as `plan_migration`."""
     purposes = [{label: purpose_of(key[1], it.node(key)) for label, key in it.steps.items()} for it in (old, new)]
     given = {_label(old, before): after and _label(new, after) for before, after in renamed.items()}
-    keys = [partial(_appearance, (old, new), *parts) for parts in ((True, True), (True, False), (False, True))]
+    rules = (_blocks, _lines, _arguments), (_blocks, _lines), (_lines, _arguments), (_lines,), (_arguments,)
+    keys = [partial(_key, (old, new), parts) for parts in rules]
     pairs = StepMatcher(purposes[0], purposes[1]).match(given, keys)
     obstacles = _Obstacles(old, new, pairs).find()
     return [StepPair(label, pairs[label], obstacles.get(label, "")) for label in old.steps if label in pairs]
@@ -47,15 +50,22 @@ def _label(version: Version, name: str) -> str:
     return found[0]
 
 
-def _appearance(
-    versions: tuple[Version, Version], by_text: bool, by_action: bool, is_new: bool, label: str
-) -> Hashable:
-    """Returns what distinguishes a step from others of its purpose: its lines of source, its arguments, or both."""
+def _key(versions: tuple[Version, Version], parts: tuple[Part, ...], is_new: bool, label: str) -> Hashable:
     version = versions[is_new]
-    key = version.steps[label]
-    frames = version.program.frames_of(*key) if version.program and by_text else ()
-    action = _GENERATED.sub("", str(action_of(version.node(key)))) if by_action else ""
-    return tuple(frame.text for frame in frames), action
+    return tuple(part(version, version.steps[label]) for part in parts)
+
+
+def _arguments(version: Version, step: NodeKey) -> str:
+    return _GENERATED.sub("", str(action_of(version.node(step))))
+
+
+def _lines(version: Version, step: NodeKey) -> Hashable:
+    return tuple(frame.text for frame in version.program.frames_of(*step)) if version.program else ()
+
+
+def _blocks(version: Version, step: NodeKey) -> Hashable:
+    """Returns the statements around a step, such as its loops."""
+    return tuple(map(version.program.blocks_around, version.program.frames_of(*step))) if version.program else ()
 
 
 def _inputs_of(version: Version, thread: str) -> list[str]:
@@ -72,13 +82,15 @@ class _Obstacles:
         self._old, self._new = old, new
         self._pairs = {label: (old.steps[label], new.steps[target]) for label, target in pairs.items()}
         self._old_values, self._new_values = Values(old), Values(new)
-        numbers = [{keys[side]: number for number, keys in enumerate(self._pairs.values())} for side in (0, 1)]
+        # Half of an expression must not come from a step with other arguments.
+        same = [it for it in self._pairs.values() if _arguments(old, it[0]) == _arguments(new, it[1])]
+        numbers = [{keys[side]: number for number, keys in enumerate(same)} for side in (0, 1)]
         before, after = self._old_values.definitions(numbers[0]), self._new_values.definitions(numbers[1])
         self._changed = (before.keys() | after.keys()) - equal_values(before, after)
         kept = self._new_values.functions()
         removed = (key for text, keys in self._old_values.functions().items() if text not in kept for key in keys)
         self._after_removed_functions = {it for key in removed for it in old.future(key, with_loops=True)}
-        self._sources = {after: before for before, after in self._pairs.values()}
+        self._sources = {after: before for before, after in same}
         nodes = (node for thread in new.wf_spec.thread_specs.values() for node in thread.nodes.values())
         self._given = {NOW}.union(*map(failure_variables, nodes), (new.program and new.program.parameters()) or ())
         self._entrypoints = old.wf_spec.entrypoint_thread_name, new.wf_spec.entrypoint_thread_name
