@@ -56,6 +56,13 @@ R = TypeVar("R", covariant=True)
 T = TypeVar("T")
 
 
+class _InstanceSignature(cached_property[Signature]):
+    """A `__signature__` that is None on the class, so that `inspect` and `help` still show its constructor."""
+
+    def __get__(self, instance: Any, owner: type[Any] | None = None) -> Any:
+        return None if instance is None else super().__get__(instance, owner)
+
+
 class _Definition:
     """A decorated function with its name on the server."""
 
@@ -83,7 +90,7 @@ class _Definition:
         """Supports pickling by name, like a function."""
         return self.__qualname__
 
-    @cached_property
+    @_InstanceSignature
     def __signature__(self) -> Signature:
         """The resolved signature with its masks. It is computed late, since annotations may name later classes."""
         signature = resolved_signature(self.function)
@@ -98,8 +105,8 @@ class _Definition:
     @cached_property
     def signature(self) -> Signature:
         """The signature that callers see: without a WorkerContext, and with masks as `Annotated[..., LHType]`."""
-        parameters = self.__signature__.parameters.values()
-        return self.__signature__.replace(parameters=[p for p in parameters if p.annotation is not WorkerContext])
+        whole: Signature = self.__signature__
+        return whole.replace(parameters=[p for p in whole.parameters.values() if p.annotation is not WorkerContext])
 
     @property
     def result_type(self) -> Any:
