@@ -135,6 +135,18 @@ async def batch(count: int, at_once: int) -> list[int]:
 
 
 @workflow
+async def locked_batch() -> list[int]:
+    lock = asyncio.Lock()
+
+    async def locked(number: int) -> int:
+        async with lock:
+            await fragile(number)
+            return await count_running(number)
+
+    return await asyncio.gather(*[locked(n) for n in range(5)])
+
+
+@workflow
 async def limited_batch() -> int:
     return max(await asyncio.gather(*[limited(n) for n in range(5)]))
 
@@ -158,6 +170,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         holding,
         batch,
         limited_batch,
+        locked_batch,
         secretive,
     ]
     with site_with(workflows, tmp_path_factory.mktemp("events")) as found:
@@ -264,6 +277,16 @@ def test_a_rescue_continues_a_fan_out_without_repeating_calls(site: Site, at_onc
     run.rescue()
     assert run.result(timeout=60) == list(range(8))
     assert sorted(NOTES) == [f"did {number}" for number in range(8)]
+
+
+def test_a_rescued_branch_still_holds_its_lock(site: Site) -> None:
+    BROKEN.add(1)
+    run = site.client.start(locked_batch)
+    assert run.wait(timeout=60) == "ERROR"
+    BROKEN.clear()
+    run.rescue()
+    assert run.result(timeout=60) == [1] * 5
+    assert [f"did {number}" for number in range(5)] == NOTES
 
 
 def test_the_limit_of_a_task_applies_to_branches(site: Site) -> None:

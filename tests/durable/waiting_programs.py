@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import partial
 from typing import Any
 
@@ -380,6 +381,12 @@ async def timeouts_in_a_long_loop() -> int:
         except TimeoutError:
             count += 1
     return count
+
+
+@compared
+@workflow
+async def wait_for_takes_a_fan_out() -> list[int]:
+    return await asyncio.wait_for(asyncio.gather(*[square(n) for n in range(3)]), timedelta(hours=1).total_seconds())
 
 
 @compared

@@ -259,8 +259,10 @@ def _with_ends(
 @hooks.awaited(primitives.each)
 def _each(code: Lowering, node: ast.Call) -> Value:
     arguments = named_arguments(code, node, "calls", "at_once", required=2)
+    is_lazy = isinstance(arguments["calls"], ast.GeneratorExp)
+    listed = None if is_lazy else _calls_in(code, arguments["calls"])
     bound = code.copy(code.value(arguments["at_once"]), "at-once")
-    calls = _calls_in(code, arguments["calls"])
+    calls = listed or _calls_in(code, arguments["calls"])
     if not code.path.edges:
         return NO_VALUE
     if bound.type != INT or calls.inputs is None:

@@ -8,11 +8,12 @@ from collections.abc import Callable
 
 from littlehorse.durable.compiler.expression import NULL, call, literal, variable
 from littlehorse.durable.compiler.lower import hooks, loops
-from littlehorse.durable.compiler.lower.exceptions import catching, protect
+from littlehorse.durable.compiler.lower.exceptions import catching, is_instance
+from littlehorse.durable.compiler.lower.flow import Cleanup
 from littlehorse.durable.compiler.lower.jumps import throw, throw_unless
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.value import NONE_VALUE, Value, known, plain
-from littlehorse.durable.compiler.waits.branches import count, new_variable, wait_for_condition, when
+from littlehorse.durable.compiler.waits.branches import count, is_catchable, new_variable, wait_for_condition, when
 from littlehorse.durable.compiler.waits.calls import callee_of, named_arguments
 from littlehorse.durable.values.types import BOOL, INT, STATIC, list_of
 
@@ -35,7 +36,20 @@ class Semaphore:
         is_free = call("if", variable(self._queue), literal(False), call("lt", literal(0), self._free))
         when(code, call("not", is_free), lambda: self._wait_for_turn(code, node))
         count(code, self._free.data, -1)
-        protect(code, body, lambda: count(code, self._free.data, 1))
+        is_held = new_variable(code, f"{self._name}-is-held", True)  # a rescue may lead to a release again
+
+        def release() -> None:
+            when(code, variable(is_held), lambda: count(code, self._free.data, 1))
+            code.assign(is_held, literal(False))
+
+        with code.within(Cleanup(release)):
+            failed, error = catching(code, body)
+        release()
+        ended = code.switch(failed)
+        # After an exception that ends the run, the place stays taken for the step that a rescue repeats.
+        when(code, literal(True) if is_catchable(code) else is_instance(error.expr, [asyncio.CancelledError]), release)
+        throw(code, error.expr)
+        code.path = ended
 
     def _wait_for_turn(self, code: Lowering, node: ast.Call) -> None:
         queue = variable(self._queue)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import asyncio
 from collections.abc import Callable
+from datetime import timedelta
 
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, to_assignment, variable
 from littlehorse.durable.compiler.lower import hooks
@@ -14,7 +15,6 @@ from littlehorse.durable.compiler.lower.jumps import throw, throw_unless
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.steps import add_wait
 from littlehorse.durable.compiler.lower.value import NO_VALUE, NONE_VALUE, Value
-from littlehorse.durable.compiler.parse.names import has_effects
 from littlehorse.durable.compiler.waits.branches import new_cancellation, uncancel
 from littlehorse.durable.compiler.waits.calls import defer, named_arguments
 from littlehorse.durable.values.types import INT, NUMBERS, Kind
@@ -80,10 +80,18 @@ def _timeout(code: Lowering, node: ast.Call, target: ast.expr | None, body: Call
     _with_timeout(code, _seconds(code, code.value(named_arguments(code, node, "delay", required=1)["delay"])), body)
 
 
+def _only_computes(code: Lowering, node: ast.expr) -> bool:
+    """Returns whether a duration has no effects, so that it does not matter when it is evaluated."""
+    calls = [each.func for each in ast.walk(node) if isinstance(each, ast.Call)]
+    if any(isinstance(each, (ast.Await, ast.NamedExpr)) for each in ast.walk(node)):
+        return False
+    return all(getattr(it, "attr", "") == "total_seconds" or code.static(it) in (timedelta, min, max) for it in calls)
+
+
 @hooks.awaited(asyncio.wait_for)
 def _wait_for(code: Lowering, node: ast.Call) -> Value:
     arguments = named_arguments(code, node, "fut", "timeout", required=2)
-    awaited = defer(code, arguments["fut"], is_awaited_next=not has_effects(arguments["timeout"]))
+    awaited = defer(code, arguments["fut"], is_awaited_next=_only_computes(code, arguments["timeout"]))
     timeout = code.value(arguments["timeout"])
     seconds, results = _seconds(code, timeout), [NO_VALUE]
     if timeout.type.kind is not Kind.NONE:
