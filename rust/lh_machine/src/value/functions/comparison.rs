@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use serde_json::Value as Json;
 
 use super::numbers::{
-    INT_END, Operand,
-    Operand::{Float, Int},
+    INT_END, Numeric,
+    Numeric::{Float, Int},
 };
 use crate::{
     pb::{VariableValue, variable_value::Value},
@@ -19,10 +19,10 @@ pub(super) fn order(left: &VariableValue, right: &VariableValue) -> Result<Optio
         // UTF-8 has the order of code points.
         return Ok(Some(left.cmp(right)));
     }
-    Ok(order_of_numbers(Operand::of(left)?, Operand::of(right)?))
+    Ok(order_of_numbers(Numeric::of(left)?, Numeric::of(right)?))
 }
 
-fn order_of_numbers(left: Operand, right: Operand) -> Option<Ordering> {
+fn order_of_numbers(left: Numeric, right: Numeric) -> Option<Ordering> {
     match (left, right) {
         (Int(left), Int(right)) => Some(left.cmp(&right)),
         (Float(left), Float(right)) => left.partial_cmp(&right),
@@ -33,7 +33,7 @@ fn order_of_numbers(left: Operand, right: Operand) -> Option<Ordering> {
 }
 
 pub(super) fn is_equal(left: &VariableValue, right: &VariableValue) -> Result<bool, VarSubError> {
-    match (Operand::of(left), Operand::of(right)) {
+    match (Numeric::of(left), Numeric::of(right)) {
         (Ok(left), Ok(right)) => Ok(order_of_numbers(left, right) == Some(Ordering::Equal)),
         (Err(_), Err(_)) => Ok(is_equal_json(&json::from_value(left)?, &json::from_value(right)?)),
         _ => Ok(false),
@@ -56,6 +56,6 @@ pub(super) fn is_equal_json(left: &Json, right: &Json) -> bool {
     }
 }
 
-fn number(json: &Json) -> Option<Operand> {
+fn number(json: &Json) -> Option<Numeric> {
     json.as_bool().map(i64::from).or_else(|| json.as_i64()).map(Int).or_else(|| json.as_f64().map(Float))
 }

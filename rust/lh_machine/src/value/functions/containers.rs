@@ -4,7 +4,7 @@
 use prost::Message;
 use serde_json::{Map, Value as Json};
 
-use super::{Computed, comparison, numbers::Operand, unexpected};
+use super::{Computed, comparison, numbers::Numeric, unexpected};
 use crate::{
     pb::{self, VariableValue, variable_value::Value},
     value::{
@@ -41,9 +41,9 @@ fn is_dict(value: &VariableValue) -> bool {
 
 /// Returns the position that an index names, which may be outside the sequence. Negative indexes count from its end.
 fn offset(index: &VariableValue, len: usize) -> Result<i64, VarSubError> {
-    match Operand::of(index)? {
-        Operand::Int(index) => Ok(if index < 0 { index + len as i64 } else { index }),
-        Operand::Float(_) => Err(unexpected("an index", index)),
+    match Numeric::of(index)? {
+        Numeric::Int(index) => Ok(if index < 0 { index + len as i64 } else { index }),
+        Numeric::Float(_) => Err(unexpected("an index", index)),
     }
 }
 

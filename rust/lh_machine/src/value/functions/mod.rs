@@ -51,6 +51,14 @@ pub(super) fn call<'s>(
         (b"same", [value]) => return resolve(value),
         (b"ok", [value]) => return Ok(Cow::Owned(boolean(resolve(value).is_ok()))),
         (b"if", [test, then, otherwise]) => return resolve(if is_true(&*resolve(test)?)? { then } else { otherwise }),
+        // Resolving an Array would search all its items for masked fields, in each round of a loop over it.
+        (b"len" | b"getitem", [list, index @ ..]) => {
+            if let Some(array) = array_in_variable(list, scope) {
+                let index = index.iter().map(resolve).collect::<Result<Vec<_>, _>>()?;
+                let values: Vec<_> = std::iter::once(array).chain(index.iter().map(AsRef::as_ref)).collect();
+                return apply(name, &values).inspect(|result| scope.on_read(result)).map(Cow::Owned);
+            }
+        }
         _ => {}
     }
     let mut values = Vec::with_capacity(arguments.len());
@@ -68,6 +76,14 @@ pub(super) fn call<'s>(
     let result = apply(name, &values)?;
     bounds::check_value(&result)?;
     Ok(Cow::Owned(result))
+}
+
+fn array_in_variable<'s>(argument: &VariableAssignment, scope: &'s dyn Scope) -> Option<&'s VariableValue> {
+    let VariableAssignment { source: Some(Source::VariableName(name)), path: None, target_type: None } = argument
+    else {
+        return None;
+    };
+    scope.variable(name).ok().filter(|value| matches!(value.value, Some(Value::Array(_))))
 }
 
 fn apply(name: &[u8], values: &[&VariableValue]) -> Computed {

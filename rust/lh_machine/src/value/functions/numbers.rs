@@ -11,14 +11,14 @@ pub(super) const INT_END: f64 = 9_223_372_036_854_775_808.0;
 
 /// A number of Python.
 #[derive(Clone, Copy)]
-pub(super) enum Operand {
+pub(super) enum Numeric {
     Int(i64),
     Float(f64),
 }
 
-use Operand::{Float, Int};
+use Numeric::{Float, Int};
 
-impl Operand {
+impl Numeric {
     pub(super) fn of(value: &VariableValue) -> Result<Self, VarSubError> {
         match value.value {
             Some(Value::Bool(holds)) => Ok(Int(holds.into())),
@@ -49,7 +49,7 @@ fn compute(
     of_ints: fn(i64, i64) -> Option<i64>,
     of_floats: fn(f64, f64) -> f64,
 ) -> Computed {
-    match (Operand::of(left)?, Operand::of(right)?) {
+    match (Numeric::of(left)?, Numeric::of(right)?) {
         (Int(left), Int(right)) => int(of_ints(left, right)),
         (left, right) => Ok(float(of_floats(left.to_float(), right.to_float()))),
     }
@@ -76,24 +76,24 @@ pub(super) fn absolute(value: &VariableValue) -> Computed {
 }
 
 pub(super) fn to_int(value: &VariableValue) -> Computed {
-    match Operand::of(value)? {
+    match Numeric::of(value)? {
         Int(number) => int(Some(number)),
         Float(number) => int((-INT_END..INT_END).contains(&number).then_some(number as i64)),
     }
 }
 
 pub(super) fn to_float(value: &VariableValue) -> Computed {
-    Ok(float(Operand::of(value)?.to_float()))
+    Ok(float(Numeric::of(value)?.to_float()))
 }
 
-fn divisor(value: &VariableValue) -> Result<Operand, VarSubError> {
-    let divisor = Operand::of(value)?;
+fn divisor(value: &VariableValue) -> Result<Numeric, VarSubError> {
+    let divisor = Numeric::of(value)?;
     if divisor.to_float() == 0.0 { Err(VarSubError::new("division by zero")) } else { Ok(divisor) }
 }
 
 /// Returns `left / right`. The quotient of two INTs is rounded once, also if a DOUBLE cannot hold them.
 pub(super) fn divide(left: &VariableValue, right: &VariableValue) -> Computed {
-    Ok(float(match (Operand::of(left)?, divisor(right)?) {
+    Ok(float(match (Numeric::of(left)?, divisor(right)?) {
         (Int(left), Int(right)) if left != 0 => {
             let (dividend, divisor) = (u128::from(left.unsigned_abs()), u128::from(right.unsigned_abs()));
             let shift = dividend.leading_zeros();
@@ -111,7 +111,7 @@ pub(super) fn divide_with_remainder(
     left: &VariableValue,
     right: &VariableValue,
 ) -> Result<(Computed, VariableValue), VarSubError> {
-    match (Operand::of(left)?, divisor(right)?) {
+    match (Numeric::of(left)?, divisor(right)?) {
         (Int(left), Int(right)) => {
             let (quotient, remainder) = (left.checked_div(right), left.wrapping_rem(right));
             if remainder != 0 && (remainder < 0) != (right < 0) {
