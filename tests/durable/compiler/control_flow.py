@@ -88,12 +88,13 @@ async def finally_keeps_the_error(lane: str) -> None:
 
 @workflow
 async def finally_replaces_the_result(lane: str) -> int:
-    for n in (1, 2):
+    try:
         try:
-            return await check(n)
+            return await check(1)
         finally:
-            continue  # noqa: B012
-    return -1
+            await check(2)
+    except Bad:
+        return -1
 
 
 @workflow
@@ -125,7 +126,7 @@ async def last_error_is_raised(lane: str) -> int:
 @workflow
 async def errors_of_expressions(lane: str) -> None:
     b = await box()
-    for case in range(9):
+    for case in range(10):
         try:
             match case:
                 case 0:
@@ -144,6 +145,8 @@ async def errors_of_expressions(lane: str) -> None:
                     await log(lane, str(halve(b.n)))
                 case 7:
                     await log(lane, b.note + "!")
+                case 8:
+                    (_only,) = b.tags
                 case _:
                     assert b.n < 0, f"{b.n} is positive"
         except Exception as error:

@@ -12,6 +12,7 @@ import random
 import re
 import statistics
 import string
+import sys
 import time
 import uuid
 from collections.abc import Callable
@@ -79,7 +80,8 @@ def _unpack(values: Any, before: int, after: int | None) -> list[Any]:
     except TypeError:
         raise TypeError(f"cannot unpack non-iterable {type(values).__name__} object") from None
     if after is None and len(items) > before:
-        raise ValueError(f"too many values to unpack (expected {before})")
+        has_count = sys.version_info >= (3, 14) and type(values) in (list, tuple, dict)
+        raise ValueError(f"too many values to unpack (expected {before}{f', got {len(items)}' if has_count else ''})")
     if len(items) < (least := before + (after or 0)):
         expected = least if after is None else f"at least {least}"
         raise ValueError(f"not enough values to unpack (expected {expected}, got {len(items)})")
