@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-python test-rust test-python test-wire test-rust-slow test-python-slow test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
+.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-python test-rust test-python test-wire test-rust-slow test-python-slow test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds durable-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -169,6 +169,9 @@ sim-mutants: $(STAMPS)/requirements ## count the seeds in which the simulator fi
 control-seeds: $(STAMPS)/requirements ## apply random operations to random runs, and check them against a model (SEEDS=10000 FIRST=0, or SEED=7)
 	@CONTROL_SEED=$(SEED) CONTROL_FIRST=$(FIRST) CONTROL_SEEDS=$(or $(SEEDS),10000) \
 		cargo test --locked --profile sim --quiet -p lh_machine --test machine control:: -- --nocapture
+
+durable-seeds: build ## run generated Python workflows on a server, and compare them with CPython (SEEDS=10000 FIRST=0, or SEED=7)
+	$(PY) -m tests.durable.generated $(if $(SEED),--first $(SEED) --seeds 1,--first $(or $(FIRST),0) --seeds $(or $(SEEDS),10000))
 
 ##@ Other
 status: build ## print which RPCs of the contract are built, from the route table
