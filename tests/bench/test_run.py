@@ -91,6 +91,7 @@ def test_cases_are_chosen_by_name() -> None:
     """In the order of the table, without the slow ones unless they are named; an unknown name is an error."""
     assert registry.chosen("dormant,chain10", False) == ["chain10", "dormant"]
     slow = {"abuse", "growth", "many_threads", "move", "peers", "six_servers", "split", "tree", "unit_costs"}
+    slow |= {"compiled_growth"}
     assert set(registry.CASES) - set(registry.chosen(None, False)) == slow
     assert registry.chosen(None, True) == list(registry.CASES)
     assert set(NAMES) <= set(registry.CASES)
@@ -115,3 +116,14 @@ def test_a_case_that_cannot_run_leaves_the_others_their_figures(tmp_path: Path) 
     for name in ("machine_apply", "flush"):
         assert result[name].keys() == KEYS_OF_EVERY_CASE
         assert "apply_cost` first" in result[name]["problems"][0]
+
+
+@pytest.mark.slow
+def test_the_cases_of_compiled_workflows_run(driver: Path, tmp_path: Path) -> None:
+    """The driver finds each task of the compiled chain at its position, and the large runs have the right results."""
+    out, names = tmp_path / "latest.json", ["compiled_chain", "compiled_growth", "compile_time"]
+    assert main(["--quick", "--driver", str(driver), "--out", str(out), "--only", ",".join(names)]) == 0
+    result = json.loads(out.read_text(encoding="utf-8"))
+    for name in names:
+        assert (result[name]["problems"], result[name]["errors"]) == ([], 0)
+        assert all(result[name][figure.key] > 0 for figure in registry.CASES[name].figures)

@@ -13,8 +13,9 @@ use crate::{
 
 /// Shortest payload. It must have room for the run's sequence number as 16 hexadecimal digits.
 const PAYLOAD_BYTES_MIN: usize = 16;
-const SHARED: [&str; 18] = [
+const SHARED: [&str; 19] = [
     "server",
+    "name",
     "ca",
     "server-pid",
     "length",
@@ -79,6 +80,7 @@ impl Options {
             case,
             pace,
             server: self.get("server")?.unwrap_or_default(),
+            name: self.get("name")?,
             authority: self.get("ca")?,
             server_process: self.get("server-pid")?,
             length: self.at_least("length", length, 1)?,

@@ -40,6 +40,7 @@ usage: lh_load chain     --server HOST:PORT [options]   keep runs in flight; mea
                                                         that server alone; prints `ready HOST:PORT`
 options:
   --length N          tasks per run                     (chain, transport: 10; latency: 1)
+  --name NAME         use this WfSpec and TaskDef: a chain of --length tasks, both with one STR called `input`
   --loop true         two TASK nodes visited --length times together, instead of as many nodes
   --nops N            NOP nodes that a run passes between two tasks, 500 at most (0)
   --running N         a limit of N running tasks for each run, which is never reached: the cost of limits

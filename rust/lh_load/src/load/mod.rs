@@ -32,8 +32,10 @@ pub async fn run(plan: Plan) -> Result<DriveResult, String> {
     for _ in 0..plan.connections {
         connections.push(Connection::open_to(&plan.server, plan.authority.as_deref()).await?);
     }
-    let name = definitions::unique_name(plan.case);
-    register(&connections[0], &name, &plan).await?;
+    let name = plan.name.clone().unwrap_or_else(|| definitions::unique_name(plan.case));
+    if plan.name.is_none() {
+        register(&connections[0], &name, &plan).await?;
+    }
     let load = Arc::new(Load::new(plan, connections, name.clone()));
     let mut background = JoinSet::new();
     open_streams(&load, &name, &mut background);

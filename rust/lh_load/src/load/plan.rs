@@ -20,6 +20,8 @@ pub struct Plan {
     pub pace: StartPolicy,
     /// `HOST:PORT` of the server.
     pub server: String,
+    /// Name of an existing WfSpec and of its TaskDef; `None` = the drive registers its own.
+    pub name: Option<String>,
     /// Certificate authority of the server (PEM file); `None` = connections are not encrypted.
     pub authority: Option<PathBuf>,
     /// Process id of the server, if its CPU time is to be measured.
