@@ -122,7 +122,8 @@ def test_a_case_that_cannot_run_leaves_the_others_their_figures(tmp_path: Path) 
 def test_the_cases_of_compiled_workflows_run(driver: Path, tmp_path: Path) -> None:
     """The driver finds each task of the compiled chain at its position, and the large runs have the right results."""
     out, names = tmp_path / "latest.json", ["compiled_chain", "compiled_growth", "compile_time"]
-    assert main(["--quick", "--driver", str(driver), "--out", str(out), "--only", ",".join(names)]) == 0
+    options = ["--quick", "--unit-size", "10", "--only", ",".join(names)]
+    assert main([*options, "--driver", str(driver), "--out", str(out)]) == 0
     result = json.loads(out.read_text(encoding="utf-8"))
     for name in names:
         assert (result[name]["problems"], result[name]["errors"]) == ([], 0)

@@ -16,6 +16,9 @@ from tests.durable.generated.forms import DOUBTFUL
 from tests.durable.generated.programs import Program, generate, only_doubtful
 from tests.durable.generated.shrinking import shrink
 
+# Programs may return from `finally`, about which Python 3.14 warns.
+pytestmark = pytest.mark.filterwarnings("ignore::SyntaxWarning")
+
 PROGRAMS_PER_TEST = 30
 
 
