@@ -509,7 +509,7 @@ async def a_group_binds_arguments_early_and_closures_late() -> list[int]:
 
 @compared
 @workflow
-async def except_star_raises_again_and_anew() -> str:
+async def except_star_raises_again_what_it_leaves() -> str:
     try:
         try:
             await fail("a")
