@@ -54,7 +54,7 @@ async def play() -> list[str]:
     """Plays two invoices: the deputies approve the first one after the deadline; finance rejects the second."""
     async with working(invoice) as client:
         first = await client.start(invoice, "1", key="invoice-1")
-        second = await client.start(invoice, "2", deadline=3600, key="invoice-2")
+        second = await client.start(invoice, "2", 3600, key="invoice-2")
         answers = [(first, f"{user}-deputy", True) for user in APPROVERS]
         for run, user, approved in [*answers, (second, "legal", True), (second, "finance", False)]:
             await (await open_form(run, user)).complete(user, {"approved": approved})

@@ -50,7 +50,7 @@ async def process_orders() -> bool:
         await workers.ready()
         print(f"   the bank is down: charge-card fails {BANK_DOWN_ATTEMPTS} times, then it answers again")
         runs = [
-            await client.start(order, "1", "coffee", 19.9, quantity=2, key="order-1"),
+            await client.start(order, "1", "coffee", 19.9, 2, key="order-1"),
             await client.start(order, "2", "tea", 4.5, key="order-2"),
         ]
         return {await run.wait(TIMEOUT_SECONDS) for run in runs} == {"COMPLETED"}

@@ -58,13 +58,14 @@ def wait_for_approval(run: Run[str]) -> Run[str]:
 
 @dataclass(frozen=True)
 class Runs:
-    """Runs of the shop. `failed` has failed in the task of its child, `broken` by a division of its own."""
+    """Runs of the shop. `failed` has failed in its child's task, `broken` by a division, `huge` by an overflow."""
 
     waiting: Run[str]
     completed: Run[str]
     failed: Run[str]
     broken: Run[str]
     cancelled: Run[str]
+    huge: Run[str]
 
 
 @pytest.fixture(scope="module")
@@ -74,7 +75,7 @@ def runs(client: Client) -> Runs:
     for run in (completed, failed):
         run.send_event("approved")
     cancelled.cancel()
-    broken = start(client, 5, parts=0)
-    ends = [run.wait(DEADLINE_SECONDS) for run in (completed, failed, broken, cancelled)]
-    assert ends == ["COMPLETED", "ERROR", "ERROR", "EXCEPTION"]
-    return Runs(waiting, completed, failed, broken, cancelled)
+    broken, huge = start(client, 5, parts=0), start(client, 2**62)
+    ends = [run.wait(DEADLINE_SECONDS) for run in (completed, failed, broken, cancelled, huge)]
+    assert ends == ["COMPLETED", "ERROR", "ERROR", "EXCEPTION", "ERROR"]
+    return Runs(waiting, completed, failed, broken, cancelled, huge)

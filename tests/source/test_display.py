@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from littlehorse.admin.admin_pb2 import CountWfRunsRequest
+from littlehorse.admin.client import rpc_on
 from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.dashboard.listener import Dashboard, serve
@@ -151,14 +153,19 @@ def texts(runs: Runs, client: Client, lh: Lh, browser: Browser) -> Iterator[tupl
         commands += [f"rerun {run.id} --from nothing", f"set variable {run.id} nothing 1"]
         views += [(name, {"id": run.id}) for name in ("run", "text", "timeline", "inputs")]
         views += [("compare", {"one": run.id, "other": runs.completed.id})]
-        for thread in run.story().threads if run in (runs.failed, runs.broken) else ():
+        for thread in run.story().threads if run in (runs.failed, runs.huge) else ():
             for step in (it for it in thread.steps if not it.passes_on):
                 commands += [f"get node-run {run.id}/{thread.number}/{step.position}"]
                 place = {"id": run.id, "thread": str(thread.number), "position": str(step.position)}
                 views += [("step", place), ("moment", place)]
-        yield "explain", run.explain()
+        yield f"explain {run.id}", run.explain()
         if run is not runs.waiting:
-            yield "follow", str(list(run.follow()))
+            yield f"follow {run.id}", str(list(run.follow()))
+    # Notifications name the causes that the server counts.
+    with LHConfig() as config:
+        counts = rpc_on(config.channel(), "CountWfRuns")(CountWfRunsRequest(wf_spec="checkout", by_cause=True))
+    assert counts.failures
+    yield "causes", str(list(counts.failures))
     for command in commands:
         result = lh(command)
         yield f"lh {command}", result.out + result.err

@@ -13,7 +13,7 @@ from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import Status
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, LHStatus, NodeRun, NodeRunId, WfRun
 from littlehorse.story.error_causes import node_title
-from littlehorse.story.generated_names import visible_kind
+from littlehorse.story.generated_names import is_internal, visible_kind, without_edges
 
 if TYPE_CHECKING:
     from littlehorse.admin.admin_pb2 import TaskProgress
@@ -117,6 +117,7 @@ class StepTracker:
         self._statuses: dict[Place, int] = {}
         self._first_open: dict[int, int] = {}
         self._is_new = True
+        self._is_python = False
 
     def knows(self, progress: Progress) -> bool:
         """Returns whether the follower has seen the step of a task."""
@@ -139,13 +140,15 @@ class StepTracker:
         """Returns the changes since the last call, in the order in which the steps started."""
         self._is_new = False
         changes = []
-        for node in sorted(nodes, key=lambda node: (node.arrival_time.ToNanoseconds(), node.id.position)):
+        ordered = sorted(nodes, key=lambda node: (node.arrival_time.ToNanoseconds(), node.id.position))
+        self._is_python |= any(is_internal(node.node_name) for node in ordered)
+        for node in ordered:
             place = node.id.thread_run_number, node.id.position
             if self._statuses.get(place) == node.status:
                 continue
             self._statuses[place] = node.status
             if (kind := visible_kind(node)) not in _SILENT_KINDS:
-                changes.append(_change(node, kind))
+                changes.append(_change(node, kind, self._is_python))
             if node.status in _FINAL:
                 self._first_open[place[0]] = max(self._first_open.get(place[0], 0), place[1] + 1)
         active = {thread.number for thread in run.thread_runs}
@@ -153,13 +156,14 @@ class StepTracker:
         return changes
 
 
-def _change(node: NodeRun, kind: str) -> StepChange:
+def _change(node: NodeRun, kind: str, is_python: bool) -> StepChange:
     failure = node.failures[-1].message if node.failures else ""
+    error = node.error_message or failure if node.status in (ERROR, EXCEPTION) else ""
     return StepChange(
         name=node_title(node.node_name),
         kind=kind,
         status=cast(Status, LHStatus.Name(node.status)),
-        error=node.error_message or failure if node.status in (ERROR, EXCEPTION) else "",
+        error=without_edges(error) if is_python else error,
         thread=node.id.thread_run_number,
         position=node.id.position,
         time=moment(node.end_time if node.HasField("end_time") else node.arrival_time),

@@ -17,7 +17,7 @@ from littlehorse.model import (
 )
 from littlehorse.spec_extensions import RAISED_AT
 from littlehorse.story.error_causes import node_title
-from littlehorse.story.generated_names import is_generated, is_internal
+from littlehorse.story.generated_names import is_generated, is_internal, without_edges
 from littlehorse.story.model import Failure, NamedValue, Step, Story, Thread, ThreadOrigin, UnclaimedEvent
 from littlehorse.story.program import Program, thread_title, variable_title
 from littlehorse.story.run_data import RunData
@@ -88,6 +88,7 @@ def _thread(
     # After a migration, the name of a node may belong to another line.
     if program and steps and not data.run.old_wf_spec_versions and (node := _raising_node(steps[-1], variables)):
         steps[-1] = replace(steps[-1], frames=program.frames_of(thread.thread_spec_name, node))
+    error = without_edges(thread.error_message) if program else thread.error_message
     return Thread(
         number=thread.number,
         name=thread.thread_spec_name,
@@ -95,7 +96,7 @@ def _thread(
         status=LHStatus.Name(thread.status),
         started=thread.start_time,
         ended=optional(thread, "end_time"),
-        error=problem(LHStatus.Name(thread.status), thread.error_message) if thread.error_message else None,
+        error=problem(LHStatus.Name(thread.status), error) if error else None,
         halted_by=tuple(_halt_text(reason) for reason in thread.halt_reasons),
         variables=tuple(NamedValue(title, value) for title, value in titles if title is not None),
         output=optional(thread, "output"),
@@ -122,13 +123,14 @@ def _raising_node(step: Step, variables: list[Variable]) -> str | None:
 
 def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
     kind = node.WhichOneof("node_type") or "nop"
+    internal = is_internal(node.node_name)
+    shown = without_edges if internal or program else str
     failures = tuple(
-        Failure(problem(failure.failure_name, failure.message, failure.content), failure.was_properly_handled)
+        Failure(problem(failure.failure_name, shown(failure.message), failure.content), failure.was_properly_handled)
         for failure in node.failures
     )
     failure_messages = {failure.message for failure in node.failures}
     status = LHStatus.Name(node.status)
-    internal = is_internal(node.node_name)
     is_plain = (kind in _PASSING_KINDS and status == "COMPLETED") or (internal and status in ("COMPLETED", "HALTED"))
     return Step(
         position=node.id.position,
@@ -139,7 +141,7 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
         ended=optional(node, "end_time"),
         detail=details.of(node),
         failures=failures,
-        error=problem(status, node.error_message)
+        error=problem(status, shown(node.error_message))
         if node.error_message and node.error_message not in failure_messages
         else None,
         passes_on=is_plain and not node.error_message and not failures,

@@ -12,6 +12,9 @@ from littlehorse.spec_extensions import PYTHON_RULES
 
 _INTERNAL_SUFFIX = "-INTERNAL"
 _NODE = re.compile(r"(?<![\w-])\d+-([\w.-]+?)-[A-Z][A-Z_]+(?![\w-])")
+_EDGE = re.compile(
+    r"Failed evaluating edge with sink node \S{1,300}: (?:Mutating variable \S{1,300} with operation [A-Z_]{1,20}: )?"
+)
 
 
 def is_internal(node_name: str) -> bool:
@@ -43,6 +46,11 @@ def _is_temporary(name: str) -> bool:
 def visible_kind(node: NodeRun) -> str:
     """Returns the kind of a step. That of an internal one is `nop`."""
     return "nop" if is_internal(node.node_name) else node.WhichOneof("node_type") or "nop"
+
+
+def without_edges(error: str) -> str:
+    """Removes from an error of a Python workflow the edge and the variable that the server names. Its line is known."""
+    return _EDGE.sub("", error)
 
 
 def with_titles(text: str) -> str:

@@ -63,7 +63,9 @@ def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     """Calls GetWfRun."""
     (text,) = id_parts(arguments.id, "WFRUN")
     reply = connection.call("GetWfRun", parse_wf_run_id(text))
-    return CommandResult(reply, show.wf_run(reply))
+    has_errors = any(thread.error_message for thread in reply.thread_runs)
+    program = fetch_program(connection.call, reply.wf_spec_id) if has_errors else None
+    return CommandResult(reply, show.wf_run(reply, program=program))
 
 
 def node_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

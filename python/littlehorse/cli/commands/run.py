@@ -37,6 +37,7 @@ from littlehorse.model import (
     WorkflowEventDefId,
 )
 from littlehorse.run_ids import run_name
+from littlehorse.story.run_data import fetch_program
 from littlehorse.typed_text import trimmed
 
 FINISHED = (COMPLETED, ERROR, EXCEPTION)
@@ -161,7 +162,8 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         raise
     is_failed = wf_run.status != COMPLETED
     reason = current_reasons(connection, wf_run) if is_failed and arguments.output != "json" else ""
-    return CommandResult(wf_run, show.wf_run(wf_run, reason), note, exit_code=1 if is_failed else 0)
+    program = fetch_program(connection.call, wf_run.wf_spec_id) if reason else None
+    return CommandResult(wf_run, show.wf_run(wf_run, reason, program), note, exit_code=1 if is_failed else 0)
 
 
 def required_inputs(wf_spec: WfSpec, given: Collection[str] = ()) -> str:

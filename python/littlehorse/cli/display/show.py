@@ -32,23 +32,23 @@ from littlehorse.model import (
 )
 from littlehorse.run_ids import run_name
 from littlehorse.story.error_causes import node_title
-from littlehorse.story.generated_names import is_generated, is_internal, is_python, named_variables
+from littlehorse.story.generated_names import is_generated, is_internal, is_python, named_variables, without_edges
 from littlehorse.story.program import Program, thread_title, variable_title
 from littlehorse.story.step_order import nodes_in_order
 
 
-def wf_run(run: WfRun, reason: str = "") -> list[Table | FieldList]:
+def wf_run(run: WfRun, reason: str = "", program: Program | None = None) -> list[Table | FieldList]:
     """A WfRun and its threads; `reason` says what it waits for, or why it failed."""
     threads = Table(["THREAD", "SPEC", "STATUS", "STARTED", "TOOK", "ERROR"])
     for thread in run.thread_runs:
         threads.rows.append(
             [
                 str(thread.number),
-                thread_title(None, thread.thread_spec_name),
+                thread_title(program, thread.thread_spec_name),
                 LHStatus.Name(thread.status),
                 time_text(thread.start_time),
                 between(thread.start_time, thread.end_time) if thread.HasField("end_time") else "",
-                thread.error_message,
+                _error(thread.error_message, program),
             ]
         )
     # A failed run keeps its end while its rescue waits for a limit.
@@ -94,10 +94,14 @@ def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
                 time_text(run.arrival_time),
                 between(run.arrival_time, run.end_time) if run.HasField("end_time") else "",
                 run.task.task_run_id.task_guid,
-                run.error_message,
+                _error(run.error_message, program),
             ]
         )
     return table
+
+
+def _error(text: str, program: Program | None) -> str:
+    return without_edges(text) if program else text
 
 
 def _step_name(run: NodeRun, program: Program | None) -> str:
@@ -115,9 +119,9 @@ def node_run(run: NodeRun, program: Program | None = None) -> list[Table | Field
         ("Ended", end_text(run.arrival_time, run.end_time if run.HasField("end_time") else None)),
         ("TaskRun", run.task.task_run_id.task_guid),
         ("Matures", time_text(run.sleep.maturation_time) if run.WhichOneof("node_type") == "sleep" else ""),
-        ("Error", run.error_message),
+        ("Error", _error(run.error_message, program)),
     ]
-    failures = Table(["FAILURE", "MESSAGE"], [[failure.failure_name, failure.message] for failure in run.failures])
+    failures = Table(["FAILURE", "MESSAGE"], [[it.failure_name, _error(it.message, program)] for it in run.failures])
     return [FieldList(facts), failures] if run.failures else [FieldList(facts)]
 
 
