@@ -7,7 +7,6 @@ from bench.cases import (
     abuse,
     archive,
     cluster,
-    compiled,
     dashboard,
     disk,
     dormant,
@@ -30,6 +29,7 @@ from bench.cases import (
     unit_costs,
     workers,
 )
+from bench.compiled import cases as compiled
 from bench.server import BenchError
 from bench.setting import Setting
 from bench.summary import Durability, Summary

@@ -7,9 +7,9 @@ import time
 from functools import partial
 from typing import Any
 
-from bench import compiled_workflows as workflows
 from bench.cases.throughput import alternate, drive_case, progress
 from bench.cases.unit_costs import FACTOR
+from bench.compiled import workflows
 from bench.contract import Contract
 from bench.process import cpu_seconds, wait_until_idle
 from bench.server import BenchError, Server, running_server
@@ -95,14 +95,14 @@ async def _run(workflow: WorkflowDefinition[[int], int], size: int, runs: int, c
 
 
 def compile_time(setting: Setting) -> Summary:
-    """Measures the time to compile a workflow of 500 lines. Each round imports it again, so that nothing is cached."""
+    """Measures the processor time to compile a workflow of 500 lines. Each round imports it again."""
     path, seconds = setting.out / "long_workflow.py", []
     path.write_text(workflows.long_source(LINES), encoding="utf-8")
     for _ in range(setting.effort.rounds):
         names: dict[str, Any] = runpy.run_path(str(path))
-        start = time.perf_counter()
+        start = time.process_time()
         request = compile_workflow(names["long"]).request
-        seconds.append(time.perf_counter() - start)
+        seconds.append(time.process_time() - start)
     nodes = sum(len(thread.nodes) for thread in request.thread_specs.values())
     figures = {"compile_s": round(statistics.median(seconds), 3), "lines": LINES, "nodes": nodes}
     return NO_ENGINE.as_keys() | figures | {"errors": 0, "problems": []}

@@ -1,0 +1,1 @@
+"""Measures workflows that are compiled from Python functions."""
