@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.locked
+
 PROGRAM = Path(__file__).with_name("typed_program.py")
 
 

@@ -53,11 +53,13 @@ def inputs_of_call(
     return inputs
 
 
-def require_clear_key(workflow: WorkflowDefinition[..., Any], positional: Sequence[Any]) -> None:
-    """Raises TypeError if the keyword `key` of `start` may be meant for a parameter of the workflow."""
-    if "key" in list(workflow.signature.parameters)[len(positional) :]:
-        raise TypeError(
-            f"key is both a parameter of {workflow.name} and an option of start. Write "
-            "client.workflow(workflow)(..., key=...) for the parameter, or client.workflow(workflow, key=...)(...) for "
-            "the option"
-        )
+def require_clear_options(workflow: WorkflowDefinition[..., Any], positional: Sequence[Any], has_inputs: bool) -> None:
+    """Raises TypeError if a keyword of `start` may be meant for a parameter of the workflow, or has no meaning."""
+    for name in list(workflow.signature.parameters)[len(positional) :]:
+        if name in ("key", "inputs"):
+            raise TypeError(
+                f"{name} is both a parameter of {workflow.name} and an option of start. Pass it by position, or write "
+                f"client.workflow(workflow)(..., {name}=...)"
+            )
+    if has_inputs:
+        raise TypeError(f"Pass the inputs of {workflow.name} as in a call of the function, or start it by its name")

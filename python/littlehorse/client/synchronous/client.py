@@ -31,7 +31,7 @@ from littlehorse.client.values import (
     to_scheduled_values,
 )
 from littlehorse.client.waiting import Status
-from littlehorse.client.workflow_call import AnyWorkflow, require_clear_key, workflow_name
+from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options, workflow_name
 from littlehorse.config import LHConfig
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.limit import Limit
@@ -98,7 +98,9 @@ class Client:
         self, workflow: Callable[[*Inputs], Coroutine[Any, Any, R]], /, *args: *Inputs, key: Key | None
     ) -> Run[R]: ...
 
-    def start(self, workflow: Any, *args: Any, **named: Any) -> Run:  # type: ignore[misc]
+    def start(  # type: ignore[misc]
+        self, workflow: Any, *args: Any, key: Key | None = None, inputs: Mapping[str, Any] | None = None, **named: Any
+    ) -> Run:
         """Starts a run, or finds the run that was started with this key.
 
             run = client.start(checkout, order, key=order.number)
@@ -108,22 +110,22 @@ class Client:
         first call apply: those of a later call are ignored, and `run.is_new` is False.
 
         Raises NotFound for an unknown workflow, InvalidRequest for inputs that it does not take, and Conflict if a run
-        of another workflow has the key, or if a limit refuses the run. `key` is a TypeError if it may be meant for a
-        parameter of that name; `workflow` keeps the key and the inputs apart.
+        of another workflow has the key, or if a limit refuses the run. A parameter named `key` or `inputs` must be
+        passed by position here, or by name with `workflow`.
 
         Args:
             workflow: The decorated function or the name of the workflow; its latest deployed version runs.
             args: The inputs of a function, as in its call.
-            named: Its inputs by name, and `key`: a text, integer or UUID that identifies what the run is for, such as
-                an order number. Without one, each call starts a new run. A workflow that is given by name takes
-                `inputs`: values by the names of its variables, of all types that tasks accept.
+            key: A text, integer or UUID that identifies what the run is for, such as an order number. None starts a new
+                run each time.
+            inputs: For a workflow that is given by name, values by the names of its variables: all types that tasks
+                accept, including dataclasses.
+            named: The inputs of a function by name.
         """
         if isinstance(workflow, str):
-            return self._start_by_name(workflow, *args, **named)
-        starter: WorkflowStarter = self.workflow(workflow, key=named.get("key"))
-        if "key" in named:
-            require_clear_key(workflow, args)
-            del named["key"]
+            return self._start_by_name(workflow, *args, key=key, inputs=inputs, **named)
+        starter: WorkflowStarter = self.workflow(workflow, key=key)
+        require_clear_options(workflow, args, has_inputs=inputs is not None)
         return starter(*args, **named)
 
     def workflow(self, workflow: WorkflowDefinition[P, R], *, key: Key | None = None) -> WorkflowStarter[P, R]:
