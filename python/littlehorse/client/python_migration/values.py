@@ -20,7 +20,8 @@ from littlehorse.story.generated_names import is_generated, is_internal
 _REFERENCE = re.compile(r'^ *(variable_name|node_name|lhs_name|thread_spec_name): "([^"]*)"$', re.MULTILINE)
 OUTPUT = "output of "
 """Prefix of the name under which the output of a node counts as a variable."""
-_FUNCTION = re.compile(rf"{FUNCTION_TAG}[^\n]{{1,2000}}?>(?: #\d+)?(?=\\?\")")
+# In the text form of a message, the rest of the line is the rest of the literal.
+_FUNCTION = re.compile(f"{FUNCTION_TAG}.*")
 _RAISING_NODE = re.compile(r"\d{1,9}-\w{1,200}-INTERNAL")
 _CANCEL_PREFIX = cancel_by("")
 
