@@ -46,6 +46,15 @@ async def test_a_loop_that_ends_at_the_limit_of_passes_is_not_taken_for_endless(
             assert await (await client.start("flow", inputs={"i": start})).wait(SECONDS) == "COMPLETED"
 
 
+async def test_the_slices_of_several_runs_take_turns() -> None:
+    """03/E-307: the runs that began first do not keep a later one from its end."""
+    async with deployed([], PythonWorkflow("add-up", add_up)) as client:
+        for _ in range(5):
+            await client.start("add-up", inputs={"rounds": 2**62})
+        run = await client.start("add-up", inputs={"rounds": 3000})
+        assert await run.result(timeout=SECONDS) == sum(range(3000))
+
+
 async def test_an_endless_count_can_be_stopped_and_leaves_room_for_other_runs() -> None:
     """03/E-307."""
     async with deployed([], PythonWorkflow("add-up", add_up)) as client:

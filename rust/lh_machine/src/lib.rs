@@ -42,7 +42,7 @@ pub mod verify;
 pub mod version;
 
 pub use apply::apply;
-pub use command::{AdmissionClass, advanced_wf_spec, properties};
+pub use command::{AdmissionClass, advanced_wf_spec, continues_computation, properties};
 pub use effects::{Effects, OutboxMessage, RefusedStart, Reply, TaskDispatch, ThrownEvent, TimerUpdate};
 pub use missing_records::missing_records;
 pub use read::{Read, ReadOutcome, read};

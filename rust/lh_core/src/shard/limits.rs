@@ -125,6 +125,9 @@ pub const REST_FACTOR_AFTER_CHUNK: RangeInclusive<u64> = 3..=10;
 /// millisecond.
 pub const REST_FACTOR_AFTER_LOOPING: u64 = 99;
 
+/// The same after a slice of a long computation: all of them together get at most a third of a busy shard's time.
+pub const REST_FACTOR_AFTER_SLICE: u64 = 2;
+
 /// Time for which a WfSpec counts as looping after one of its runs was stopped for that, in ns.
 pub const LOOPING_SPEC_TTL_NS: u64 = 10_000_000_000;
 

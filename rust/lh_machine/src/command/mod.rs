@@ -123,3 +123,10 @@ pub fn advanced_wf_spec<'a>(state: &'a State, command: &'a Command) -> Option<&'
         AdvancedRun::Existing(id) => Some(state.run(&key::run(&command.tenant, id))?.spec.id.name.as_str()),
     }
 }
+
+/// Returns whether the command is the timer of a run in memory that computes in slices (03/E-307).
+pub fn continues_computation(state: &State, command: &Command) -> bool {
+    let Some(Kind::FireTimer(timer)) = &command.kind else { return false };
+    let run = timer.wf_run_id.as_ref().and_then(|id| state.run(&key::run(&command.tenant, id)));
+    run.is_some_and(|run| run.history.computation.is_some())
+}

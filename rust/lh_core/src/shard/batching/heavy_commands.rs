@@ -1,10 +1,10 @@
-//! Schedules heavy commands, which would delay all others: large ones, and those that advance runs of looping WfSpecs
-//! (03/E-307). They have queues of their own, and get a share of the shard's time while other commands are active.
-//! Large commands are then split into chunks.
+//! Schedules heavy commands, which would delay all others: large ones, slices of long computations, and those that
+//! advance runs of looping WfSpecs (03/E-307). They have queues of their own, and get a share of the shard's time while
+//! other commands are active. Large commands are then split into chunks.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use lh_machine::{Command, State, advanced_wf_spec, internal::CommandChunk, properties};
+use lh_machine::{Command, State, advanced_wf_spec, continues_computation, internal::CommandChunk, properties};
 use prost::Message;
 
 use crate::shard::{batching::admission::PendingCommand, limits};
@@ -16,6 +16,8 @@ pub struct HeavyCommands {
     split: Option<SplitCommand>,
     /// See [`limits::CHUNK_BYTES`].
     chunk_bytes: usize,
+    /// Timers of runs that compute. A batch has one of them, however many runs compute.
+    slices: HeavyQueue,
     looping_runs: HeavyQueue,
     /// Looping WfSpecs by tenant and name, with the time at which the entry expires.
     looping_specs: BTreeMap<(String, String), u64>,
@@ -48,15 +50,20 @@ impl HeavyCommands {
             large: HeavyQueue::new(*limits::REST_FACTOR_AFTER_CHUNK.start()),
             split: None,
             chunk_bytes,
+            slices: HeavyQueue::new(limits::REST_FACTOR_AFTER_SLICE),
             looping_runs: HeavyQueue::new(limits::REST_FACTOR_AFTER_LOOPING),
             looping_specs: BTreeMap::new(),
             last_other_command_ns: None,
         }
     }
 
-    /// Queues a heavy command, and returns any other one. Only commands with a caller are deferred, because clients
-    /// cannot rely on the order of concurrent calls.
+    /// Queues a heavy command, and returns any other one. Only slices and commands with a caller are deferred, because
+    /// clients cannot rely on the order of concurrent calls.
     pub fn enqueue(&mut self, pending: PendingCommand, state: &State) -> Option<PendingCommand> {
+        if continues_computation(state, &pending.command) {
+            self.slices.pending.push_back(pending);
+            return None;
+        }
         if pending.reply.is_none()
             || !pending.command.kind.as_ref().is_some_and(|kind| properties(kind).can_be_deferred)
         {
@@ -93,7 +100,8 @@ impl HeavyCommands {
         let due = |queue: &HeavyQueue| if is_idle { 0 } else { queue.next_ns };
         let large = (self.split.is_some() || !self.large.pending.is_empty()).then(|| due(&self.large));
         let looping = (!self.looping_runs.pending.is_empty()).then(|| due(&self.looping_runs));
-        large.into_iter().chain(looping).min()
+        let slice = (!self.slices.pending.is_empty()).then(|| due(&self.slices));
+        large.into_iter().chain(looping).chain(slice).min()
     }
 
     /// Takes the unsplit commands that may join a batch that is closed now. `has_others`: the batch has other commands.
@@ -103,6 +111,7 @@ impl HeavyCommands {
         }
         let is_idle = self.is_otherwise_idle(now_ns);
         let mut taken = self.looping_runs.take(now_ns, is_idle, 1);
+        taken.extend(self.slices.take(now_ns, is_idle, 1));
         if is_idle && self.split.is_none() {
             taken.extend(self.large.take(now_ns, is_idle, limits::CHUNKS_PER_BATCH_MAX * self.chunk_bytes));
         }
@@ -161,16 +170,22 @@ impl HeavyCommands {
         self.looping_specs.retain(|_, until_ns| *until_ns > now_ns);
         self.large.on_batch_applied(now_ns, took_ns);
         self.looping_runs.on_batch_applied(now_ns, took_ns);
+        self.slices.on_batch_applied(now_ns, took_ns);
     }
 
     /// Returns whether no heavy command is queued or being split.
     pub fn is_empty(&self) -> bool {
-        self.split.is_none() && self.large.pending.is_empty() && self.looping_runs.pending.is_empty()
+        self.split.is_none() && [&self.large, &self.looping_runs, &self.slices].iter().all(|it| it.pending.is_empty())
     }
 
     /// Removes and returns all queued commands that have not been started, because the shard stops.
     pub fn drain(&mut self) -> Vec<PendingCommand> {
-        self.large.pending.drain(..).chain(self.looping_runs.pending.drain(..)).collect()
+        self.large
+            .pending
+            .drain(..)
+            .chain(self.looping_runs.pending.drain(..))
+            .chain(self.slices.pending.drain(..))
+            .collect()
     }
 
     /// Removes and returns commands whose callers have disconnected, see [`super::admission::CALLER_DISCONNECTED`].
