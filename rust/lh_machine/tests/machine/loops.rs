@@ -55,7 +55,7 @@ fn a_loop_ends_at_the_limit() {
 /// Version 8 fails the loop; version 9 leaves it to the next command.
 #[test]
 fn a_loop_that_counts_continues_later() {
-    let counting = "n:INT=int:0 go:BOOL : nop add=n:int:1 set=go:bool:true -> loop if=$go";
+    let counting = "n:INT=int:0 go:BOOL=bool:true : nop if=$go add=n:int:1 set=go:bool:true -> loop";
     let (before, now) = (run(counting, 8), run_now(counting));
     assert_eq!((before.status(), before.thread_runs[0].current_node_position), (LhStatus::Error, 512));
     assert_eq!((now.status(), now.thread_runs[0].current_node_position), (LhStatus::Running, 512));
