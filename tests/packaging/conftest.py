@@ -61,12 +61,9 @@ def wheel(sdist: Path, repository: Path, outside: dict[str, str], tmp_path_facto
     copy_compiled(repository / "target" / "debug", source / "target" / "debug")
     # pyo3 is compiled again if the path of this file changes.
     pyo3 = f"--config 'env.PYO3_CONFIG_FILE.value=\"{repository / '.cargo' / 'pyo3.txt'}\"'"
+    variables = outside | {"MATURIN_PEP517_ARGS": f"{QUICK} {pyo3}"}
     try:
-        print(
-            checked(
-                [*PIP_WHEEL, "--verbose", str(source)], folder, outside | {"MATURIN_PEP517_ARGS": f"{QUICK} {pyo3}"}
-            )
-        )
+        print(checked([*PIP_WHEEL, "--verbose", str(source)], folder, variables))  # `-rP` shows what was compiled
     finally:
         shutil.rmtree(source)  # pytest retains the directories of its last runs, and this one has a gigabyte
     return next(folder.glob("*.whl"))

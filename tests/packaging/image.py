@@ -10,6 +10,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -51,11 +52,14 @@ class Image:
         with subprocess.Popen(
             [*command, *self.chroot(), *self.entry_point], stdout=subprocess.PIPE, text=True
         ) as outer:
+            children = Path(f"/proc/{outer.pid}/task/{outer.pid}/children")
             try:
                 read_line(outer, "^ready ")
-                yield Container(self, outer, int(Path(f"/proc/{outer.pid}/task/{outer.pid}/children").read_text()))
+                yield Container(self, outer, int(children.read_text()))
             finally:
-                outer.kill()
+                # A process that has changed its user does not end with its parent.
+                for pid in children.read_text().split() if outer.poll() is None else ():
+                    os.kill(int(pid), signal.SIGKILL)
 
 
 @dataclass(frozen=True)
