@@ -103,7 +103,8 @@ def test_a_webhook_over_tls_needs_the_root_certificates(image: Image, tmp_path: 
             container.run("lh", "put", "tenant", "default", "--changes")
             container.run("lh", "webhook", "put", "receiver", read_line(receiver, "https.*")[0])
             order(container, "over-tls")
-            eventually(lambda: "CERTIFICATE_VERIFY_FAILED" in container.run("lh", "webhook", "list"), "the refusal")
+            listing = ("lh", "webhook", "list", "--output", "json")
+            eventually(lambda: "CERTIFICATE_VERIFY_FAILED" in container.run(*listing), "the refusal")
         finally:
             hidden.rename(roots)
         read_line(receiver, '"over-tls"')
