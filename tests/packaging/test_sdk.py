@@ -82,6 +82,13 @@ def test_every_module_can_be_imported_on_windows(windows: Environment) -> None:
     assert [name for name in failed if not re.fullmatch(OPTIONAL, name)] == []
 
 
+def test_a_path_with_a_drive(windows: Environment) -> None:
+    """Its colon does not separate the file from the name of a workflow."""
+    (windows.folder / "C:").mkdir()
+    (windows.folder / "C:" / "shop.py").write_text(CAFE, "utf-8")
+    assert "order" in windows.run("lh", "deploy", "C:/shop.py:workflow")
+
+
 def test_a_worker_on_windows(windows: Environment) -> None:
     """It ends in order after Ctrl-C."""
     with windows.running("python", "cafe.py") as worker:

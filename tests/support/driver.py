@@ -280,7 +280,7 @@ class Client:
         }
         return self.stub.RunWf(RunWfRequest(wf_spec_name=wf_spec, id=id, variables=values), timeout=DEADLINE_SECONDS)
 
-    def wait(self, run: WfRun | WfRunId, status: "LHStatus.ValueType" = LHStatus.COMPLETED) -> WfRun:
+    def wait(self, run: WfRun | WfRunId, status: "LHStatus" = LHStatus.COMPLETED) -> WfRun:
         """Waits until the WfRun has this status; fails at once if it ended with another one."""
         wf_run_id = run.id if isinstance(run, WfRun) else run
 
@@ -293,7 +293,7 @@ class Client:
 
         return eventually(reached, f"{wf_run_id.id} is {LHStatus.Name(status)}")
 
-    def run(self, wf_spec: str, status: "LHStatus.ValueType" = LHStatus.COMPLETED, **variables: Any) -> WfRun:
+    def run(self, wf_spec: str, status: "LHStatus" = LHStatus.COMPLETED, **variables: Any) -> WfRun:
         """Starts a WfRun and waits until it has this status."""
         return self.wait(self.start(wf_spec, **variables), status)
 

@@ -5,6 +5,8 @@ Other packages still see the real system, because their code for Windows cannot 
 
 import asyncio
 import builtins
+import ntpath
+import os
 import sys
 import warnings
 from types import ModuleType
@@ -47,6 +49,7 @@ def unsupported(*_arguments: Any) -> NoReturn:
 
 
 builtins.__import__ = import_as_on_windows  # type: ignore[assignment]
+os.path.splitdrive = ntpath.splitdrive
 for method in ("add_signal_handler", "remove_signal_handler"):
     setattr(asyncio.SelectorEventLoop, method, unsupported)
 # The default encoding of files is not UTF-8 there. PYTHONWARNDEFAULTENCODING enables this warning.

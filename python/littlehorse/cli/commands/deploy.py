@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import inspect
 import logging
+import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from types import ModuleType
@@ -95,8 +96,9 @@ def _load(source: str) -> tuple[ModuleType, list[Any], Deployment]:
 
     Raises CliError if there are neither.
     """
-    location, _, name = source.partition(":")
-    module = import_source(location)
+    drive, rest = os.path.splitdrive(source)  # a path on Windows may begin with `C:`
+    location, _, name = rest.partition(":")
+    module = import_source(drive + location)
     values = [getattr(module, name, None)] if name else list(vars(module).values())
     decorated = decorated_among(values, module, source)
     is_empty = not decorated.tasks and not decorated.workflows
