@@ -170,7 +170,7 @@ impl LoopGuard {
     fn observed(&self, run: &Run) -> impl Iterator<Item = NodeRunRef> {
         let is_observed =
             |at: &NodeRunRef| self.first_positions.get(&at.thread).is_none_or(|first| at.position > *first);
-        run.nodes.iter().map(|(node_ref, _)| *node_ref).filter(is_observed)
+        run.nodes.keys().copied().filter(is_observed)
     }
 }
 

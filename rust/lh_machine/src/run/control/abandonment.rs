@@ -149,7 +149,7 @@ pub fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) 
 
 fn has_live_children(run: &Run, number: i32) -> bool {
     let is_live = |child: &pb::ThreadRun| {
-        !is_terminal(child.status()) && !(child.status() == LhStatus::Halted && halt::stays_halted(run, child))
+        !(is_terminal(child.status()) || child.status() == LhStatus::Halted && halt::stays_halted(run, child))
     };
     run.thread(number).is_some_and(|thread| run.unarchived_children(thread).any(is_live))
 }
