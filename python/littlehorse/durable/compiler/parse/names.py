@@ -59,6 +59,16 @@ def names_in(node: ast.AST) -> frozenset[str]:
     return frozenset(each.id for each in ast.walk(node) if isinstance(each, ast.Name))
 
 
+@functools.lru_cache(maxsize=1024)
+def occurrences(node: ast.AST) -> dict[str, list[ast.Name]]:
+    """Returns the places at which each name occurs in a node."""
+    found: dict[str, list[ast.Name]] = {}
+    for each in ast.walk(node):
+        if isinstance(each, ast.Name):
+            found.setdefault(each.id, []).append(each)
+    return found
+
+
 def has_effects(node: ast.AST) -> bool:
     """Returns whether evaluating an expression may change a variable."""
     return any(isinstance(each, (ast.Call, ast.Await, ast.NamedExpr)) for each in ast.walk(node))

@@ -20,7 +20,7 @@ from littlehorse.durable.compiler.lower.jumps import throw, throw_unless
 from littlehorse.durable.compiler.lower.lowering import MAIN, Lowering
 from littlehorse.durable.compiler.lower.scopes import position_of
 from littlehorse.durable.compiler.lower.value import NO_VALUE, Value
-from littlehorse.durable.compiler.parse.names import own_nodes
+from littlehorse.durable.compiler.parse.names import occurrences, own_nodes
 from littlehorse.durable.compiler.waits import outcomes
 from littlehorse.durable.compiler.waits.branches import (
     CANCELLED,
@@ -79,9 +79,9 @@ def _name_calls(code: Lowering, name: str, node: ast.expr) -> Value | None:
     """Lowers `calls = [f(x) for x in xs]` and `call = f(x)`, if the name is only passed to one fan-out."""
     is_list = isinstance(node, (ast.ListComp, ast.List, ast.Tuple))
     first = getattr(node, "elt", None) or next(iter(getattr(node, "elts", ())), node)
-    if not isinstance(first, ast.Call) or not _is_passed_once(code, name, node):
+    if not isinstance(first, ast.Call) or not (is_list or is_async(callee_of(code, first))):
         return None
-    if not is_list and not is_async(callee_of(code, first)):
+    if not _is_passed_once(code, name, node):
         return None
     return Value(NULL, STATIC, static=_calls_in(code, node) if is_list else defer(code, node))
 
@@ -89,7 +89,7 @@ def _name_calls(code: Lowering, name: str, node: ast.expr) -> Value | None:
 def _is_passed_once(code: Lowering, name: str, assigned: ast.expr) -> bool:
     """Returns whether the only other use of a name is an argument of a fan-out, with no loop between the two."""
     tree = code.frame.tree
-    uses = [each for each in ast.walk(tree) if isinstance(each, ast.Name) and each.id == name]
+    uses = occurrences(tree).get(name, [])
     if len(uses) != 2:
         return False
     for loop in (each for each in own_nodes(tree) if isinstance(each, (ast.For, ast.While, ast.comprehension))):
