@@ -15,6 +15,7 @@ from tests.durable.generated.comparison import Finding, Verdict, compare
 from tests.durable.generated.forms import DOUBTFUL
 from tests.durable.generated.programs import Program, generate, only_doubtful
 from tests.durable.generated.shrinking import shrink
+from tests.durable.generated.tree import MODULE, Node
 
 # Programs may return from `finally`, about which Python 3.14 warns.
 pytestmark = pytest.mark.filterwarnings("ignore::SyntaxWarning")
@@ -44,6 +45,26 @@ def test_programs_do_what_cpython_does(first: int) -> None:
 @pytest.mark.usefixtures("lh_server")
 def test_each_doubtful_form_is_refused_or_exact() -> None:
     assert not [str(it) for it in findings_of([only_doubtful(form) for form in DOUBTFUL]) if it.is_fault]
+
+
+_GROUP_IN_FINALLY = """\
+@workflow
+async def main_NUMBER(lane: str) -> int:
+    try:
+        await pass_int(lane, 1000, 1)
+    finally:
+        async with asyncio.TaskGroup() as group:
+            first = group.create_task(pass_int(lane, -1, 2))
+        await pass_int(lane, -1, first.result())
+    return 0
+"""
+
+
+@pytest.mark.usefixtures("lh_server")
+def test_a_task_group_can_be_in_a_finally_block() -> None:
+    """The compiler copies the block for each way out, and the variable holds a task of each copy."""
+    (finding,) = findings_of([Program(0, Node(MODULE, (_GROUP_IN_FINALLY,)), ("",) * 4)])
+    assert finding.verdict is Verdict.EQUAL, finding
 
 
 _is_instance = exceptions.is_instance

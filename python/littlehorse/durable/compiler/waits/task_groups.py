@@ -12,6 +12,7 @@ from littlehorse.durable.compiler.lower.exceptions import catching, is_instance
 from littlehorse.durable.compiler.lower.flow import Cleanup
 from littlehorse.durable.compiler.lower.jumps import throw, throw_unless
 from littlehorse.durable.compiler.lower.lowering import Lowering
+from littlehorse.durable.compiler.lower.scopes import position_of
 from littlehorse.durable.compiler.lower.steps import add_step
 from littlehorse.durable.compiler.lower.value import NO_VALUE, Value
 from littlehorse.durable.compiler.waits import outcomes
@@ -39,6 +40,7 @@ class _Group:
 
     def __init__(self, code: Lowering, node: ast.Call) -> None:
         self._code, self._node, self._frame, self._thread = code, node, code.frame, code.thread
+        self._place = f"{code.frame.prefix}{position_of(node)}"  # the same in each copy of a `finally` clause
         self._numbers, self._errors = new_variable(code, "group-threads", []), new_variable(code, "group-errors", [])
         self._fatal, self._raised = new_variable(code, "group-fatal", None), new_variable(code, "group-raised", None)
         self._is_aborted = new_variable(code, "group-is-aborted", False)
@@ -48,10 +50,10 @@ class _Group:
     def lower(self, body: Callable[[], None]) -> None:
         """Lowers the block, and the wait at each of its ends."""
         code = self._code
-        code.open_groups.add(self._numbers)
+        code.open_groups.add(self._place)
         with code.within(Cleanup(self._finish)), code.within(self._scope):
             failed, error = catching(code, body)
-        code.open_groups.remove(self._numbers)
+        code.open_groups.remove(self._place)
         ended = code.switch(failed)
         self._abort(error.expr)
         code.join(ended)
@@ -60,7 +62,7 @@ class _Group:
     def create_task(self, node: ast.Call) -> Value:
         """Lowers `group.create_task(call)`."""
         code = self._code
-        if self._numbers not in code.open_groups or code.thread is not self._thread:
+        if self._place not in code.open_groups or code.thread is not self._thread:
             raise code.refusal("only the block of a TaskGroup can create its tasks: use another group here", node)
         arguments = named_arguments(code, node, "coro", "name", required=1)
         deferred = defer(code, arguments["coro"], holder=self._frame)
@@ -72,7 +74,7 @@ class _Group:
         name, outcome = self._branches.add(deferred, lambda run: outcomes.capture(code, run, self._on_failure))
         number = self._branches.start(name, deferred)
         code.assign(self._numbers, call("append", variable(self._numbers), number))
-        return Value(number, Type(Kind.TASK, outcome.type.args, self._numbers), outcome.shares)
+        return Value(number, Type(Kind.TASK, outcome.type.args, self._place), outcome.shares)
 
     def _on_failure(self, error: Expr) -> None:
         code = self._code
