@@ -19,7 +19,6 @@ from littlehorse.client.run_events import FindRun
 from littlehorse.config import LHConfig
 from littlehorse.model import ScheduledTask
 from littlehorse.worker import LHType, WorkerContext, Workers
-from littlehorse.worker.extension_transport import ExtensionError as ServerError
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.client.loop import with_client
 
@@ -199,9 +198,11 @@ async def test_a_browser_keeps_reconnecting_during_an_outage(client: AsyncClient
     assert browser.status == 200
 
 
+@pytest.mark.extension
 @with_client
 async def test_steps_of_an_older_server_are_polled(client: AsyncClient) -> None:
     """It has no progress, and `follow` ends with the run all the same."""
+    from littlehorse.worker.extension_transport import ExtensionError as ServerError
 
     async def unimplemented(connection: AsyncConnection, *arguments: object) -> None:
         raise ClientError("unknown method") from ServerError("Unimplemented: unknown method")

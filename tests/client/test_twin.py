@@ -13,6 +13,7 @@ from tests.client.make_twin import TWIN, sources, twin_of
 from tests.client.workflows import RECEIPT, Receipt
 
 
+@pytest.mark.locked
 @pytest.mark.parametrize("source", sources(), ids=lambda path: path.name)
 def test_the_twin_is_up_to_date(source: Path) -> None:
     """If this fails: `python -m tests.client.make_twin`."""

@@ -2,6 +2,7 @@
 
 import importlib
 from collections.abc import Callable
+from enum import Enum
 from pathlib import Path
 from typing import Any
 
@@ -72,7 +73,8 @@ def test_classes_have_the_same_constructors_methods_and_attributes(published: An
     for path, expected in published["classes"].items():
         kind = ours(path)
         own = members(kind)
-        if not accepts(parameters(kind), expected["constructor"]):
+        # The constructor of an enum is Python's, and differs between its versions.
+        if not issubclass(kind, Enum) and not accepts(parameters(kind), expected["constructor"]):
             different[path] = (parameters(kind), expected["constructor"])
         if not set(expected["bases"]) <= {base.__name__ for base in kind.__mro__}:
             different[f"{path} bases"] = expected["bases"]

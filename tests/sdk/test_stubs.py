@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.locked
+
 PROGRAM = """\
 from littlehorse.config import LHConfig
 from littlehorse.model import *

@@ -109,3 +109,16 @@ def test_a_server_ends_with_a_program_that_is_killed() -> None:
             return client.connect_ex((host, int(port))) != 0 and not Path(folder).exists()
 
     eventually(is_gone, "the server ends and its folder is deleted")
+
+
+def test_another_python_runs_the_server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """For tests in an environment with the SDK alone. A wrong path is named."""
+    python = tmp_path / "python"
+    monkeypatch.setenv("LH_TESTING_PYTHON", str(python))
+    with pytest.raises(RuntimeError, match=r"LH_TESTING_PYTHON is .*python', which is not a program"):
+        Server()
+    python.write_text(f'#!/bin/sh\ntouch "$0.used"\nexec {sys.executable} "$@"\n')
+    python.chmod(0o755)
+    with Server() as server:
+        assert server.address
+    assert (tmp_path / "python.used").exists()

@@ -2,7 +2,7 @@
 
 Usage: python -m tests.versions WHEELS [NAME...] [-- PYTEST_OPTION...]
 
-WHEELS is a folder with the wheel of the server and that of the SDK. Each combination gets a new environment beside them.
+WHEELS is a folder with the wheels of the server and of the SDK. Each combination gets a new environment in it.
 """
 
 import os
@@ -34,9 +34,9 @@ def install(combination: Combination, wheels: Path) -> Path:
     if python is None:
         raise SystemExit(f"{combination.python} is not on the PATH: install it, for example with .ci/install")
     folder = wheels / combination.name
-    subprocess.run([python, "-m", "venv", "--clear", "--without-pip", folder], check=True)
+    subprocess.run([python, "-m", "venv", "--clear", folder], check=True)
     (wheel,) = wheels.glob("*-abi3-*.whl" if combination.has_server else "*-none-any.whl")
-    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(folder / "bin" / "python")]
+    pip = [str(folder / "bin" / "pip"), "--disable-pip-version-check"]
     packages = [f"{wheel}[{','.join(EXTRAS)}]", *TEST_PACKAGES, *combination.pins]
     subprocess.run([*pip, "install", "--quiet", "--no-compile", *packages], check=True)
     frozen = subprocess.run([*pip, "freeze", "--exclude", "littlehorse-engine"], check=True, stdout=subprocess.PIPE)
@@ -48,12 +48,13 @@ def passes(combination: Combination, wheels: Path, options: list[str]) -> bool:
     """Installs a combination and runs its tests."""
     print(f"== {combination.name}, on {combination.python}", flush=True)
     programs = install(combination, wheels)
-    if combination.has_server:
-        server, selection = programs / "lh", ["-m", "not slow and not locked", *SDK_TESTS, *SERVER_TESTS]
-    else:
-        server, selection = ROOT / ".venv/bin/lh", ["-m", "not slow and not locked and not extension", *SDK_TESTS]
-    command = [programs / "python", "-m", "pytest", "-q", "-p", "no:cacheprovider", *options, *selection]
-    return subprocess.run(command, cwd=ROOT, env=os.environ | {"LH_BINARY": str(server)}).returncode == 0
+    environment = os.environ | {"LH_BINARY": str(programs / "lh")}
+    selection = ["-m", "not slow and not locked", *SDK_TESTS, *SERVER_TESTS]
+    if not combination.has_server:
+        environment |= {"LH_BINARY": str(ROOT / ".venv/bin/lh"), "LH_TESTING_PYTHON": sys.executable}
+        selection = ["-m", "not slow and not locked and not extension", *SDK_TESTS]
+    command = [str(programs / "python"), "-m", "pytest", "-q", "-p", "no:cacheprovider", *options, *selection]
+    return subprocess.run(command, cwd=ROOT, env=environment).returncode == 0
 
 
 def main(words: list[str]) -> None:

@@ -30,6 +30,17 @@ def _data_parent() -> Path | None:
     return _MEMORY if has_space else None
 
 
+def _server_python() -> str:
+    """Returns the interpreter that runs the server: that of another environment, or this one."""
+    other = os.environ.get("LH_TESTING_PYTHON")
+    if not other:
+        importlib.import_module("littlehorse.server")  # the package without the server says how to get it
+        return sys.executable
+    if shutil.which(other) is None:
+        raise RuntimeError(f"LH_TESTING_PYTHON is {other!r}, which is not a program. Give the path of a Python.")
+    return other
+
+
 class Server:
     """Runs a server during a `with` block. Tests get one from the fixture `lh_server`.
 
@@ -37,14 +48,14 @@ class Server:
     """
 
     def __init__(self) -> None:
-        importlib.import_module("littlehorse.server")  # the package without the server says how to get it
+        self._python = _server_python()
         self._folder = tempfile.TemporaryDirectory(prefix="lh-testing-", dir=_data_parent())
         self._process: subprocess.Popen[str] | None = None
         self.address = ""
         """The address of the server, as HOST:PORT."""
 
     def __enter__(self) -> Self:
-        command = [sys.executable, "-m", "littlehorse.testing.server_process", self._folder.name]
+        command = [self._python, "-m", "littlehorse.testing.server_process", self._folder.name]
         # A server with one shard starts fastest, and a test needs no more.
         command += [
             "--movable-clock",

@@ -8,6 +8,9 @@ from types import FrameType
 _IGNORED_INSTRUCTIONS = ("CACHE", "EXTENDED_ARG", "NOT_TAKEN", "TO_BOOL")
 """Instructions that only some versions of Python insert between the relevant ones."""
 
+_CONSTANT_INSTRUCTIONS = ("LOAD_COMMON_CONSTANT", "LOAD_CONST", "RETURN_CONST")
+"""Instructions that may yield None, depending on the version of Python."""
+
 
 def decides_nothing(frame: FrameType) -> bool:
     """Returns whether `frame` evaluates the truth value in `x and None`, an idiom that makes a lambda return None.
@@ -23,4 +26,4 @@ def decides_nothing(frame: FrameType) -> bool:
         target = position + 2
     else:
         return False
-    return target < len(code) and code[target].argval is None and code[target].opname.endswith("_CONST")
+    return target < len(code) and code[target].opname in _CONSTANT_INSTRUCTIONS and code[target].argrepr == "None"
