@@ -14,13 +14,13 @@ metadata:
 spec:
   podSelector:
     matchLabels:
-      app: littlehorse
+      app: "littlehorse"
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
             matchLabels:
-              app: littlehorse
+              app: "littlehorse"
       ports:
         - port: peers
     - ports:
@@ -31,20 +31,20 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: littlehorse
+  name: "littlehorse"
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      app: littlehorse
+      app: "littlehorse"
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: littlehorse
+  name: "littlehorse"
 spec:
   selector:
-    app: littlehorse
+    app: "littlehorse"
   ports:
     - name: grpc
       port: 2023
@@ -60,7 +60,7 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    app: littlehorse
+    app: "littlehorse"
   ports:
     - name: grpc
       port: 2023
@@ -70,7 +70,7 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: littlehorse
+  name: "littlehorse"
 spec:
   serviceName: littlehorse-servers
   replicas: 3
@@ -79,11 +79,11 @@ spec:
   podManagementPolicy: Parallel
   selector:
     matchLabels:
-      app: littlehorse
+      app: "littlehorse"
   template:
     metadata:
       labels:
-        app: littlehorse
+        app: "littlehorse"
         # The alert for a dead server selects this label.
         app.kubernetes.io/name: littlehorse-engine
       annotations:
@@ -100,7 +100,7 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels:
-                    app: littlehorse
+                    app: "littlehorse"
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -110,7 +110,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
       containers:
         - name: server
-          image: littlehorse-engine
+          image: "littlehorse-engine"
           env:
             - name: NAME
               valueFrom:
@@ -217,7 +217,7 @@ spec:
           emptyDir: {}
         - name: tls
           secret:
-            secretName: littlehorse-tls
+            secretName: "littlehorse-tls"
   volumeClaimTemplates:
     - metadata:
         name: data

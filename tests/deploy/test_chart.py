@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import runpy
 import shutil
 import subprocess
@@ -81,7 +82,18 @@ def test_values_arrive_where_they_belong(helm: Helm) -> None:
     assert data["resources"]["requests"]["storage"] == "1Ti"
 
 
-@pytest.mark.parametrize("value", ["replicas=2", "name=Orders", "datasize=1Ti"])
+def test_names_stay_text(helm: Helm) -> None:
+    """Without quotes, YAML reads these as a boolean and as numbers."""
+    manifest = helm("template", "no", "--set-string", "tlsSecret=2026,image=1e3")
+    found, _ = workload(manifest)
+    assert {name for _, name in objects(manifest)} == {"no", "no-servers"}
+    assert not re.search(r": (no|2026|1e3)$", manifest, re.MULTILINE)
+    assert found["spec"]["selector"]["matchLabels"] == {"app": "no"}
+
+
+@pytest.mark.parametrize(
+    "value", ["replicas=2", "name=Orders", "datasize=1Ti", "dataSize=100GB", "backupSize=500m", "memoryLimit=2gi"]
+)
 def test_helm_refuses_unusable_values(helm: Helm, value: str) -> None:
     """Two pods would wait for the third one for ever, and a misspelt size would leave volumes that cannot change."""
     with pytest.raises(AssertionError, match=f"(?s)schema.*{value.partition('=')[0]}"):

@@ -28,10 +28,10 @@ certificate may lack other DNS names. Earlier charts called every release `littl
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
 spec:
   selector:
-    app: {{ $name }}
+    app: {{ quote $name }}
   ports:
     - name: grpc
       port: 2023
@@ -47,7 +47,7 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    app: {{ $name }}
+    app: {{ quote $name }}
   ports:
     - name: grpc
       port: 2023
@@ -62,13 +62,13 @@ metadata:
 spec:
   podSelector:
     matchLabels:
-      app: {{ $name }}
+      app: {{ quote $name }}
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
             matchLabels:
-              app: {{ $name }}
+              app: {{ quote $name }}
       ports:
         - port: peers
     - ports:
@@ -79,17 +79,17 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      app: {{ $name }}
+      app: {{ quote $name }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
 spec:
   serviceName: {{ $name }}-servers
   replicas: {{ .Values.replicas }}
@@ -98,11 +98,11 @@ spec:
   podManagementPolicy: Parallel
   selector:
     matchLabels:
-      app: {{ $name }}
+      app: {{ quote $name }}
   template:
     metadata:
       labels:
-        app: {{ $name }}
+        app: {{ quote $name }}
         # The alert for a dead server selects this label.
         app.kubernetes.io/name: littlehorse-engine
       annotations:
@@ -119,7 +119,7 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels:
-                    app: {{ $name }}
+                    app: {{ quote $name }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -133,7 +133,7 @@ spec:
       {{- end }}
       containers:
         - name: server
-          image: {{ .Values.image }}
+          image: {{ quote .Values.image }}
           env:
             - name: NAME
               valueFrom:
@@ -240,7 +240,7 @@ spec:
           emptyDir: {}
         - name: tls
           secret:
-            secretName: {{ .Values.tlsSecret }}
+            secretName: {{ quote .Values.tlsSecret }}
   volumeClaimTemplates:
     - metadata:
         name: data
