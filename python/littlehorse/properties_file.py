@@ -39,7 +39,7 @@ def read_properties(
     """
     from jproperties import Properties, PropertyError
 
-    text, is_unicode = _decode(Path(path).read_bytes(), path)
+    text, is_unicode = decode_text(Path(path).read_bytes(), path)
     text = _WINDOWS_PATH.sub(lambda found: found[1] + found[2].replace("\\", "\\\\"), _SHELL_WORD.sub("", text))
     properties = Properties()
     try:
@@ -56,7 +56,7 @@ def read_properties(
     return entries
 
 
-def _decode(content: bytes, path: str | Path) -> tuple[str, bool]:
+def decode_text(content: bytes, path: str | Path) -> tuple[str, bool]:
     """Returns the text, and whether its encoding is known. Otherwise only ASCII characters are reliable."""
     try:
         for mark, encoding in _BYTE_ORDER_MARKS:

@@ -72,8 +72,8 @@ def test_an_assistant_connects_over_http() -> None:
 
 
 def test_requests_need_the_token(lh_server: object, tmp_path: Path) -> None:
-    """The token of a file protects the server."""
-    (tmp_path / "token").write_text(f"{TOKEN}\n")
+    """The token of a file protects the server. PowerShell writes files in UTF-16."""
+    (tmp_path / "token").write_text(f"{TOKEN}\r\n", encoding="utf-16")
     with serving("--token-file", str(tmp_path / "token")) as line:
         url = line.rpartition(" ")[2]
         assert httpx.post(url, json=PING, headers=HEADERS).status_code == 401

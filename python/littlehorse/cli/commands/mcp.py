@@ -20,6 +20,7 @@ from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.own_version import own_version
 from littlehorse.config import LHConfig
+from littlehorse.properties_file import decode_text
 
 DEFAULT_ADDRESS = "127.0.0.1:8090"
 TOKEN_LENGTH_MIN = 16
@@ -118,12 +119,14 @@ def _token(arguments: argparse.Namespace) -> str:
     """
     if arguments.token_file is not None:
         try:
-            token = arguments.token_file.read_text(encoding="ascii").strip()
-        except (OSError, UnicodeDecodeError) as error:
+            token = decode_text(arguments.token_file.read_bytes(), arguments.token_file)[0].strip()
+        except (OSError, ValueError) as error:
             raise CliError(f"{arguments.token_file} cannot be read: {error}.") from error
         if len(token) < TOKEN_LENGTH_MIN or not token.isprintable():
             raise CliError(f"{arguments.token_file} must contain one line with {TOKEN_LENGTH_MIN} or more characters.")
-        return str(token)
+        if not token.isascii():
+            raise CliError(f"{arguments.token_file} must contain only ASCII characters, as HTTP headers do.")
+        return token
     return "" if arguments.no_token else secrets.token_urlsafe()
 
 
