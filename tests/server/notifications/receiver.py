@@ -38,6 +38,8 @@ def endpoint() -> Iterator[Endpoint]:
             for name, value in headers.items():
                 self.send_header(name, value)
             self.end_headers()
+            if status >= 400:
+                self.wfile.write(b"invalid_token\r\n")
 
         def log_message(self, format: str, *arguments: Any) -> None:
             """Logs nothing."""

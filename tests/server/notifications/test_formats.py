@@ -199,3 +199,13 @@ def test_pagerduty_gets_an_alert_for_each_problem() -> None:
 def test_the_host_selects_the_format(url: str, format: str) -> None:
     """Addresses at which the format `json` works keep it."""
     assert format_of(f"https://{url}") == format
+
+
+@pytest.mark.parametrize("format", [Format.DISCORD, Format.SLACK])
+def test_a_long_link_does_not_displace_its_problem(format: Format) -> None:
+    """The link contains the cause, with nine characters for each Japanese one."""
+    problem = Problem(Topic.FAILURES, "", "charge fails", "残" * 500, f"#/runs?cause={'%E6%AE%8B' * 1500}", 0, 0)
+    [(_, body)] = requests_for(format, URL, compose("msg_1", "default", [ProblemText(problem)], DASHBOARD, "UTC"))
+    content = str(json.loads(body))
+    assert problem.text in content
+    assert DASHBOARD in content

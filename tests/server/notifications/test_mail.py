@@ -21,7 +21,8 @@ from littlehorse.server.notifications.delivery import send
 from littlehorse.server.notifications.message import compose
 from littlehorse.server.notifications.problems import Problem, ProblemText, Topic
 from tests.security.certificates import Authority
-from tests.server.fakes import NOW_MS
+from tests.server.fakes import NOW_MS, FakeServer
+from tests.server.notifications.scene import Scene, problem
 from tests.support.driver import EventLoopThread
 
 # aiosmtpd warns about one of its own attributes, and about passwords without TLS.
@@ -32,9 +33,10 @@ GREETING = compose("msg_1", "default", [], "", "UTC")
 
 @dataclass
 class Mailbox:
-    """Handles the commands of aiosmtpd. It refuses addresses that begin with `typo`."""
+    """A handler for aiosmtpd. It refuses addresses that begin with `typo`, and temporarily those in `deferred`."""
 
     mails: list[Envelope] = field(default_factory=list)
+    deferred: set[str] = field(default_factory=set)
     is_encrypted: bool = False
     scan_seconds: float = 0
     farewell: str = "221 bye"
@@ -42,6 +44,8 @@ class Mailbox:
     async def handle_RCPT(self, _server: SMTP, _session: Any, envelope: Envelope, address: str, _options: Any) -> str:
         if address.startswith("typo"):
             return "550 no such user"
+        if address in self.deferred:
+            return "451 greylisted"
         envelope.rcpt_tos.append(address)
         return "250 OK"
 
@@ -121,6 +125,29 @@ def test_refused_recipients_are_named(serve: Serve) -> None:
     with pytest.raises(DeliveryRejected, match=r"refuses typo@example.com, typo2@example.com \(550"):
         send(channel(smtp, "typo@example.com,typo2@example.com"), GREETING)
     assert [envelope.rcpt_tos for envelope in box.mails] == [["ann@example.com"]]
+
+
+def test_deferred_recipients_get_the_message_later(
+    serve: Serve, server: FakeServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each gets it once. New problems do not wait for them, and a mailbox that stays full is given up."""
+    box, scene = Mailbox(deferred={"bob@example.com", "full@example.com"}), Scene(server, monkeypatch)
+    scene.put("ann@example.com,bob@example.com,full@example.com,typo@example.com", smtp=f"smtp://{serve(box)}")
+    scene.run()
+    scene.run(minutes=1)
+    assert "451 greylisted" in scene.channel.error
+    scene.present = [problem("charge fails")]
+    scene.run()
+    assert [envelope.rcpt_tos for envelope in box.mails] == [["ann@example.com"]] * 2
+    box.deferred.remove("bob@example.com")
+    for _ in range(15):
+        scene.run(minutes=10)
+    assert "full@example.com" in scene.channel.error
+    box.deferred.clear()
+    scene.run(minutes=10)
+    assert [envelope.rcpt_tos for envelope in box.mails[2:]] == [["bob@example.com"]] * 2
+    ids = [message_from_bytes(envelope.original_content or b"")["Message-ID"] for envelope in box.mails]
+    assert ids[:2] == ids[2:]
 
 
 def test_an_accepted_message_is_no_failure(serve: Serve, monkeypatch: pytest.MonkeyPatch) -> None:

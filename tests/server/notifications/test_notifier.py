@@ -2,90 +2,27 @@
 
 from __future__ import annotations
 
-import json
-import threading
-import time
-from collections.abc import Collection
+from dataclasses import replace
 
 import pytest
 
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse.admin import admin_pb2
 from littlehorse.server.delivery.errors import DeliveryRejected
-from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.errors import RpcError
 from littlehorse.server.notifications import delivery, notifier
-from littlehorse.server.notifications.channel import NotificationChannel
-from littlehorse.server.notifications.problems import Problem, Topic
-from littlehorse.server.services import Services
-from tests.server.fakes import NOW_MS, TENANT, FakeServer
+from littlehorse.server.notifications.problems import Topic
+from littlehorse.server.rpc.notification_channel import send_trial
+from littlehorse.server.services import Call
+from tests.server.fakes import TENANT, FakeServer
+from tests.server.notifications.scene import MINUTE_MS, Scene, problem
 
-MINUTE_MS = 60_000
-
-
-class Scene:
-    """A notifier whose problems and clock the test sets. It records messages in place of sending them."""
-
-    def __init__(self, server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.server = server
-        self.present: list[Problem] = []
-        self.messages: list[str] = []
-        self.error = ""
-        self.unreadable: Topic | None = None
-        self._lock = threading.Lock()
-
-        def find(_services: Services, _tenant: str, topics: Collection[Topic]) -> list[Problem]:
-            if self.unreadable in topics:
-                raise RpcError(Code.UNAVAILABLE, "Shard 1 has no leader")
-            return [problem for problem in self.present if problem.topic in topics]
-
-        def receive(url: str, body: bytes, _headers: dict[str, str]) -> None:
-            with self._lock:
-                if self.error:
-                    raise DeliveryRejected(self.error)
-                self.messages.append(json.loads(body)["text"].splitlines()[0])
-
-        monkeypatch.setattr(notifier, "find_problems", find)
-        monkeypatch.setattr(notifier, "SEARCH_SECONDS", 0)
-        monkeypatch.setattr(notifier, "COST_FACTOR", 0)
-        monkeypatch.setattr(delivery, "post", receive)
-        server.engine.put(server.keys.meta_key(Kind.TENANT, CLUSTER_SCOPE, TENANT, []), b"")
-        self.notifier = notifier.Notifier(server.services)
-
-    def put(self, **settings: str) -> None:
-        """Stores a channel."""
-        channel = NotificationChannel("on-call", "http://127.0.0.1/", **settings)  # type: ignore[arg-type]
-        self.server.engine.put(
-            self.server.keys.meta_key(Kind.NOTIFICATION_CHANNEL, TENANT, "on-call", []), channel.to_json()
-        )
-
-    @property
-    def channel(self) -> NotificationChannel:
-        """The stored channel."""
-        stored = self.server.services.definitions.get(Kind.NOTIFICATION_CHANNEL, TENANT, "on-call")
-        assert stored is not None
-        return NotificationChannel.from_json(stored)
-
-    def run(self, minutes: int = 0) -> list[str]:
-        """Advances the clock, and runs the notifier until nothing is in flight; returns the new messages."""
-        self.server.now_ms += minutes * MINUTE_MS
-        before = len(self.messages)
-        until = time.monotonic() + 20
-        # The first step searches, the second one sends what it has found, the others record the results.
-        for _ in range(2):
-            self.notifier.step()
-            while self.notifier.step() == notifier.DELIVERY_SECONDS:
-                assert time.monotonic() < until
-        return self.messages[before:]
+PAGERDUTY = f"http://127.0.0.1/integration/{'0' * 32}/enqueue"
 
 
 @pytest.fixture
 def scene(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> Scene:
     """A scene without problems and channels."""
     return Scene(server, monkeypatch)
-
-
-def problem(title: str, topic: Topic = Topic.FAILURES) -> Problem:
-    """A problem that exists now."""
-    return Problem(topic, title, title, "because of X", "#/runs", NOW_MS, NOW_MS)
 
 
 def test_each_cause_has_one_message(scene: Scene) -> None:
@@ -165,3 +102,76 @@ def test_a_refused_recipient_is_shown(scene: Scene, monkeypatch: pytest.MonkeyPa
     scene.run()
     scene.run(minutes=60)
     assert (scene.channel.sent, scene.channel.error) == (1, "the SMTP server refuses typo@example.com")
+
+
+def test_a_lasting_problem_is_not_repeated_after_quiet_hours(scene: Scene) -> None:
+    """Although another one has waited for their end."""
+    scene.server.now_ms = 21 * 60 * MINUTE_MS
+    scene.put(quiet_hours="22:00-07:00")
+    messages = scene.run()
+    for step in range(32):
+        titles = ["ship waits"] if step < 5 else ["ship waits", "refund waits"]
+        now_ms = scene.server.now_ms + 20 * MINUTE_MS
+        scene.present = [replace(problem(title, Topic.QUEUES), last_ms=now_ms) for title in titles]
+        messages += scene.run(minutes=20)
+    assert messages[1:] == ["ship waits", "refund waits"]
+
+
+@pytest.mark.parametrize("topic", [Topic.FAILURES, Topic.QUEUES, Topic.SERVERS])
+def test_an_alert_is_resolved_when_its_problem_has_ended(scene: Scene, topic: Topic) -> None:
+    """Once, also by the notifier of another server, and after a failed attempt. If the problem returns, it alerts."""
+    scene.put(PAGERDUTY, format="pagerduty")
+    scene.run()
+    scene.present = [problem("ship waits", topic)]
+    [trigger] = scene.run() + scene.run(minutes=2)
+    scene.notifier = notifier.Notifier(scene.server.services)
+    scene.present = []
+    assert scene.run() + scene.run(minutes=2) == []
+    scene.error = "example.com answered 500"
+    scene.run(minutes=4)
+    scene.error = ""
+    assert scene.run(minutes=1) + scene.run(minutes=10) == [trigger.replace("trigger", "resolve")]
+    scene.present = [problem("ship waits", topic)]
+    assert scene.run() + scene.run(minutes=2) == [trigger]
+
+
+def test_an_alert_stays_while_its_problem_may_exist(scene: Scene) -> None:
+    """A short absence, an error and a search that has not seen all runs do not show that it has ended."""
+    scene.put(PAGERDUTY, format="pagerduty")
+    scene.run()
+    scene.present = [problem("charge fails")]
+    assert len(scene.run()) == 1
+    for present in ([], scene.present, []):
+        scene.present = present
+        assert scene.run(minutes=4) == []
+    scene.unreadable = Topic.FAILURES
+    assert scene.run(minutes=10) + scene.run(minutes=10) == []
+    scene.unreadable, scene.is_incomplete = None, True
+    assert scene.run(minutes=10) + scene.run(minutes=10) == []
+
+
+def test_chats_get_no_message_about_the_end(scene: Scene) -> None:
+    """The problem stays reported, so its return within a day causes none either."""
+    scene.put()
+    scene.run()
+    scene.present = [problem("charge fails")]
+    scene.run()
+    scene.present = []
+    assert scene.run() + scene.run(minutes=10) == []
+    scene.present = [problem("charge fails")]
+    assert scene.run() == []
+
+
+def test_only_admins_of_the_server_see_a_response(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It may repeat the secret path of the URL, so neither the list of channels nor a tenant's admin gets it."""
+
+    def refuse(*_: object) -> str:
+        raise DeliveryRejected("example.com answered 404", body="Cannot POST /secret")
+
+    monkeypatch.setattr(delivery, "send", refuse)
+    scene.put()
+    scene.run()
+    assert scene.channel.error == "example.com answered 404"
+    request = admin_pb2.TestNotificationChannelRequest(name="on-call")
+    with pytest.raises(RpcError, match=r"answered 404\.$"):
+        send_trial(scene.server.services, Call(TENANT, "ann"), request)

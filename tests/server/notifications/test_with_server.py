@@ -100,11 +100,12 @@ def test_a_trial_message_shows_the_answer(monkeypatch: pytest.MonkeyPatch, capsy
         secret = capsys.readouterr().out.split()[-1]
         eventually(lambda: main(["notify", "list"]) == 0 and " 1 " in capsys.readouterr().out, "the first message")
         assert main(["notify", "put", "chat", chat.url, "--quiet", "00:00-23:59"]) == 0
+        assert "first message" not in capsys.readouterr().out
         assert main(["notify", "test", "chat"]) == 0
         _, headers, body = chat.requests[-1]
         assert "trial message" in Webhook(secret).verify(body, headers)["content"]
         chat.answers = [(403, {})]
         assert main(["notify", "test", "chat"]) != 0
-        assert "answered 403" in capsys.readouterr().err
+        assert "answered 403: invalid_token." in capsys.readouterr().err
         assert main(["notify", "test", "unknown"]) != 0
         assert "Couldn't find" in capsys.readouterr().err

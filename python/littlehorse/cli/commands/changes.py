@@ -111,7 +111,7 @@ def list_webhooks(connection: Connection, _arguments: argparse.Namespace) -> Com
     """Calls ListWebhooks."""
     reply: ListWebhooksResponse = connection.call_admin("ListWebhooks", ListWebhooksRequest())
     rows = [[hook.name, hook.url, str(hook.delivered), str(hook.gaps), hook.error] for hook in reply.webhooks]
-    return CommandResult(reply, [Table(["NAME", "URL", "DELIVERED", "GAPS", "ERROR"], rows)])
+    return CommandResult(reply, [Table(["NAME", "URL", "DELIVERED", "GAPS", "ERROR"], rows, complete=["ERROR"])])
 
 
 def delete_webhook(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

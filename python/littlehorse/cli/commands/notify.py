@@ -94,6 +94,8 @@ def put_channel(connection: Connection, arguments: argparse.Namespace) -> Comman
     )
     reply: NotificationChannel = connection.call_admin("PutNotificationChannel", request)
     text = "The first message follows now. `lh notify list` shows whether it was accepted."
+    if reply.sent:
+        text = f"Changed notification channel {reply.name}. `lh notify test {reply.name}` sends a trial message."
     if reply.secret:
         text += f"\nThe server signs its messages {secret_text(reply.signature, reply.secret)}"
     return CommandResult(reply, [], text)
@@ -123,7 +125,8 @@ def list_channels(connection: Connection, _arguments: argparse.Namespace) -> Com
         ]
         for channel in reply.channels
     ]
-    return CommandResult(reply, [Table(["NAME", "TARGET", "ABOUT", "QUIET", "SENT", "LAST", "ERROR"], rows)])
+    headings = ["NAME", "TARGET", "ABOUT", "QUIET", "SENT", "LAST", "ERROR"]
+    return CommandResult(reply, [Table(headings, rows, complete=["ERROR"])])
 
 
 def delete_channel(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

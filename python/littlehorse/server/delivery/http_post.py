@@ -18,6 +18,8 @@ from littlehorse.server.delivery.errors import DeliveryRejected, MessageTooLarge
 RESPONSE_TIMEOUT = 10.0
 # Replacement text, the same as for masked values.
 REDACTED = "*****"
+# Enough for the reason with which chat systems refuse a message.
+_REASON_BYTES_MAX = 300
 
 
 class InvalidWebhookUrl(ValueError):
@@ -75,8 +77,12 @@ def post(url: str, body: bytes, headers: Mapping[str, str]) -> None:
     try:
         connection.connect()
         is_connected = True
+        sock = connection.sock
         with _exchange(connection, target, body, all_headers) as response:
             status, retry_after = response.status, response.getheader("Retry-After", "")
+            # After `Connection: close`, only the response has the socket, and the timer could not end it.
+            connection.sock = sock
+            reason = _beginning(response) if status >= HTTPStatus.BAD_REQUEST else ""
     except (OSError, ValueError, http.client.HTTPException) as error:
         if is_connected and (is_aborted.is_set() or isinstance(error, TimeoutError)):
             raise MessageTooLarge(f"{parts.netloc} did not answer within {RESPONSE_TIMEOUT:g} seconds") from error
@@ -88,12 +94,21 @@ def post(url: str, body: bytes, headers: Mapping[str, str]) -> None:
         connection.close()
     answer = f"{parts.netloc} answered {status}"
     if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
-        raise MessageTooLarge(answer)
+        raise MessageTooLarge(answer, body=reason)
     if status == HTTPStatus.GONE:
-        raise ReceiverGone(answer)
+        raise ReceiverGone(answer, body=reason)
     if not 200 <= status < 300:
         note = " (the server does not follow redirects)" if 300 <= status < 400 else ""
-        raise DeliveryRejected(answer + note, _delay_ms(retry_after))
+        raise DeliveryRejected(answer + note, _delay_ms(retry_after), reason)
+
+
+def _beginning(response: http.client.HTTPResponse) -> str:
+    """Returns the first part of the body as one line."""
+    try:
+        text = response.read1(_REASON_BYTES_MAX).decode(errors="replace")
+    except (OSError, ValueError, http.client.HTTPException):
+        return "(the body cannot be read)"
+    return " ".join("".join(it if it.isprintable() else " " for it in text).split())
 
 
 def _delay_ms(retry_after: str) -> int:

@@ -18,6 +18,8 @@ COMMAND_SECONDS = 20.0
 ACCEPTANCE_SECONDS = 600.0
 _LOOPBACK = ("localhost", "127.0.0.1", "::1")
 _AUTHENTICATED, _CHALLENGE = 235, 334
+# Lower codes, as for greylisting or a full mailbox, ask for a later attempt.
+_PERMANENT = 500
 
 
 class _PatientData(smtplib.SMTP):
@@ -37,16 +39,20 @@ class _PatientDataOverTls(_PatientData, smtplib.SMTP_SSL):
     """The same with TLS from the start."""
 
 
-def send_mail(server: SplitResult, port: int, email: EmailMessage, acceptance_seconds: float | None = None) -> str:
-    """Sends an e-mail. Returns a warning if the server has refused some recipients; the others have got it then.
+def send_mail(
+    server: SplitResult, port: int, email: EmailMessage, pending: list[str], acceptance_seconds: float | None = None
+) -> str:
+    """Sends an e-mail to the addresses in `pending`, and leaves only those there that are refused temporarily.
 
-    Raises DeliveryRejected with the reason.
+    Returns a warning if the server has refused some recipients; the others have got it then. If none has, it raises
+    DeliveryRejected with the reason, and `pending` stays as it is.
     """
     try:
         with contextlib.closing(_connect(server, port)) as connection:
             connection.acceptance_seconds = acceptance_seconds or ACCEPTANCE_SECONDS
             _log_in(connection, server)
-            refused = connection.send_message(email)
+            refused = connection.send_message(email, to_addrs=pending)
+            pending[:] = [address for address, (code, _) in refused.items() if code < _PERMANENT]
             # The e-mail is accepted, so a failure of the farewell must not cause another one.
             with contextlib.suppress(OSError):
                 connection.quit()

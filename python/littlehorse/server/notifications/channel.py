@@ -106,8 +106,8 @@ class NotificationChannel(Receiver):
         """
         has_changed = False
         for problem in problems:
-            reported_ms = self.reported.get(reported_key(problem))
-            if reported_ms is not None and ABSENCE_MS[problem.topic] / 2 < problem.last_ms - reported_ms:
+            reported_ms, absence_ms = self.reported.get(reported_key(problem)), ABSENCE_MS[problem.topic]
+            if reported_ms is not None and absence_ms / 2 < problem.last_ms - reported_ms <= absence_ms:
                 self.reported[reported_key(problem)] = problem.last_ms
                 has_changed = True
         return has_changed
@@ -117,6 +117,17 @@ class NotificationChannel(Receiver):
         kept = {key: last_ms for key, last_ms in self.reported.items() if last_ms > now_ms - REPORTED_MS_MAX}
         self.reported = kept | {reported_key(problem): problem.last_ms for problem in problems}
         self.sent, self.last_sent_ms = self.sent + 1, now_ms
+
+    def alerts(self) -> list[tuple[str, str]]:
+        """Returns topic and key of the reported problems, if the receiver keeps them open until they are resolved."""
+        if not self.is_webhook or self.effective_format is not Format.PAGERDUTY:
+            return []
+        return [(topic, key) for topic, _, key in (it.partition("\n") for it in self.reported)]
+
+    def on_resolved(self, alerts: Collection[tuple[str, str]]) -> None:
+        """Forgets these problems, so that they cause new alerts if they return."""
+        for alert in alerts:
+            self.reported.pop("\n".join(alert), None)
 
 
 def reported_key(problem: Problem) -> str:

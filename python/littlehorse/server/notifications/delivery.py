@@ -17,12 +17,16 @@ from littlehorse.server.notifications.message import Message, plain_text
 TRIAL_ACCEPTANCE_SECONDS = 20.0
 
 
-def send(channel: NotificationChannel, message: Message) -> str:
-    """Sends a message. Returns a warning if only some recipients have got it. Raises DeliveryRejected."""
+def send(channel: NotificationChannel, message: Message, pending: list[str] | None = None) -> str:
+    """Sends a message. Returns a warning if only some recipients have got it. Raises DeliveryRejected.
+
+    `pending` selects the recipients of an e-mail, as for `send_mail`.
+    """
     if not channel.is_webhook:
         server = parse_smtp(channel.smtp)
         seconds = TRIAL_ACCEPTANCE_SECONDS if message.is_trial else None
-        return send_mail(server, server.port or SMTP_PORTS[server.scheme], _email(channel, message), seconds)
+        pending = recipients(channel.target) if pending is None else pending
+        return send_mail(server, server.port or SMTP_PORTS[server.scheme], _email(channel, message), pending, seconds)
     for number, (url, body) in enumerate(requests_for(channel.effective_format, channel.target, message)):
         id = message_id(message.id, number)
         post(url, body, signed_headers(channel.signature, channel.secret, id, int(time.time()), body))

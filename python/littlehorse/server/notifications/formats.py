@@ -9,6 +9,7 @@ import hashlib
 import html
 import re
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from enum import StrEnum
 from typing import Any
 from urllib.parse import parse_qs, quote, urlsplit
@@ -69,11 +70,20 @@ def requests_for(format: Format, url: str, message: Message) -> list[tuple[str, 
     if format is Format.PAGERDUTY:
         return [(target, _encode(event)) for target, event in _pagerduty(url, message)]
     write, fits = _WRITERS[format]
-    for count in range(min(len(message.described), PROBLEMS_MAX), -1, -1):
-        content = write(message, message.paragraphs(count))
+    for paragraphs in _shorter_versions(message):
+        content = write(message, paragraphs)
         if fits(content):
             break
     return [(url, _encode(content))]
+
+
+def _shorter_versions(message: Message) -> Iterator[list[Paragraph]]:
+    """Yields the paragraphs for ever fewer problems. The last problem loses its own link before it is left out."""
+    for count in range(min(len(message.described), PROBLEMS_MAX), 0, -1):
+        yield message.paragraphs(count)
+    # A link contains the cause, in which one letter can take twelve characters.
+    yield [replace(paragraph, url=message.dashboard) for paragraph in message.paragraphs(1)]
+    yield message.paragraphs(0)
 
 
 def _json(message: Message, paragraphs: Sequence[Paragraph]) -> Json:
@@ -165,7 +175,10 @@ def _pagerduty(url: str, message: Message) -> Iterator[tuple[str, Json]]:
     """Yields an event for each problem, so that each has its own incident. PagerDuty ignores a repeated one."""
     parts = urlsplit(url)
     api = f"{parts.scheme}://{parts.netloc}/v2"
-    for paragraph in message.paragraphs():
+    for topic, key in message.resolved:
+        dedup_key = _dedup_key((message.dashboard, message.tenant, topic, key))
+        yield f"{api}/enqueue", {"routing_key": pagerduty_key(url), "event_action": "resolve", "dedup_key": dedup_key}
+    for paragraph in () if message.resolved else message.paragraphs():
         problem = paragraph.problem
         payload = {
             "summary": _shortened(paragraph.lines[0].removesuffix(":"), PAGERDUTY_SUMMARY_MAX),
@@ -180,8 +193,12 @@ def _pagerduty(url: str, message: Message) -> Iterator[tuple[str, Json]]:
             continue
         severity = "info" if message.is_trial else "critical" if problem and problem.topic is Topic.SERVERS else "error"
         cause = (message.dashboard, message.tenant, problem.topic.value, problem.key) if problem else message.id
-        event["dedup_key"] = hashlib.sha256(repr(cause).encode()).hexdigest()
+        event["dedup_key"] = _dedup_key(cause)
         yield f"{api}/enqueue", event | {"event_action": "trigger", "payload": payload | {"severity": severity}}
+
+
+def _dedup_key(cause: str | tuple[str, ...]) -> str:
+    return hashlib.sha256(repr(cause).encode()).hexdigest()
 
 
 def _link(paragraph: Paragraph) -> str:

@@ -32,6 +32,8 @@ class Message:
     dashboard: str
     described: Sequence[Paragraph] = ()
     is_trial: bool = False
+    # Topic and key of problems that have ended, for PagerDuty. Such a message has no other contents.
+    resolved: Sequence[tuple[str, str]] = ()
 
     def paragraphs(self, problems_max: int = PROBLEMS_MAX) -> list[Paragraph]:
         """Returns the paragraphs of the first problems, and one that counts the others."""
@@ -66,6 +68,11 @@ def compose(id: str, tenant: str, texts: Sequence[ProblemText], dashboard: str, 
 def compose_trial(id: str, tenant: str, dashboard: str) -> Message:
     """Writes the message of `lh notify test`."""
     return Message(id, tenant, "This is a trial message from LittleHorse", dashboard.partition("#")[0], is_trial=True)
+
+
+def compose_resolution(id: str, tenant: str, resolved: Sequence[tuple[str, str]], dashboard: str) -> Message:
+    """Writes the message that ends the alerts of these problems."""
+    return Message(id, tenant, "", dashboard.partition("#")[0], resolved=resolved)
 
 
 def zone_named(name: str) -> tzinfo:

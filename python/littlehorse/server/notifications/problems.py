@@ -61,6 +61,10 @@ class Topic(StrEnum):
     SERVERS = "servers"
 
 
+class IncompleteSearch(Exception):
+    """The problems that were yielded exist, but there may be others."""
+
+
 @dataclass(frozen=True, slots=True)
 class Problem:
     """One cause, of which operators are notified once.
@@ -87,7 +91,7 @@ class ProblemText:
 
 
 def find_problems(services: Services, tenant: str, topics: Collection[Topic]) -> Iterator[Problem]:
-    """Yields the present problems of a tenant, and those of the servers."""
+    """Yields the present problems of a tenant, and those of the servers. May end with IncompleteSearch."""
     for topic, find in _FINDERS.items():
         if topic in topics:
             yield from find(services, tenant)
@@ -96,9 +100,9 @@ def find_problems(services: Services, tenant: str, topics: Collection[Topic]) ->
 def _failures(services: Services, tenant: str) -> Iterator[Problem]:
     """Yields the causes of failures that no operator has acknowledged."""
     first_day = services.clock_ms() // DAY_MS - FAILURE_DAYS + 1
-    causes = services.failure_counts.by_cause(services, tenant, None, first_day).causes
+    totals = services.failure_counts.by_cause(services, tenant, None, first_day)
     known = acknowledged(services, tenant)
-    for cause, count in causes.items():
+    for cause, count in totals.causes.items():
         if cause.status != ERROR or cause in known:
             continue
         fields = {"workflow": cause.wf_spec, "status": "ERROR", "step": cause.step, "cause": cause.cause}
@@ -112,6 +116,8 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
             count.first_ms,
             count.last.ended_ms,
         )
+    if totals.left_out:
+        raise IncompleteSearch
 
 
 def deployment_before(services: Services, tenant: str, problem: Problem) -> str:

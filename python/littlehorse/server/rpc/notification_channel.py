@@ -121,10 +121,19 @@ def send_trial(services: Services, call: Call, request: TestNotificationChannelR
     try:
         reason = send(channel, compose_trial(message_id(uuid.uuid4()), call.tenant, channel.dashboard))
     except DeliveryRejected as error:
-        reason = str(error)
+        reason = f"{error}: {error.body}" if error.body and _is_admin(services, call) else str(error)
     if reason:
         raise RpcError(Code.FAILED_PRECONDITION, f"The trial message to {channel.name} failed: {reason[:500]}.")
     return Empty()
+
+
+def _is_admin(services: Services, call: Call) -> bool:
+    """Returns whether the caller may read responses from addresses that only the server can reach."""
+    try:
+        expect_admin(services, call, MetadataChange(None))
+    except RpcError:
+        return False
+    return True
 
 
 def _existing(services: Services, call: Call, name: str) -> StoredDefinition:
