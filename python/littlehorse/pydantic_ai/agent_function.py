@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
+from copy import deepcopy
 from typing import Any, Literal, get_origin, get_type_hints
 
+from pydantic import PydanticUserError, TypeAdapter
 from pydantic_ai import DeferredToolRequests, NativeOutput, PromptedOutput, TextOutput, ToolOutput
 from pydantic_ai.conversation import ConversationTypeAdapter
 from pydantic_core import to_jsonable_python
@@ -20,10 +22,13 @@ def agent_function(settings: AgentSettings) -> Callable[..., Coroutine[Any, Any,
 
     async def run_agent(prompt: str, deps: Any = None, conversation: Any = None) -> Any:
         is_object = dependencies.variable_type == VariableType.JSON_OBJ
-        given = {} if deps is None and is_object else to_jsonable_python(deps)
+        if dependencies.are_own and type(deps) is dependencies.annotation:
+            own = deepcopy(deps)  # its JSON would lack secrets
+        else:
+            own = dependencies.create({} if deps is None and is_object else to_jsonable_python(deps))
         result = await settings.agent.run(
             prompt,
-            deps=dependencies.create(given),
+            deps=own,
             conversation=ConversationTypeAdapter.validate_python(conversation) if conversation else None,
             usage_limits=settings.usage_limits,
         )
@@ -37,6 +42,32 @@ def agent_function(settings: AgentSettings) -> Callable[..., Coroutine[Any, Any,
     }
     run_agent.__name__ = run_agent.__qualname__ = settings.name.replace("-", "_")
     return run_agent
+
+
+def refuse_excluded_fields(settings: AgentSettings) -> None:
+    """Raises ValueError if the dependencies or the output have a field that would not reach or leave the run."""
+    output = _output_annotation(settings.agent.output_type)
+    for name, annotation in (("deps_type", settings.dependencies.annotation), ("output_type", output)):
+        try:
+            schema = TypeAdapter(annotation).core_schema
+        except PydanticUserError:  # the compiler reports types that have no JSON form
+            continue
+        if field := next(_excluded_fields(schema), None):
+            raise ValueError(
+                f"The {name} of the agent {settings.name} has the field {field} with exclude=True, which is lost "
+                "between a workflow and the agent. Remove the option, or the field"
+            )
+
+
+def _excluded_fields(schema: Any, key: str = "") -> Iterator[str]:
+    if isinstance(schema, dict):
+        if schema.get("serialization_exclude") is True:
+            yield schema.get("name", key)
+        for name, part in schema.items():
+            yield from _excluded_fields(part, name)
+    elif isinstance(schema, (list, tuple)):
+        for part in schema:
+            yield from _excluded_fields(part)
 
 
 def _output_annotation(output: Any) -> Any:

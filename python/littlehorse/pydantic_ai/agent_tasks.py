@@ -113,7 +113,7 @@ class LoopPass:
         try:
             result = await self._steps.run_loop(self._run_agent(prompt, deps))
             self._latest = result.conversation
-            output = _storable(to_jsonable_python(result.output, bytes_mode="base64"))
+            output = self._output(result.output)
             self._check_size(_size(output))
         except Suspended as suspension:
             return {"approvals": suspension.approvals}
@@ -150,6 +150,11 @@ class LoopPass:
             usage_limits=settings.usage_limits,
             capabilities=capabilities,
         )
+
+    def _output(self, output: Any) -> Any:
+        """Returns the output as JSON. A workflow that awaits it reads fields by their names, not by their aliases."""
+        is_child = self._steps.context.wf_run_id.HasField("parent_wf_run_id")
+        return _storable(to_jsonable_python(output, bytes_mode="base64", by_alias=not is_child, round_trip=is_child))
 
     def _stream(self, text: str) -> None:
         if self._steps.is_streaming:

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import json
+from collections.abc import Callable, Collection
+from dataclasses import is_dataclass
+from functools import partial
 from types import NoneType
 from typing import Any
 
-from pydantic import PydanticUserError, TypeAdapter, ValidationError
+from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 
 from littlehorse.model import VariableType
+from littlehorse.pydantic_ai.recorded_values import SECRETS, attributes_of
 
 _VARIABLE_TYPES = {
     "string": VariableType.STR,
@@ -17,6 +21,9 @@ _VARIABLE_TYPES = {
     "boolean": VariableType.BOOL,
     "array": VariableType.JSON_ARR,
 }
+
+_ASTERISKS = "*" * 10
+"""What Pydantic writes instead of a secret."""
 
 
 class InvalidDeps(ValueError):
@@ -42,7 +49,7 @@ class Dependencies:
                 f"Pydantic cannot create {deps_type.__name__} from JSON. Give a function for it, in "
                 "DurableAgent(deps=...)"
             ) from error
-        self._convert = adapter.validate_python
+        self._convert = partial(_validate, adapter)
         self.variable_type = _variable_type(adapter)
         if deps_type not in (object, Any):
             self.annotation = list[Any] if self.variable_type == VariableType.JSON_ARR else deps_type
@@ -54,6 +61,30 @@ class Dependencies:
         except ValidationError as error:
             problems = "; ".join(f"{'.'.join(map(str, each['loc']))}: {each['msg']}" for each in error.errors())
             raise InvalidDeps(f"The input deps is invalid: {problems}") from error
+
+
+def _validate(adapter: TypeAdapter[Any], value: Any) -> Any:
+    """Clients and workflows write fields by their names, and strict models accept text as dates in JSON only."""
+    text = json.dumps(value)
+    deps = adapter.validate_json(text, by_alias=True, by_name=True)
+    if _ASTERISKS in text and _has_lost_secret(deps, set()):
+        raise InvalidDeps(
+            "The input deps has asterisks instead of a secret, as Pydantic writes them. Give deps as a dict, or load "
+            "the secret in the worker, with DurableAgent(deps=...)"
+        )
+    return deps
+
+
+def _has_lost_secret(value: Any, seen: set[int]) -> bool:
+    if isinstance(value, SECRETS):
+        return value.get_secret_value() in (_ASTERISKS, _ASTERISKS.encode())
+    if id(value) in seen:
+        return False
+    seen.add(id(value))
+    if isinstance(value, BaseModel) or is_dataclass(value):
+        value = attributes_of(value)
+    parts: Collection[Any] = value if isinstance(value, (list, tuple, set, frozenset)) else ()
+    return any(_has_lost_secret(part, seen) for part in (value.values() if isinstance(value, dict) else parts))
 
 
 def _variable_type(adapter: TypeAdapter[Any]) -> VariableType:

@@ -7,10 +7,11 @@ refuse `ctx.enqueue`. Here everything runs in one process, so the wrappers in `r
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterable, Awaitable, Callable
+from collections.abc import AsyncIterable, Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
+from pydantic import TypeAdapter
 from pydantic_ai import (
     AbstractToolset,
     AgentStreamEvent,
@@ -43,6 +44,8 @@ from littlehorse.pydantic_ai.recorded_calls import RecordedModel, RecordedToolse
 from littlehorse.pydantic_ai.recorded_values import decode
 from littlehorse.pydantic_ai.run_changes import RunChanges
 from littlehorse.pydantic_ai.steps import Steps, Suspended
+
+_REQUEST = TypeAdapter(ModelRequest)
 
 
 class Operations(JournalCallableOperationBackend[None]):
@@ -140,9 +143,9 @@ class Durability(BaseDurabilityCapability[Any]):
             self._steps.turn += 1
             key = f"{self._steps.turn}/request"
             if (record := self._steps.journal.records.get(key)) is None:
-                self._steps.journal.note(key, JSON_CODEC.dump(ModelRequest, ModelRequest(parts=node.request.parts)))
+                self._steps.journal.note(key, _as_read(node.request.parts))
             else:
-                node.request.parts = _recorded_parts(node.request, JSON_CODEC.load(ModelRequest, record))
+                node.request.parts = _recorded_parts(node.request, record)
             self._on_turn(ctx, node.request)
         return node
 
@@ -200,17 +203,18 @@ class Streaming(AbstractCapability[Any]):
             yield event
 
 
-def _recorded_parts(live: ModelRequest, recorded: ModelRequest) -> list[Any]:
+def _as_read(parts: Sequence[Any]) -> Any:
+    """Returns a request as JSON. Results of tools have the aliases of their fields, as for the model."""
+    return _REQUEST.dump_python(ModelRequest(parts=parts), mode="json", by_alias=True)
+
+
+def _recorded_parts(live: ModelRequest, record: dict[str, Any]) -> list[Any]:
     """Returns the recorded parts. Equal live ones are preferred, because their content is not reduced to JSON."""
-
-    def to_json(part: Any) -> Any:
-        return JSON_CODEC.dump(ModelRequest, ModelRequest(parts=[part]))
-
-    parts: list[Any] = list(recorded.parts)
+    parts: list[Any] = list(JSON_CODEC.load(ModelRequest, record).parts)
     part: Any
     for index, part in enumerate(live.parts[: len(parts)]):
         if type(part) is type(parts[index]) and hasattr(part, "timestamp"):
             dated = replace(part, timestamp=parts[index].timestamp)
-            if to_json(dated) == to_json(parts[index]):
+            if _as_read([dated])["parts"] == [record["parts"][index]]:
                 parts[index] = dated
     return parts

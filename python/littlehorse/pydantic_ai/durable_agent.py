@@ -14,7 +14,7 @@ from pydantic_ai.durable_exec import BaseDurabilityCapability
 from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.config import LHConfig
 from littlehorse.durable.definitions import WorkflowDefinition
-from littlehorse.pydantic_ai.agent_function import agent_function
+from littlehorse.pydantic_ai.agent_function import agent_function, refuse_excluded_fields
 from littlehorse.pydantic_ai.agent_tasks import AgentSettings, AgentTasks
 from littlehorse.pydantic_ai.agent_workflow import AgentOptions, AgentWorkflow, StepOptions, approval_form
 from littlehorse.pydantic_ai.compat.agent_steps import AgentSteps
@@ -106,6 +106,7 @@ class DurableAgent(WorkflowDefinition[..., Any]):
         """Returns the WfSpec with all that it needs, for the deployment of a workflow that awaits this agent."""
         from littlehorse.durable.compiler import CompiledWorkflow  # takes long to import
 
+        refuse_excluded_fields(self._settings)
         request = self.workflow.compile_repeatably()
         return CompiledWorkflow(request, None, [], self.tasks, children=[], definitions=[approval_form(self.name)])
 

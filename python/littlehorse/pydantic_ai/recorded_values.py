@@ -2,24 +2,66 @@
 
 A class is found by its name among the modules that are already imported, and Pydantic validates its value. No code is
 imported or unpickled. If the class is missing or has changed, the value is returned as plain JSON.
+
+A result is recorded in its JSON form, which is what the model reads. State is recorded by its attributes, because that
+form can lack fields, hide secrets, or change when it is validated again.
 """
 
 from __future__ import annotations
 
 import sys
-from dataclasses import fields
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable, Iterator
+from dataclasses import MISSING, fields, is_dataclass
 from functools import lru_cache
 from typing import Any
 
-from pydantic import PydanticUserError, TypeAdapter, ValidationError
+from pydantic import BaseModel, PydanticUserError, Secret, SecretBytes, SecretStr, TypeAdapter, ValidationError
 from pydantic_ai import ToolReturn
 from pydantic_core import PydanticCustomError, PydanticSerializationError, to_json, to_jsonable_python
 
 _COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
 
+SECRETS = (SecretStr, SecretBytes, Secret)
+"""The types that Pydantic writes as asterisks."""
+
 
 def encode(value: Any) -> Any:
     """Converts a value to JSON. Raises PydanticSerializationError if Pydantic cannot serialize a part of it."""
+    return _encode(value, encode)
+
+
+def encode_state(value: Any) -> Any:
+    """Converts a value with its secrets and private attributes. Raises like `encode`; RecursionError for a cycle."""
+    kind = type(value)
+    if isinstance(value, Iterator):
+        raise PydanticSerializationError("An iterator or a file would be consumed")
+    if isinstance(value, SECRETS):
+        return {"call": [_name_of(kind), encode_state([value.get_secret_value()])]}
+    if kind in (Counter, OrderedDict):
+        return {"call": [_name_of(kind), encode_state([dict(value)])]}
+    if kind is deque:
+        return {"call": [_name_of(kind), encode_state([list(value), value.maxlen])]}
+    if kind is defaultdict:
+        factory = value.default_factory
+        return {"defaultdict": [_name_of(factory) if isinstance(factory, type) else "", encode_state(dict(value))]}
+    if (isinstance(value, BaseModel) or is_dataclass(kind)) and _class_named(_name_of(kind)) is kind:
+        state = value.__getstate__() if isinstance(value, BaseModel) else attributes_of(value)
+        return {"instance": [_name_of(kind), encode_state(state)]}
+    return _encode(value, encode_state)
+
+
+def attributes_of(value: Any) -> dict[str, Any]:
+    """Returns the attributes of an object, including the slots of a dataclass and the private ones of a model."""
+    found = dict(getattr(value, "__dict__", {}))
+    if isinstance(value, BaseModel):
+        return found | (value.__pydantic_extra__ or {}) | (value.__pydantic_private__ or {})
+    names = [field.name for field in fields(value)] if is_dataclass(value) else []
+    return found | {name: getattr(value, name) for name in names if hasattr(value, name)}
+
+
+def _encode(value: Any, encode: Callable[[Any], Any]) -> Any:
+    """`encode` converts the parts of the value."""
     kind = type(value)
     if value is None or kind in (str, int, float, bool):
         return value
@@ -39,7 +81,7 @@ def encode(value: Any) -> Any:
 
 
 def decode(encoded: Any) -> Any:
-    """Returns the value that `encode` has converted."""
+    """Returns the value that `encode` or `encode_state` has converted."""
     if isinstance(encoded, list):
         return [decode(item) for item in encoded]
     if not isinstance(encoded, dict):
@@ -56,6 +98,12 @@ def decode(encoded: Any) -> Any:
             return _decode_exception(content)
         case "object":
             return _decode_object(*content)
+        case "call":
+            return _decode_call(content[0], decode(content[1]))
+        case "defaultdict":
+            return defaultdict(_class_named(content[0]), decode(content[1]))
+        case "instance":
+            return _decode_instance(content[0], decode(content[1]))
     return _COLLECTIONS[kind](decode(content))
 
 
@@ -90,6 +138,40 @@ def _decode_object(name: str, plain: Any) -> Any:
     except (ValidationError, PydanticUserError):
         return plain
     return value if _plain(value) == plain else plain
+
+
+def _decode_call(name: str, arguments: list[Any]) -> Any:
+    kind = _class_named(name)
+    is_known = kind is not None and issubclass(kind, (*SECRETS, Counter, OrderedDict, deque))
+    return kind(*arguments) if kind and is_known else arguments[0]
+
+
+def _decode_instance(name: str, state: dict[str, Any]) -> Any:
+    """Creates a model or a dataclass without its validators. Fields that a release has added get their defaults."""
+    kind = _class_named(name)
+    if kind is not None and issubclass(kind, BaseModel) and "__dict__" in state:
+        model = kind.__new__(kind)
+        added = {
+            key: field.get_default(call_default_factory=True, validated_data=state["__dict__"])
+            for key, field in kind.model_fields.items()
+            if key not in state["__dict__"] and not field.is_required()
+        }
+        model.__setstate__(state | {"__dict__": state["__dict__"] | added})
+        return model
+    if kind is None or not is_dataclass(kind):
+        return state.get("__dict__", state)
+    value = object.__new__(kind)
+    for field in fields(kind):
+        if field.name in state or hasattr(value, field.name):
+            continue
+        if field.default_factory is not MISSING:
+            state[field.name] = field.default_factory()
+        elif field.default is not MISSING:
+            state[field.name] = field.default
+    for key, item in state.items():
+        if hasattr(value, "__dict__") or hasattr(kind, key):  # a release may have removed a slot
+            object.__setattr__(value, key, item)
+    return value
 
 
 def _encode_or_describe(value: Any) -> Any:

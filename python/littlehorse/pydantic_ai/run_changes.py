@@ -6,18 +6,25 @@ and `ctx.metadata`.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from copy import copy
-from dataclasses import fields, is_dataclass, replace
+from dataclasses import replace
 from typing import Any
 
+from pydantic import BaseModel
 from pydantic_ai import RunContext, RunUsage
 from pydantic_ai.run import PendingMessage, PendingMessageQueue  # type: ignore[attr-defined]
 from pydantic_core import PydanticSerializationError
 
 from littlehorse.pydantic_ai.journal import Record
-from littlehorse.pydantic_ai.recorded_values import decode, encode
+from littlehorse.pydantic_ai.recorded_values import attributes_of, decode, encode, encode_state
+
+_UNRECORDABLE = (PydanticSerializationError, ValueError, RecursionError)
+
+_OTHER_KEYS = "\0"
+"""Name for the items of a dict whose keys are not text."""
 
 
 class QueueRecorder(PendingMessageQueue):
@@ -118,32 +125,55 @@ class RunChanges:
             if key in change["set"]:
                 _assign(target, key, decode(change["set"][key]))
             else:
-                (target if isinstance(target, dict) else vars(target)).pop(key, None)
+                _holder(target, key).pop(key, None)
 
 
 def _fields(target: Any) -> dict[str, Any]:
-    """Returns the parts of a value that can change. A list is a single part."""
-    if isinstance(target, list):
+    """Returns the parts of a value that can change. A list or a set is a single part."""
+    if isinstance(target, (list, set)):
         return {"": target}
     if isinstance(target, dict):
-        return {key: value for key, value in target.items() if isinstance(key, str)}
-    if is_dataclass(target):
-        return {field.name: getattr(target, field.name) for field in fields(target)}
-    return getattr(target, "__dict__", {})
+        others = {key: value for key, value in target.items() if not isinstance(key, str)}
+        return {key: value for key, value in target.items() if isinstance(key, str)} | {_OTHER_KEYS: others}
+    return attributes_of(target)
 
 
 def _snapshot(target: Any) -> dict[str, Any]:
     snapshot = {}
     for key, value in _fields(target).items():
-        with suppress(PydanticSerializationError):  # a resource, such as a connection, is no state of the run
-            snapshot[key] = encode(value)
+        if isinstance(value, Iterator):
+            continue
+        try:
+            snapshot[key] = encode_state(value)
+        except _UNRECORDABLE:  # the JSON form of an object may omit the attribute that has none
+            with suppress(*_UNRECORDABLE):  # a resource, such as a connection, is no state of the run
+                snapshot[key] = encode(value)
     return snapshot
 
 
+def _holder(target: Any, key: str) -> dict[Any, Any]:
+    """Returns the dict in which a value keeps one of its parts."""
+    if isinstance(target, BaseModel) and key not in type(target).model_fields:
+        other = target.__pydantic_private__ if key in target.__private_attributes__ else target.__pydantic_extra__
+        if other is not None:
+            return other
+    return target if isinstance(target, dict) else vars(target)
+
+
 def _assign(target: Any, key: str, value: Any) -> None:
+    if isinstance(value, defaultdict) and isinstance(old := _fields(target).get(key), defaultdict):
+        value.default_factory = value.default_factory or old.default_factory  # a function is not recorded
     if isinstance(target, list):
         target[:] = value
-    elif isinstance(target, dict):
-        target[key] = value
+    elif isinstance(target, set):
+        target.clear()
+        target.update(value)
+    elif key == _OTHER_KEYS:
+        for other in _fields(target)[key]:
+            del target[other]
+        for other, item in value.items():
+            target[other] = item
+    elif isinstance(target, (dict, BaseModel)):
+        _holder(target, key)[key] = value
     else:
         object.__setattr__(target, key, value)  # a frozen dataclass can have a list that grows
