@@ -7,6 +7,7 @@ from typing import Any
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.durable.definitions import WorkflowDefinition
+from littlehorse.durable.values.passing import entry_check
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.type_hints import from_typed_value, type_definition, value_writer
@@ -45,6 +46,8 @@ def inputs_of_call(
         try:
             if type(value) is int and unwrap_annotation(annotation) is float:
                 value = float(value)
+            if check := entry_check(annotation):
+                check(value)
             written = value_writer(annotation, type_definition(annotation))(value)
             from_typed_value(written, annotation)  # the server does not check the fields of a JSON object
         except (SerdeException, ValueError, TypeError) as error:

@@ -32,6 +32,7 @@ from littlehorse.durable.options import (
     own_limits,
     whole_seconds,
 )
+from littlehorse.durable.values.passing import entry_check
 from littlehorse.limit import Limit
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
@@ -169,7 +170,8 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         """The function for workers and for the registration of the TaskDef."""
         implementation = _Implementation(self.function)
         update_wrapper(implementation, self.function, updated=())
-        vars(implementation).update(definition=self, __signature__=self.__signature__)
+        check = entry_check(self.signature.return_annotation)
+        vars(implementation).update(definition=self, __signature__=self.__signature__, _lh_check_result=check)
         return implementation
 
     def task_functions(self) -> Mapping[str, Callable[..., Any]]:

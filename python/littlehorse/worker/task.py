@@ -65,6 +65,7 @@ class LHTask:
         _check_result(task_def, signature.return_annotation)
         self.inputs = TaskArguments(inputs, task_def)
         self._write_result = value_writer(signature.return_annotation, task_def.return_type.return_type)
+        self._check_output = getattr(callable, "_lh_check_result", None)  # set by `littlehorse.durable.task`
         self._function = TaskFunction(callable, parameters, hooks, processes)
         remember_task(task_def.id.name, KnownTask(callable, min(len(inputs), len(task_def.input_vars))))
 
@@ -97,6 +98,8 @@ class LHTask:
         Raises SerdeException, TypeError or ValueError if it cannot be converted.
         """
         try:
+            if self._check_output is not None:
+                self._check_output(result)
             return self._write_result(result)
         except Exception as error:
             if not self.task_def.return_type.return_type.masked:

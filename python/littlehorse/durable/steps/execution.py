@@ -68,6 +68,8 @@ def execute(operation: dict[str, Any], data: list[Any], code: UserCode) -> dict[
     before = list(map(repr, values)) if operation["raises"] else []
     try:
         result = function(*values[:positional], **dict(zip(operation["keywords"], values[positional:], strict=True)))
+    except Unstorable as error:
+        return _fatal(error)
     except Exception as error:  # the workflow raises it
         if operation["raises"]:
             raise

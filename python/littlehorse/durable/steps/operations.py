@@ -23,6 +23,7 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 from littlehorse.converter.json_values import to_json_value
+from littlehorse.durable.values.passing import passed
 
 Function = Callable[..., Any]
 
@@ -106,6 +107,7 @@ SYNTAX: dict[str, Function] = {
     "operator.class_name": lambda value: type(value).__name__,
     "operator.asdict": dataclasses.asdict,
     "operator.same": lambda value: value,
+    "operator.passed": passed,
     "operator.decimal": lambda value: Decimal(value) if isinstance(value, int) else value,
     "operator.json": to_json_value,
     "sorted.by": _sort_by,

@@ -5,5 +5,6 @@
 | `types.py` | the types that the compiler infers; a type determines the stored form of its values |
 | `annotations.py` | the type of an annotation, of a field, and of a constant |
 | `encoding.py` | converts between Python values and their stored form, without loss |
+| `passing.py` | checks that records arrive unchanged in a run, and in a task |
 | `failures.py` | the stored form of an exception |
 """

@@ -82,7 +82,7 @@ class Encoding:
             if cls in (list, dict):
                 return self.encode(value, Type(Kind.LIST, (JSON,)) if cls is list else _JSON_OBJECT)
         elif kind is Kind.UNION or (cls is expected.cls and is_pydantic_model(cls)):
-            return _checked(value, codec_for(annotation_of(expected)).from_json)
+            return checked_json(value, codec_for(annotation_of(expected)).from_json)
         elif cls is class_of(expected) and (kind is not Kind.ROW or len(value) == len(expected.args)):
             return self._encode_instance(value, expected)
         raise Unstorable(f"a value of the class {cls.__qualname__} is where the annotations promise {expected}")
@@ -189,7 +189,7 @@ def _has_named_zone(value: Any) -> bool:
     return isinstance(value, (datetime, time)) and value.tzinfo is not None and value.tzinfo.utcoffset(None) is None
 
 
-def _checked(value: Any, read: Callable[[Any], Any]) -> Any:
+def checked_json(value: Any, read: Callable[[Any], Any]) -> Any:
     """Returns the form that the converter gives a value, if it reads that as the same value."""
     try:
         data = to_json_value(value)
@@ -198,7 +198,10 @@ def _checked(value: Any, read: Callable[[Any], Any]) -> Any:
         raise Unstorable(str(error)) from error
     is_same = _content(again) == _content(value)
     if type(again) is not type(value) or not is_same:
-        raise Unstorable(f"this {type(value).__qualname__} would be another value after it was stored")
+        raise Unstorable(
+            f"this {type(value).__qualname__} would be another value after it was stored. Its constructor and "
+            "validators must leave a valid value as it is, and all of its data must be in fields that are written"
+        )
     return data
 
 

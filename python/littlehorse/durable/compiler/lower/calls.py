@@ -10,13 +10,20 @@ from typing import Any
 from littlehorse.converter.json_values import is_pydantic_model
 from littlehorse.durable.compiler.expression import literal
 from littlehorse.durable.compiler.lower import access, aliases, exceptions, hooks, library, methods
-from littlehorse.durable.compiler.lower.conversion import as_declared, constant, from_contract, to_contract
+from littlehorse.durable.compiler.lower.conversion import (
+    as_declared,
+    constant,
+    from_contract,
+    require_no_unset_fields,
+    to_contract,
+)
 from littlehorse.durable.compiler.lower.expressions import built
 from littlehorse.durable.compiler.lower.functions import Arguments, arguments_of, bind, call_helper, call_variable
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.steps import Operation, add_wait, compute
 from littlehorse.durable.compiler.lower.value import NO_VALUE, UNKNOWN, Value, known
 from littlehorse.durable.compiler.parse.changes import changed_parameters
+from littlehorse.durable.compiler.parse.records import has_generated_init
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.values.annotations import fields_of, type_of
 from littlehorse.durable.values.types import Kind
@@ -95,6 +102,7 @@ def _task(code: Lowering, node: ast.Call) -> Value:
     bound, parameters = bind(code, task.signature, arguments, task.__name__), task.signature.parameters
     if not all(isinstance(value, Value) for value in bound.values()):
         raise code.refusal(f"the task {task.__name__} has a variable number of parameters: name each one", node)
+    require_no_unset_fields(code, task.function, bound.values(), node)
     inputs = [
         to_contract(code, value, parameters[name].annotation, f"the parameter {name} of {task.__name__}")
         for name, value in bound.items()
@@ -151,9 +159,8 @@ def _fields(code: Lowering, cls: Any, arguments: Arguments) -> dict[str, Value] 
         return None
     signature = inspect.signature(cls)
     bind(code, signature, arguments, cls.__name__)
-    is_generated = getattr(getattr(cls.__init__, "__code__", None), "co_filename", "") == "<string>"
     has_hooks = hasattr(cls, "__post_init__") or not (aliases.is_frozen(cls) or cls.__setattr__ is object.__setattr__)
     given = signature.bind(*arguments.positional, **arguments.keywords).arguments
     fields = {name: given.get(name) or access.default_of(code, cls, name) for name in fields_of(cls)}
     known_fields = {name: value for name, value in fields.items() if value is not None}
-    return known_fields if is_generated and not has_hooks and len(known_fields) == len(fields) else None
+    return known_fields if has_generated_init(cls) and not has_hooks and len(known_fields) == len(fields) else None

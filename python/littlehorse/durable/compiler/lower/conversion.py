@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import ast
 import inspect
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from decimal import Decimal
 from typing import Any
 
 from littlehorse.converter import UnsupportedAnnotation, codec_for
-from littlehorse.converter.json_values import json_text
+from littlehorse.converter.json_values import is_pydantic_model, json_text
 from littlehorse.converter.unions import WRAPPER, UnionCodec
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, parsed, variable
 from littlehorse.durable.compiler.lower import aliases
@@ -19,8 +19,10 @@ from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.scopes import Frame
 from littlehorse.durable.compiler.lower.steps import builtin, compute
 from littlehorse.durable.compiler.lower.value import NO_VALUE, NONE_VALUE, Share, Value
+from littlehorse.durable.compiler.parse.records import constructor_may_change, reads_unset_fields
 from littlehorse.durable.values.annotations import class_of, type_of, type_of_value
 from littlehorse.durable.values.encoding import TAG, Unstorable
+from littlehorse.durable.values.passing import classes_in
 from littlehorse.durable.values.types import (
     ANY,
     NONE,
@@ -178,6 +180,16 @@ def declared_type(code: Lowering, annotation: Any, what: str) -> Type:
         raise code.refusal(f"{what}: {error}") from error
 
 
+def require_no_unset_fields(code: Lowering, function: Any, arguments: Iterable[Value], node: ast.AST) -> None:
+    """Refuses a call of a function that asks its argument which fields were given. A stored model has them all."""
+    if reads_unset_fields(function) and any(map(is_pydantic_model, classes_in(*(each.type for each in arguments)))):
+        raise code.refusal(
+            f"{function.__name__} asks which fields of a model were set, but a run stores them all: "
+            "use exclude_defaults or exclude_none, or pass a dict",
+            node,
+        )
+
+
 def _is_wrapped(annotation: Any) -> bool:
     codec = codec_for(annotation)
     return isinstance(codec, UnionCodec) and not codec.stands_alone
@@ -190,6 +202,8 @@ def to_contract(code: Lowering, value: Value, annotation: Any, what: str, is_res
     """
     target = declared_type(code, annotation, what)
     expr = as_declared(code, value, target, what, at_boundary=True).expr
+    if any(map(constructor_may_change, classes_in(target))):  # the receiver calls it again
+        expr = compute(code, builtin("operator.passed"), [Value(expr, target)], target).expr
     if annotation is not None and _is_wrapped(annotation):
         return _unless_none(expr, call("dict", literal(WRAPPER), expr))
     if target.cls is bytes or (target.cls is datetime and not is_result):

@@ -9,7 +9,15 @@ from typing import Any, Self
 
 from littlehorse.durable.compiler.expression import call, literal
 from littlehorse.durable.compiler.lower import access, aliases, hooks, library, loops, places, results
-from littlehorse.durable.compiler.lower.conversion import constant, convert, declared_type, guarded, merge, storable
+from littlehorse.durable.compiler.lower.conversion import (
+    constant,
+    convert,
+    declared_type,
+    guarded,
+    merge,
+    require_no_unset_fields,
+    storable,
+)
 from littlehorse.durable.compiler.lower.functions import Arguments, arguments_of, bind, call_helper
 from littlehorse.durable.compiler.lower.jumps import throw_unless
 from littlehorse.durable.compiler.lower.lowering import Lowering
@@ -237,12 +245,13 @@ def call_user_code(
     if getattr(function, "__module__", "") == "logging":
         arguments = Arguments([library.printable(code, each) for each in arguments.positional], arguments.keywords)
     bound = {} if signature is None else bind(code, signature, arguments, title)
+    values = [*arguments.positional, *arguments.keywords.values()]
+    require_no_unset_fields(code, getattr(function, "__func__", function), values, node)
     names = changed_parameters(getattr(function, "__func__", function))
     changed = [name for name in bound if name in names and getattr(bound[name], "shares", None)]
     if not changed:
         return aliases.with_repetitions(compute(code, operation, arguments.positional, result, arguments.keywords))
     sources = [*nodes, *(each.value for each in node.keywords)]
-    values = [*arguments.positional, *arguments.keywords.values()]
     at = next(at for at, value in enumerate(values) if value is bound[changed[0]])
     if len(changed) > 1 or len(sources) != len(values) or has_effects(sources[at]):
         raise code.refusal(f"{title}() changes its argument {changed[-1]}: let it return the new value instead", node)

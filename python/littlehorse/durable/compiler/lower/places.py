@@ -20,6 +20,7 @@ from littlehorse.durable.compiler.lower.operators import NAMES, binary, require_
 from littlehorse.durable.compiler.lower.steps import builtin, compute, compute_change
 from littlehorse.durable.compiler.lower.value import NONE_VALUE, Known, Value, known, plain
 from littlehorse.durable.compiler.parse.names import has_effects
+from littlehorse.durable.compiler.parse.records import validation_may_change
 from littlehorse.durable.values.annotations import fields_of
 from littlehorse.durable.values.types import (
     ANY,
@@ -125,6 +126,11 @@ def _with_field(code: Lowering, record: Value, name: str, value: Value, node: as
         raise code.refusal(f"a workflow cannot assign attributes of {record.type}: build a new value instead", node)
     if fields_of(record.type.cls).get(name, ANY) == ANY:
         raise access.missing(code, record.type.cls, name, node)
+    if validation_may_change(record.type.cls, name):
+        raise code.refusal(
+            f"a run validates {record.type} whenever it reads it, which may change {name}: build a new one instead",
+            node,
+        )
     value = as_declared(code, value, fields_of(record.type.cls)[name], f"{record.type}.{name}")
     return Value(call("setitem", record.expr, literal(name), value.expr), record.type)
 
