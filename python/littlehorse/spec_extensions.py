@@ -13,6 +13,9 @@ from typing import Any
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import FailureHandlerDef, WfSpec
 
+COMPUTING_TASK = "python-step"
+"""End of the names of the TaskDefs that compute for Python workflows."""
+
 PYTHON_RULES = "_@python"
 """Name of an unused ThreadSpec, with which the threads of a WfSpec behave like the tasks of asyncio."""
 

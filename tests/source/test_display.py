@@ -15,6 +15,7 @@ from littlehorse.admin.client import rpc_on
 from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.dashboard.listener import Dashboard, serve
+from littlehorse.durable import deploy, workflow
 from littlehorse.model import GetLatestWfSpecRequest
 from littlehorse.story.program import Frame
 from littlehorse.story.tracebacks import with_frames
@@ -23,7 +24,7 @@ from tests.dashboard.chromium import chromium
 from tests.dashboard.conftest import Browser, wait_until_loaded
 from tests.source import shop
 from tests.source.conftest import CARD, Lh, Runs, line_of, start, wait_for_approval
-from tests.support.driver import DEADLINE_SECONDS
+from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 
 FILE = "tests/source/shop.py"
 # Fields of the dashboard's views that identify nodes and threads. No page displays them.
@@ -203,3 +204,34 @@ def test_the_page_of_a_run_shows_its_source(runs: Runs, dashboard: Dashboard) ->
             page.goto(f"{dashboard.url}#/{address}")
             wait_until_loaded(page)
             assert names.findall(page.locator("main").aria_snapshot()) == [], address
+
+
+def net(gross: int, rate: int) -> int:
+    """A function that runs as a step."""
+    return gross * 100 // (100 + rate)
+
+
+@workflow(masked=["secret"])
+async def invoice(gross: int, secret: int) -> int:
+    """Calls the function with a visible and with a masked value."""
+    net(secret, 7)
+    return net(gross, rate=19)
+
+
+def test_a_function_is_shown_with_its_arguments_and_its_result(client: Client, lh: Lh, server: Server) -> None:
+    """Not as the task that executes it, also while it waits for a worker."""
+    deploy(invoice)
+    run = client.start(invoice, 238, 987654321)
+    eventually(lambda: "no worker polls net" in run.explain(), "the run names the function")
+    loop, workers = EventLoopThread(), server.workers(invoice)
+    loop.run(workers.__aenter__())
+    try:
+        assert run.result(timeout=DEADLINE_SECONDS) == 200
+    finally:
+        loop.run(workers.__aexit__(None, None, None))
+        loop.close()
+    text = lh(f"describe wf-run {run.id}").out
+    for shown in ("task net ", "in arguments = *****", "in argument 1 = 238", "in rate = 19", "out 200"):
+        assert shown in text
+    assert "python-step" not in text
+    assert "987654321" not in text

@@ -17,8 +17,9 @@ from littlehorse.model import (
 )
 from littlehorse.spec_extensions import RAISED_AT
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.function_steps import as_call
 from littlehorse.story.generated_names import is_generated, is_internal, without_edges
-from littlehorse.story.model import Failure, NamedValue, Step, Story, Thread, ThreadOrigin, UnclaimedEvent
+from littlehorse.story.model import Failure, NamedValue, Step, Story, Task, Thread, ThreadOrigin, UnclaimedEvent
 from littlehorse.story.program import Program, thread_title, variable_title
 from littlehorse.story.run_data import RunData
 from littlehorse.story.step_details import StepDetails, optional, problem, turn_of
@@ -132,6 +133,9 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
     failure_messages = {failure.message for failure in node.failures}
     status = LHStatus.Name(node.status)
     is_plain = (kind in _PASSING_KINDS and status == "COMPLETED") or (internal and status in ("COMPLETED", "HALTED"))
+    detail = details.of(node)
+    if isinstance(detail, Task) and (internal or program):
+        detail = as_call(detail, node_title(node.node_name))
     return Step(
         position=node.id.position,
         node=node.node_name,
@@ -139,7 +143,7 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
         status=status,
         arrived=node.arrival_time,
         ended=optional(node, "end_time"),
-        detail=details.of(node),
+        detail=detail,
         failures=failures,
         error=problem(status, shown(node.error_message))
         if node.error_message and node.error_message not in failure_messages

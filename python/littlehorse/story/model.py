@@ -100,6 +100,8 @@ class Task:
     workers: tuple[Worker, ...] | None = None
     turn: Turn | None = None
     is_withdrawn: bool = False
+    task_def: str = ""
+    """The TaskDef, if `name` is that of a function of a Python workflow."""
     checkpoints: tuple[CheckpointLog, ...] = ()
 
 

@@ -135,7 +135,7 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
     if task.workers is None:
         return "queue", name, f"{name} waits for a worker", None
     if not task.workers:
-        return "no worker", name, f"no worker polls {name}", None
+        return "no worker", task.task_def or name, f"no worker polls {name}", None
     latest = max((worker.heard_of for worker in task.workers), key=lambda time: time.ToNanoseconds())
     count = "its worker" if len(task.workers) == 1 else f"one of its {len(task.workers)} workers"
     return "queue", name, f"{name} waits for {count}, last heard of at", latest

@@ -29,8 +29,9 @@ from littlehorse.durable.steps.user_code import UserCode
 from littlehorse.durable.values.encoding import Encoding, Unstorable
 from littlehorse.durable.values.failures import failure_of
 from littlehorse.durable.values.types import Kind
+from littlehorse.spec_extensions import COMPUTING_TASK
 
-BUILT_IN_TASK = "python-step"
+BUILT_IN_TASK = COMPUTING_TASK
 """Name of the TaskDef for operations that need nothing but the standard library."""
 
 
