@@ -31,6 +31,14 @@ class Mail:
 @dataclass
 class Urgent(Mail):
     hours: int = 1
+@dataclass
+class Cached:
+    n: int
+    twice = 0
+    def __post_init__(self): self.twice = 2 * self.n
+    def get(self) -> int: return self.twice
+class Declined(Exception):
+    def __init__(self): self.limit = Decimal(3)
 class Scaled(BaseModel):
     n: int
     @field_validator("n")
@@ -77,6 +85,7 @@ def module_with(body: str, annotation: str, folder: Path, made: str = "None", pa
         ("dict[str, Scaled]", "{'a': Scaled(n=3)}", "return await show(await make())", "Scaled would be another"),
         ("Hidden | None", "Hidden(n=3)", "return repr(await make())", "Hidden would be another value"),
         ("Private", "Private()", "return repr(await make())", "Private would be another value"),
+        ("int", "1", "try: raise Declined()\nexcept Declined as it: return f'{it.limit}'", "not kept Declined.limit"),
         ("tuple[int, Mail]", "1, Urgent('a')", "return repr(await make())", "Urgent would arrive as Mail"),
     ],
 )
@@ -112,6 +121,7 @@ async def test_constructors_and_validators_may_normalise_and_check(tmp_path: Pat
         ("user = User()\nuser.name = 'B'", "may change name"),
         ("scaled = Scaled(n=1)\nscaled.n += 1", "may change n"),
         ("total = Sum()\ntotal.parts.append(1)", "may change parts"),
+        ("return str(Cached(1).get())", "its constructor sets twice"),
         ("await patch(User(age=1))", "patch asks which fields of a model were set"),
         ("return User(age=1).changes()", "changes asks which fields of a model were set"),
     ],

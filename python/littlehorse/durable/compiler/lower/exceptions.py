@@ -15,7 +15,7 @@ from littlehorse.durable.compiler.graph import Line
 from littlehorse.durable.compiler.lower import hooks, variables
 from littlehorse.durable.compiler.lower.conversion import constant, declared_type
 from littlehorse.durable.compiler.lower.flow import Catch, Cleanup, Handling, Path
-from littlehorse.durable.compiler.lower.jumps import innermost, throw, throw_unless, unbind
+from littlehorse.durable.compiler.lower.jumps import fatal, innermost, throw, throw_unless, unbind
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.steps import Operation, compute
 from littlehorse.durable.compiler.lower.value import UNKNOWN, Value
@@ -94,7 +94,8 @@ def _try(code: Lowering, node: ast.Try) -> None:
         if not node.handlers:
             code.block(node.body)
             return
-        failed, error = catching(code, lambda: code.block(node.body))
+        with code.receiving_groups("except"):
+            failed, error = catching(code, lambda: code.block(node.body))
         code.block(node.orelse)
         ends = [code.switch(failed), *(_except(code, handler, error) for handler in node.handlers)]
         throw(code, error.expr)
@@ -196,6 +197,10 @@ def attribute(code: Lowering, error: Value, name: str) -> Value:
     if name in annotations and not name.startswith("_") and not isinstance(getattr(cls, name, None), property):
         type = declared_type(code, annotations[name], f"{cls.__name__}.{name}")
         if is_plain(type) and not hasattr(cls, name):
+            missing = code.branch(call("contains", fields, literal(name))._replace(may_fail=False))
+            present = code.switch(missing)
+            throw(code, fatal(f"The run has not kept {cls.__name__}.{name}: it keeps up to 8 KiB of JSON data"))
+            code.path = present
             return Value(call("getitem", fields, literal(name)), type)
         if is_plain(type) and not any(name in vars(each) for each in _subclasses(cls)):
             return Value(call("get", fields, literal(name), constant(code, getattr(cls, name)).expr), type)

@@ -56,6 +56,11 @@ def throw(code: Lowering, failure: Expr, reset: str | None = None) -> None:
     catch.paths.append(code.take())
 
 
+def fatal(text: str) -> Expr:
+    """Returns a failure that no `except` catches, because Python would not have raised it."""
+    return literal({"name": "VAR_SUB_ERROR", "message": text, "classes": [], "text": text, "fields": {}})
+
+
 def throw_unless(code: Lowering, condition: Expr, error: BaseException) -> None:
     """Raises an exception that is known in advance, unless a BOOL is true."""
     fails = code.branch(condition)

@@ -13,7 +13,9 @@ from littlehorse.durable.compiler.lower.flow import Branch, Cancellation, Catch,
 from littlehorse.durable.compiler.lower.jumps import innermost, throw
 from littlehorse.durable.compiler.lower.lowering import HAS_RETURNED, MAIN, Lowering
 from littlehorse.durable.compiler.lower.value import NO_VALUE, Value
+from littlehorse.durable.compiler.parse.records import attribute_beside_fields
 from littlehorse.durable.steps import BUILT_IN_TASK, task_of_workflow
+from littlehorse.durable.values.passing import classes_in
 from littlehorse.durable.values.types import ANY, BOOL, Kind, Type, has_kind
 from littlehorse.model import wf_spec_pb2
 from littlehorse.model.common_wfspec_pb2 import TaskNode
@@ -112,6 +114,8 @@ def compute_change(
     if not code.path.edges:
         return NO_VALUE, NO_VALUE
     types = [each.type for each in values] + [result or NO_VALUE.type, changes[1] if changes else NO_VALUE.type]
+    if operation != builtin("operator.passed"):
+        _require_only_fields(code, types)
     uses = code.user_code.uses
     *described, result_type, changed_type = map(code.encoding.describe, types)
     needs_code = operation.kind == "code" or code.user_code.uses > uses or any(has_kind(it, Kind.ANY) for it in types)
@@ -139,6 +143,16 @@ def compute_change(
     throw(code, part("failure"))
     code.path = succeeded
     return aliases.derived(values, part("value"), types[-2]), Value(part("changed"), types[-1])
+
+
+def _require_only_fields(code: Lowering, types: Sequence[Type]) -> None:
+    """Refuses a step with a dataclass that it could not restore."""
+    for cls in sorted(classes_in(*types), key=repr):
+        if name := attribute_beside_fields(cls):
+            raise code.refusal(
+                f"a run keeps only the fields of {cls.__name__}, but its constructor sets {name}: "
+                f"declare it with `{name}: ... = field(init=False)`"
+            )
 
 
 def _sendable(code: Lowering, value: Value) -> Value:

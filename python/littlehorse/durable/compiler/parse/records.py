@@ -38,6 +38,21 @@ def constructor_may_change(cls: Any) -> bool:
     return any(isinstance(node, ast.Name) and node.id in names and node not in reads for node in nodes)
 
 
+def attribute_beside_fields(cls: Any) -> str | None:
+    """Returns an attribute that the constructor of a dataclass sets, and that is neither a field nor a property."""
+    if is_pydantic_model(cls):
+        return None
+    fields = {field.name for field in dataclasses.fields(cls)}
+    for source in filter(None, (source_of(getattr(cls, name, None)) for name in ("__init__", "__post_init__"))):
+        own = next(iter(parameter_names(source.tree.args)))
+        for node in ast.walk(source.tree):
+            match node:
+                case ast.Attribute(ast.Name(owner), name, ast.Store()) if owner == own and name not in fields:
+                    if not isinstance(getattr(cls, name, None), property):
+                        return name
+    return None
+
+
 def validation_may_change(cls: Any, name: str) -> bool:
     """Returns whether a pydantic model may read a field as another value than the one that was assigned to it."""
     if not is_pydantic_model(cls):

@@ -10,11 +10,10 @@ from littlehorse.durable.compiler.graph import Line
 from littlehorse.durable.compiler.lower import hooks, loops, variables
 from littlehorse.durable.compiler.lower.exceptions import catching, classes_of, error_type, field, is_instance, protect
 from littlehorse.durable.compiler.lower.flow import Handling
-from littlehorse.durable.compiler.lower.jumps import throw, unbind
+from littlehorse.durable.compiler.lower.jumps import fatal, throw, unbind
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.value import Value, known
 from littlehorse.durable.compiler.waits.branches import new_variable, when
-from littlehorse.durable.compiler.waits.outcomes import fatal
 from littlehorse.durable.values.failures import failure_of_class
 from littlehorse.durable.values.types import list_of
 
@@ -56,7 +55,8 @@ def _select(code: Lowering, errors: Expr, at: ast.AST, test: Callable[[Expr], Ex
 @hooks.statement(ast.TryStar)
 def _try_star(code: Lowering, node: ast.TryStar) -> None:
     def without_finally() -> None:
-        failed, error = catching(code, lambda: code.block(node.body))
+        with code.receiving_groups("except*"):
+            failed, error = catching(code, lambda: code.block(node.body))
         code.block(node.orelse)
         ended = code.switch(failed)
         if code.path.edges:

@@ -16,7 +16,7 @@ from littlehorse.durable.compiler.lower import hooks, loops
 from littlehorse.durable.compiler.lower.exceptions import catching, is_instance
 from littlehorse.durable.compiler.lower.expressions import sequence
 from littlehorse.durable.compiler.lower.flow import Cancellation
-from littlehorse.durable.compiler.lower.jumps import throw, throw_unless
+from littlehorse.durable.compiler.lower.jumps import fatal, throw, throw_unless
 from littlehorse.durable.compiler.lower.lowering import MAIN, Lowering
 from littlehorse.durable.compiler.lower.scopes import position_of
 from littlehorse.durable.compiler.lower.value import NO_VALUE, Value
@@ -303,5 +303,5 @@ def _each(code: Lowering, node: ast.Call) -> Value:
     numbers = fan_out.start(calls, lower, limited)
     busy = call("add", variable(running), call("if", is_set(skipped), variable(waiting), literal(0)))
     outputs = fan_out.finish_before_raising(numbers, call("eq", busy, literal(0)), skip_the_rest)
-    when(code, is_set(skipped), lambda: throw(code, outcomes.fatal(_NOT_RESCUABLE)))
+    when(code, is_set(skipped), lambda: throw(code, fatal(_NOT_RESCUABLE)))
     return fan_out.results(calls, outputs)

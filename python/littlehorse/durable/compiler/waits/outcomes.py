@@ -23,11 +23,6 @@ from littlehorse.durable.values.types import Kind, Type
 _KEY = "$exception"
 
 
-def fatal(text: str) -> Expr:
-    """Returns a failure that no `except` catches, because Python would not have raised it."""
-    return literal({"name": "VAR_SUB_ERROR", "message": text, "classes": [], "text": text, "fields": {}})
-
-
 def is_fatal(error: Expr) -> Expr:
     """Returns whether a failure is no exception of Python."""
     return call("not", exceptions.field(error, "classes"))
