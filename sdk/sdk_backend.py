@@ -9,6 +9,7 @@ import base64
 import hashlib
 import re
 import runpy
+import sys
 import tomllib
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -19,7 +20,6 @@ from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent
 PACKAGE = ROOT / "python" / "littlehorse"
-TAG = "py3-none-any"
 # What a checkout may contain besides the source.
 BUILT = ("*.pyc", "*.so", "*_pb2*.py*", ".*")
 # Generated code refuses a runtime that is older than its generator: package -> a file, and the version in it.
@@ -48,13 +48,16 @@ def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata
     version = f"{project['version']}+sdk"
     stem = f"{project['name'].replace('-', '_')}-{version}"
     files = _modules(sdk["omitted-folders"])
+    # Installers cache a wheel for all Pythons that its tag allows, but older ones may have older runtimes.
+    is_ordinary = all(_is_stated(bound, project["dependencies"]) for bound in _runtime_bounds(files))
+    tag = "py3-none-any" if is_ordinary else f"py3{sys.version_info.minor}-none-any"
     information = {
         "METADATA": _metadata(project, sdk, version, files).encode(),
-        "WHEEL": f"Wheel-Version: 1.0\nGenerator: sdk_backend\nRoot-Is-Purelib: true\nTag: {TAG}\n".encode(),
+        "WHEEL": f"Wheel-Version: 1.0\nGenerator: sdk_backend\nRoot-Is-Purelib: true\nTag: {tag}\n".encode(),
         "entry_points.txt": _entry_points(project).encode(),
     } | {f"licenses/{name}": (ROOT / name).read_bytes() for name in project["license-files"]}
     files |= {f"{stem}.dist-info/{name}": content for name, content in information.items()}
-    wheel = Path(wheel_directory, f"{stem}-{TAG}.whl")
+    wheel = Path(wheel_directory, f"{stem}-{tag}.whl")
     _write(wheel, files, f"{stem}.dist-info/RECORD")
     return wheel.name
 
@@ -109,17 +112,26 @@ def _metadata(project: Table, sdk: Table, version: str, files: Files) -> str:
 
 
 def _dependencies(project: Table, sdk: Table, files: Files) -> Iterator[str]:
-    """Yields the requirements. Those of RUNTIMES also exclude the versions that the generated code refuses."""
-    for requirement in project["dependencies"]:
-        name = re.split(r"[^\w.-]", requirement)[0]
-        if name in RUNTIMES:
-            path, pattern = RUNTIMES[name]
-            (lowest,) = re.findall(pattern, files[path])
-            if (bound := f">={lowest.decode()}") not in requirement:
-                requirement = requirement.replace(name, f"{name}{bound},", 1)
-        if name not in sdk["omitted-dependencies"]:
-            yield requirement
-    yield from sdk["added-dependencies"]
+    """Yields the requirements. Installers reuse them for other versions of Python, so they hold for older ones too."""
+    needed = [
+        each for each in project["dependencies"] if re.split(r"[^\w.-]", each)[0] not in sdk["omitted-dependencies"]
+    ]
+    stated = needed + sdk["added-dependencies"]
+    yield from stated
+    for bound in _runtime_bounds(files):
+        if not _is_stated(bound, stated):
+            yield f"{bound}; python_version >= '3.{sys.version_info.minor}'"
+
+
+def _runtime_bounds(files: Files) -> Iterator[str]:
+    """Yields what the generated code demands, such as `grpcio>=1.75.1`."""
+    for name, (path, pattern) in RUNTIMES.items():
+        (lowest,) = re.findall(pattern, files[path])
+        yield f"{name}>={lowest.decode()}"
+
+
+def _is_stated(bound: str, requirements: list[str]) -> bool:
+    return any(re.split("[,;]", requirement)[0] == bound for requirement in requirements)
 
 
 def _for_extra(requirement: str, extra: str) -> str:
