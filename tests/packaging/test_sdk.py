@@ -73,6 +73,7 @@ def test_a_server_for_tests_says_so_too(windows: Environment) -> None:
     """On Windows, no wheel would help."""
     failure = windows.run("python", "-c", "from littlehorse.testing.server import Server; Server()", exit_code=1)
     assert re.search(r"ImportError: This needs the server, .*: it does not run on Windows, .*\n$", failure)
+    assert "set LH_TESTING_PYTHON" in failure
 
 
 def test_every_module_can_be_imported_on_windows(windows: Environment) -> None:

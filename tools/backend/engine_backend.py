@@ -6,9 +6,11 @@ pyproject.toml lists under `build-system`. The messages are git-ignored, so a cl
 
 import os
 import shlex
+import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -19,8 +21,6 @@ from maturin import (
     get_requires_for_build_editable,
     get_requires_for_build_sdist,
     get_requires_for_build_wheel,
-    prepare_metadata_for_build_editable,
-    prepare_metadata_for_build_wheel,
 )
 
 __all__ = [
@@ -36,6 +36,32 @@ __all__ = [
 
 ROOT = Path(__file__).resolve().parents[2]
 Settings = Mapping[str, Any] | None
+NO_RUST = (
+    "The server of littlehorse-engine needs Rust and a C compiler, and `cargo` is not on the PATH.\n"
+    "Install Rust (https://rustup.rs), or a wheel with the server.\n"
+    "The SDK alone needs neither: add `#subdirectory=sdk` to the git URL, or install the folder `sdk` of a checkout."
+)
+
+
+@contextmanager
+def _explaining_missing_rust() -> Iterator[None]:
+    """Adds the alternatives to a failure. It does not check first, because maturin may succeed in downloading Rust."""
+    try:
+        yield
+    except (Exception, SystemExit) as error:
+        if shutil.which("cargo") is not None:
+            raise
+        cause = "" if isinstance(error, SystemExit) else f"{type(error).__name__}: {error}\n"
+        raise SystemExit(f"{cause}\n{NO_RUST}") from error
+
+
+def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: Settings = None) -> str:
+    """Writes the metadata; returns the name of its folder. This is the first step in which pip needs Rust."""
+    with _explaining_missing_rust():
+        return maturin.prepare_metadata_for_build_wheel(metadata_directory, config_settings)
+
+
+prepare_metadata_for_build_editable = prepare_metadata_for_build_wheel
 
 
 def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata_directory: str | None = None) -> str:
@@ -63,4 +89,5 @@ def _build(build: Callable[..., str], *arguments: Any) -> str:
         protoc.write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -m grpc_tools.protoc "$@"\n', "utf-8")
         protoc.chmod(0o755)
         os.environ["PROTOC"] = str(protoc)
-        return build(*arguments)
+        with _explaining_missing_rust():
+            return build(*arguments)

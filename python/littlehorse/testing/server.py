@@ -34,7 +34,11 @@ def _server_python() -> str:
     """Returns the interpreter that runs the server: that of another environment, or this one."""
     other = os.environ.get("LH_TESTING_PYTHON")
     if not other:
-        importlib.import_module("littlehorse.server")  # the package without the server says how to get it
+        try:
+            importlib.import_module("littlehorse.server")  # the package without the server says how to get it
+        except ImportError as error:
+            way_out = "If another environment has the server, set LH_TESTING_PYTHON to the path of its `python`."
+            raise ImportError(f"{error} {way_out}", name=error.name) from error
         return sys.executable
     if shutil.which(other) is None:
         raise RuntimeError(f"LH_TESTING_PYTHON is {other!r}, which is not a program. Give the path of a Python.")
