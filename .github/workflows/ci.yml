@@ -9,6 +9,10 @@ on:
 permissions:
   contents: read
 
+env:
+  # Warnings are errors, and the runners get each new Rust with its new lints.
+  RUSTUP_TOOLCHAIN: "1.95"
+
 concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
@@ -25,6 +29,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       # .ci/run installs programs from conda-forge with it.
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run
@@ -61,5 +66,6 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: make run
       - run: cargo test --locked --package lh_core --lib engine::memory

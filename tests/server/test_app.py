@@ -103,7 +103,7 @@ def test_standard_output_is_optional(start: Start, reader: str) -> None:
 def test_a_second_signal_ends_the_process_at_once(start: Start, wrapper: Sequence[str]) -> None:
     """Also as the first process of a container, for which no signal has a default action."""
     if wrapper and subprocess.run([*wrapper, "true"], capture_output=True).returncode != 0:
-        pytest.skip("this user may make no process namespace")
+        pytest.skip("only root can create a process namespace, and not in every container")
     process = start("--drain-seconds", "3600", wrapper=wrapper)
     address = address_of(process)
     server = process.pid
