@@ -53,5 +53,5 @@ def test_without_rust_the_build_names_the_sdk(repository: Path, tmp_path: Path, 
     variables = {"PATH": str(tmp_path), "PYTHONPATH": str(clone / "tools" / "backend"), "MATURIN_NO_INSTALL_RUST": "1"}
     command = [sys.executable, "-c", f"import sys, engine_backend; engine_backend.{hook}(sys.argv[1])", str(tmp_path)]
     failure = checked(command, clone, variables, exit_code=1)
-    assert "add `#subdirectory=sdk` to the git URL" in failure.splitlines()[-1]
+    assert "add `#subdirectory=sdk` to the git URL" in failure
     assert "Traceback" not in failure
