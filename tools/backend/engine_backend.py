@@ -58,7 +58,7 @@ def _explaining_missing_rust() -> Iterator[None]:
 def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: Settings = None) -> str:
     """Writes the metadata; returns the name of its folder. This is the first step in which pip needs Rust."""
     with _explaining_missing_rust():
-        return maturin.prepare_metadata_for_build_wheel(metadata_directory, config_settings)
+        return str(maturin.prepare_metadata_for_build_wheel(metadata_directory, config_settings))
 
 
 prepare_metadata_for_build_editable = prepare_metadata_for_build_wheel
