@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from littlehorse.model import ERROR, EXCEPTION, NodeRun, ThreadRun, WfRun, WfRunId
@@ -14,6 +14,8 @@ from littlehorse.story.tracebacks import reason_of
 RunWithNodes = tuple[WfRun, list[NodeRun]]
 # Limit for failures that originate in child runs of child runs.
 DEPTH_MAX = 10
+# Number of characters of an error by which it is recognised in the failure of a parent, which may have cut it.
+_QUOTE_LENGTH = 500
 
 
 @dataclass(slots=True)
@@ -62,17 +64,26 @@ def failure_of(wf_run: WfRun, nodes: list[NodeRun]) -> FailurePoint | None:
 
 
 def rescue_target(
-    failure: FailurePoint, row: RunWithNodes, find: Callable[[WfRunId], RunWithNodes | None]
+    failure: FailurePoint,
+    row: RunWithNodes,
+    find: Callable[[WfRunId], RunWithNodes | None],
+    children: Callable[[WfRunId], Iterable[WfRunId]],
 ) -> tuple[WfRunId, int]:
     """Returns the run and thread to rescue: those of a child run if it failed there. Its parent is rescued with it
     (03/E-736).
 
-    `find` returns other runs of the tree.
+    `find` returns other runs of the tree, and `children` the child runs of one.
     """
     thread = failure.thread
     for _ in range(DEPTH_MAX):
-        child = next((_child_of(node) for node in row[1] if node.id.thread_run_number == thread), None)
-        inner = None if child is None else find(child)
+        node = next((node for node in row[1] if node.id.thread_run_number == thread and node.failures), None)
+        if node is None:
+            break
+        if node.HasField("exit") and node.failures[-1].failure_name == "CHILD_FAILURE":
+            inner = _raised_again(node, filter(None, map(find, children(row[0].id))))
+        else:
+            child = _child_of(node)
+            inner = None if child is None else find(child)
         its_failure = None if inner is None or inner[0].status != ERROR else failure_of(*inner)
         if inner is None or its_failure is None:
             break
@@ -83,6 +94,22 @@ def rescue_target(
 def is_stopped(thread: ThreadRun) -> bool:
     """Returns whether a client has stopped a thread. It may still wait for the end of a task."""
     return any(reason.HasField("manual_halt") for reason in thread.halt_reasons)
+
+
+def _raised_again(exit: NodeRun, children: Iterable[RunWithNodes]) -> RunWithNodes | None:
+    """Returns the child run whose error an EXIT node raises again (03/E-1003).
+
+    Of the children that its thread has started, it is the latest one whose error the failure quotes.
+    """
+    found: dict[int, RunWithNodes] = {}
+    for child, nodes in children:
+        start = child.parent_trigger.triggering_node_run
+        is_own = start.position > 0 and start.thread_run_number == exit.id.thread_run_number
+        errors = (node.failures[-1].message for node in nodes if node.id.thread_run_number == 0 and node.failures)
+        is_quoted = any(error[:_QUOTE_LENGTH] in exit.failures[-1].message for error in errors)
+        if child.status == ERROR and is_own and is_quoted:
+            found[start.position] = child, nodes
+    return found[max(found)] if found else None
 
 
 def _child_of(node: NodeRun) -> WfRunId | None:

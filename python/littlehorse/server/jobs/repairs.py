@@ -56,10 +56,10 @@ from littlehorse.server.jobs.repair_job import (
 from littlehorse.server.jobs.reruns import is_repetition, new_run_id, relatives_of, rerun_command, result_of_rerun
 from littlehorse.server.rpc.definitions.wf_spec import resolve
 from littlehorse.server.rpc.runs.search_wf_run import WfRunSearch
-from littlehorse.server.search.run_index import RunIndex, decode, open_index
+from littlehorse.server.search.run_index import Index, RunIndex, decode, open_index
 from littlehorse.server.services import Call, Services
 from littlehorse.server.slots.tree_lookup import count_shards_with_runs, shards_of_tree
-from littlehorse.shard.scan import Position
+from littlehorse.shard.scan import Position, TimeRange
 from littlehorse.story.generated_names import is_python, with_titles
 
 # One step a second: it takes as many runs as the rate allows and checks the runs in progress.
@@ -267,7 +267,7 @@ class RepairRunner:
         """Returns the command for a run, which applies only if the run still has its present status."""
         id, thread = row[0].id, 0
         if repair.does == RESCUE:
-            id, thread = rescue_target(failure, row, lambda id: self._row(index, id))
+            id, thread = rescue_target(failure, row, partial(self._row, index), partial(_children, index))
         commands: dict[str, Any] = {
             RESCUE: {"rescue_thread_run": RescueThreadRunRequest(
                 wf_run_id=id, thread_run_number=thread, skip_current_node=repair.skips
@@ -357,6 +357,11 @@ def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: Run
         return replace(action, refusal=refusal)
     omitted = "" if route is None else ", ".join(route.omitted_steps(row))
     return replace(action, omitted=shorten(with_titles(omitted) if action.has_titles else omitted))
+
+
+def _children(index: RunIndex, parent: WfRunId) -> Iterator[WfRunId]:
+    for found in index.entries([index.prefix(Index.CHILD, run_name(parent))], TimeRange()):
+        yield WfRunId.FromString(decode(found.value).id)
 
 
 def _root(id: WfRunId) -> str:

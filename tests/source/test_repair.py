@@ -1,0 +1,114 @@
+"""A repair finds the step that has failed, although the workflow has raised its error again."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from littlehorse.client import Client
+from littlehorse.durable import task, workflow
+from littlehorse.testing import Server
+from tests.source.conftest import Lh
+from tests.support.driver import DEADLINE_SECONDS, EventLoopThread
+
+CALLS: list[str] = []
+
+
+@task
+async def note(text: str) -> None:
+    """Fails at the first call with the text `flaky`."""
+    CALLS.append(text)
+    if text == "flaky" and CALLS.count(text) == 1:
+        raise ConnectionError("no answer")
+
+
+@workflow
+async def part() -> None:
+    """Has a step behind the one that fails."""
+    await note("flaky")
+    await note("behind")
+
+
+async def helper() -> None:
+    """The same without a child run."""
+    await note("flaky")
+    await note("behind")
+
+
+@workflow
+async def with_child() -> None:
+    """Fails in a child run."""
+    try:
+        await part()
+    finally:
+        await note("cleanup")
+
+
+@workflow
+async def with_branch() -> None:
+    """Fails in a branch."""
+    try:
+        await asyncio.gather(helper(), note("other"))
+    except ConnectionError:
+        await note("cleanup")
+        raise
+
+
+@workflow
+async def with_child_of_branch() -> None:
+    """Fails in the child run of a branch."""
+    try:
+        await asyncio.gather(part(), note("other"))
+    finally:
+        await note("cleanup")
+
+
+@workflow
+async def with_grandchild() -> None:
+    """Fails below a child run that raises the error again, too, after another child whose error it has ignored."""
+    with contextlib.suppress(ValueError):
+        await hopeless()
+    try:
+        await with_child()
+    finally:
+        with contextlib.suppress(ValueError):
+            await hopeless()
+
+
+@workflow
+async def hopeless() -> None:
+    """Always ends in ERROR."""
+    raise ValueError("never works")
+
+
+WORKFLOWS = (with_child, with_branch, with_child_of_branch, with_grandchild)
+
+
+@pytest.fixture(scope="module")
+def client(server: Server) -> Iterator[Client]:
+    """A client of the server, while the workers of these workflows run."""
+    loop, workers = EventLoopThread(), server.workers(*WORKFLOWS)
+    loop.run(workers.__aenter__())
+    with Client() as connected:
+        yield connected
+    loop.run(workers.__aexit__(None, None, None))
+    loop.close()
+
+
+@pytest.mark.parametrize("skips", [False, True])
+@pytest.mark.parametrize("flow", WORKFLOWS, ids=lambda it: it.name)
+def test_a_repair_repeats_or_skips_only_the_failed_task(flow: Any, skips: bool, client: Client, lh: Lh) -> None:
+    """03/E-1003"""
+    CALLS.clear()
+    run = client.start(flow)
+    assert run.wait(DEADLINE_SECONDS) == "ERROR"
+    try:
+        result = lh(f"repair rescue {flow.name}{' --skip' if skips else ''}")
+        assert run.wait(DEADLINE_SECONDS) == "COMPLETED", result.out + result.err
+        assert (CALLS.count("flaky"), CALLS.count("behind")) == (1 if skips else 2, 1)
+    finally:
+        run.delete()
