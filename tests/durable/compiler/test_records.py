@@ -84,7 +84,12 @@ def module_with(body: str, annotation: str, folder: Path, made: str = "None", pa
         ("Mail", "Mail('a')", "m = await make()\nm.to = 'B'\nreturn await show(m)", "Mail would be another value"),
         ("dict[str, Scaled]", "{'a': Scaled(n=3)}", "return await show(await make())", "Scaled would be another"),
         ("Hidden | None", "Hidden(n=3)", "return repr(await make())", "Hidden would be another value"),
-        ("Private", "Private()", "return repr(await make())", "Private would be another value"),
+        (
+            "Private",
+            "Private()",
+            "try: return repr(await make())\nexcept Exception: return ''",
+            "Private would be another value",
+        ),
         ("int", "1", "try: raise Declined()\nexcept Declined as it: return f'{it.limit}'", "not kept Declined.limit"),
         ("tuple[int, Mail]", "1, Urgent('a')", "return repr(await make())", "Urgent would arrive as Mail"),
     ],

@@ -8,6 +8,7 @@ from littlehorse.durable.compiler import CompileError, compile_workflow
 from tests.durable.compiler.sources import main_with, module_of
 
 DEFINITIONS = """
+from collections import defaultdict
 SEEN = []
 def plain(n): return n
 def remember(n: int) -> None: SEEN.append(n)
@@ -43,6 +44,7 @@ REFUSED = {
     "return plain(2)  # here": "the result of plain() has no annotation",
     "time.sleep(1)  # here": "asyncio.sleep",
     "return total  # here\ntotal = 1": "total has no value here",
+    "sums = defaultdict(int)  # here": "use a plain dict",
     "return missing  # here": "missing is not defined",
     "ns = (n for n in [1])  # here": "cannot store a generator",
     "ns = range(3)  # here": "put list() around it",

@@ -98,9 +98,10 @@ def _of_class(cls: Any, enclosing: tuple[type, ...]) -> Type:
     is_model = is_pydantic_model(cls) and not cls.__pydantic_root_model__
     if (is_model or dataclasses.is_dataclass(cls)) and not is_lh_struct(cls):
         return Type(Kind.RECORD, cls=cls)
-    raise UnsupportedAnnotation(
-        f"a workflow cannot store values of the class {cls.__qualname__}: use a dataclass or a pydantic model"
-    )
+    instead = "a dataclass or a pydantic model"
+    if issubclass(cls, (dict, abc.MutableSequence)):
+        instead = "a plain dict, with get() or setdefault()" if issubclass(cls, dict) else "a plain list"
+    raise UnsupportedAnnotation(f"a workflow cannot store values of the class {cls.__qualname__}: use {instead}")
 
 
 @functools.lru_cache(maxsize=1024)
