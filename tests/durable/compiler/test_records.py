@@ -46,6 +46,8 @@ class Scaled(BaseModel):
     def scale(cls, n): return n * 100
 class Hidden(BaseModel):
     n: int = Field(default=0, exclude=True)
+class Renamed(BaseModel, serialize_by_alias=True):
+    n: int = Field(default=0, serialization_alias="N")
 class Private(BaseModel):
     _n: int = PrivateAttr(default=0)
     def model_post_init(self, context): self._n = random.getrandbits(62)
@@ -83,6 +85,7 @@ def module_with(body: str, annotation: str, folder: Path, made: str = "None", pa
         ("list[Frozen]", "[Frozen(3)]", "return await show(await make())", "Frozen would be another value"),
         ("Mail", "Mail('a')", "m = await make()\nm.to = 'B'\nreturn await show(m)", "Mail would be another value"),
         ("dict[str, Scaled]", "{'a': Scaled(n=3)}", "return await show(await make())", "Scaled would be another"),
+        ("Renamed", "Renamed(n=3)", "return repr(await make())", "Renamed would be another value"),
         ("Hidden | None", "Hidden(n=3)", "return repr(await make())", "Hidden would be another value"),
         (
             "Private",

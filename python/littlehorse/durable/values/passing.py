@@ -78,13 +78,14 @@ def _check_entry(expected: Type, value: Any) -> None:
 
 @functools.lru_cache(maxsize=1024)
 def _has_own_rules(model: Any) -> bool:
-    """Returns whether a model or a part of it has validators, serializers, private attributes or excluded fields."""
+    """Returns whether a model or a part of it has validators, serializers, private attributes, or fields that are
+    excluded or written by their aliases."""
     pending = [model.__pydantic_core_schema__]
     while pending:
         part = pending.pop()
         if isinstance(part, dict):
             if str(part.get("type")).startswith("function-") or any(
-                map(part.get, ("post_init", "custom_init", "serialization_exclude"))
+                map(part.get, ("post_init", "custom_init", "serialization_exclude", "serialize_by_alias"))
             ):
                 return True
             pending += (item for key, item in part.items() if key not in ("metadata", "default"))
