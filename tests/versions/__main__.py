@@ -15,7 +15,7 @@ from tests.versions.combinations import EXTRAS, Combination, combinations
 
 ROOT = Path(__file__).resolve().parents[2]
 # What the tests themselves import.
-TEST_PACKAGES = ("pytest>=9,<10", "pytest-timeout", "pytest-xdist", "django>=5.2,<6")
+TEST_PACKAGES = ("pytest>=9,<10", "pytest-timeout", "pytest-xdist", "django>=5.2,<6", "httpx")
 SDK_TESTS = ("tests/sdk", "tests/client", "tests/durable", "tests/security/test_login.py")
 # The tests of the parts of the server and the extras that use a dependency.
 SERVER_TESTS = (

@@ -62,8 +62,10 @@ def open_transport(
             from littlehorse.worker.extension_transport import ExtensionTransport  # the extension may not be installed
 
             return ExtensionTransport(server, config, poll, slots, on_response)
-        except (ImportError, NotImplementedError, ValueError, OSError) as error:
-            # Not installed, no `add_reader` in the event loop, an address that only gRPC supports, or no descriptor.
+        except ImportError:
+            _log.info("Connecting to %s without the extension, which is not installed", server)
+        except (NotImplementedError, ValueError, OSError) as error:
+            # No `add_reader` in the event loop, an address that only gRPC supports, or no descriptor.
             _log.info("Connecting to %s without the extension: %s", server, error)
     return GrpcTransport(client, poll, slots, on_response)
 
