@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,7 +14,7 @@ from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.versions import changes
 from littlehorse.dashboard.views import VIEWS
-from littlehorse.model import PrincipalId, PutQuotaRequest, PutTenantRequest, TenantId, WfSpec
+from littlehorse.model import PrincipalId, PutQuotaRequest, PutTenantRequest, TenantId, WfSpec, WfSpecId
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.dashboard.shop import DECLINED, INSPECTION
@@ -76,7 +77,10 @@ def test_changes_of_a_version_are_listed() -> None:
         thread.execute("charge-card", item, retries=3)
         thread.execute("ship", item)
 
-    lines = [f"{change['sign']} {change['text']}" for change in changes(compiled(before), compiled(after))]
+    versions = [compiled(before), compiled(after)]
+    server: Any = SimpleNamespace(wf_spec=lambda id: versions[id.revision], program=lambda id: None)
+    old, new = WfSpecId(revision=0), WfSpecId(revision=1)
+    lines = [f"{change['sign']} {change['text']}" for change in changes(server, old, new)]
     assert lines == [
         "- item: STR required",
         "- charge-card (input item)",
@@ -84,7 +88,7 @@ def test_changes_of_a_version_are_listed() -> None:
         "+ reserve-stock (input item)",
         "+ charge-card (input item, retries 3)",
     ]
-    assert changes(compiled(after), compiled(after)) == []
+    assert changes(server, new, new) == []
 
 
 def test_numbers_count_open_user_tasks(browser: Browser) -> None:

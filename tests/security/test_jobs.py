@@ -4,7 +4,7 @@ import pytest
 
 from littlehorse.client import Client, NotAllowed
 from littlehorse.config import LHConfig
-from littlehorse.model import WfRunId
+from littlehorse.model import ExponentialBackoffRetryPolicy, WfRunId
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
 from tests.support.driver import ServerProcess
@@ -16,7 +16,8 @@ async def export(customer: str) -> None:
 
 def with_retries(thread: WorkflowThread) -> None:
     """The workflow that earlier releases registered for jobs with three retries."""
-    thread.execute("export", thread.declare_str("customer").required(), retries=3)
+    backoff = ExponentialBackoffRetryPolicy(base_interval_ms=1000, multiplier=2.0, max_delay_ms=600_000)
+    thread.execute("export", thread.declare_str("customer").required(), retries=3, exponential_backoff=backoff)
 
 
 def test_existing_options_need_no_right_to_register(open_server: ServerProcess) -> None:
