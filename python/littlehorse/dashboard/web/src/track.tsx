@@ -23,9 +23,8 @@ const STATES = ["in progress", "", "failed", "exception", "stopped"];
 const [OPEN, DONE] = [0, 1];
 const SLOW_FACTOR = 3;
 const SLOW_MS = 1000;
-// In pixels: the height of a row, the average width of a letter, and the space after a label.
+// In pixels: the height of a row, and the space after a label.
 const ROW = 44;
-const LETTER = 6.4;
 const GAP = 12;
 // If a lane has more bars than this, only those of at least this width in pixels have labels, in this many rows.
 const FEW_BARS = 12;
@@ -64,6 +63,18 @@ export function place(span: Span, start: number, stop: number): { left: string; 
   return { left: `${100 * shareOf(span, start)}%`, width: `${100 * (shareOf(span, stop) - shareOf(span, start))}%` };
 }
 
+let ruler: CanvasRenderingContext2D | undefined;
+
+/** Returns the width of a label in pixels, in bold, which slow and failed steps have. */
+function widthOf(text: string): number {
+  if (!ruler) {
+    const page = getComputedStyle(document.documentElement);
+    ruler = document.createElement("canvas").getContext("2d")!;
+    ruler.font = `600 ${parseFloat(page.getPropertyValue("--small")) * parseFloat(page.fontSize)}px ${page.fontFamily}`;
+  }
+  return ruler.measureText(text).width;
+}
+
 /** Puts each bar into the first row in which its label has space. Among many bars, failed and long ones come first. */
 function arrange(bars: NamedItem[], span: Span, width: number): Placement[] {
   const rows: [from: number, to: number][][] = Array.from({ length: bars.length > FEW_BARS ? ROWS_OF_MANY : FEW_BARS }, () => []);
@@ -73,7 +84,7 @@ function arrange(bars: NamedItem[], span: Span, width: number): Placement[] {
   const labelled = boxes.filter((box) => bars.length <= FEW_BARS || box.to - box.from >= LABELLED_WIDTH || hasFailed(box));
   if (bars.length > FEW_BARS) labelled.sort((one, other) => hasFailed(other) - hasFailed(one) || other.to - other.from - (one.to - one.from));
   for (const { bar, index, from, to } of labelled) {
-    const needed = Math.min(width, LETTER * labelOf(bar).length + GAP);
+    const needed = Math.min(width, widthOf(labelOf(bar)) + GAP);
     const left = Math.min(from, width - needed);
     const right = Math.max(to, left + needed);
     const row = rows.findIndex((taken) => taken.every(([start, end]) => end <= left + 1 || start >= right - 1));
