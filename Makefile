@@ -79,7 +79,7 @@ check: ## lints, types and the quick tests: for every change
 test: ## test every feature (machine, server, SDK, the published clients), and show how long each part took
 	@MAKE="$(MAKE)" tools/parts.sh ready 'test-rust&' test-python test-wire
 
-test-all: test test-rest ## both: all tests
+test-all: verify test test-rest ## all checks and tests
 
 test-rest: ## what `make test` leaves out: soaks, the kill walk, long browser tests, upgrades, packages, other versions
 	@MAKE="$(MAKE)" tools/parts.sh ready 'test-python-slow&' test-rust-slow test-packaging test-versions
@@ -201,11 +201,11 @@ test-rust-slow: build
 
 test-python: ready
 	@echo "== Python tests, our own SDK"
-	$(PY) -m pytest tests -m "not slow" --ignore tests/packaging $(TOGETHER)
+	$(PY) -m pytest tests -m "not slow" --ignore tests/packaging --ignore tests/tidy $(TOGETHER)
 
 test-python-slow: ready
 	@echo "== Slow Python tests"
-	$(PY) -m pytest tests -m slow --ignore tests/packaging $(TOGETHER)
+	$(PY) -m pytest tests -m slow --ignore tests/packaging --ignore tests/tidy $(TOGETHER)
 
 test-wire: build $(WIRE)/stamp
 	@echo "== The published client against this server"

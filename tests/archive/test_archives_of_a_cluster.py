@@ -56,6 +56,7 @@ def test_each_server_archives_all_shards(tmp_path: Path) -> None:
             (tmp_path / name).rename(tmp_path / f"{name}-{part.manifest.server}")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(500)
 def test_servers_archive_the_shards_that_they_store(tmp_path: Path) -> None:
     """Four servers store three copies of each shard. The parts of all of them together have every run."""

@@ -22,6 +22,7 @@ def transport(driver: Path) -> Drive:
     return drive("transport", options, driver)
 
 
+@pytest.mark.slow
 def test_every_figure_that_cases_are_made_of_is_there(transport: Drive) -> None:
     """The summary reads these keys; all have a value, except the CPU metrics, which need /proc."""
     assert set(MEDIANS) | set(SAME_IN_ALL_ROUNDS) <= transport.keys()

@@ -17,6 +17,7 @@ from tests.support.driver import eventually
 HOUR_S = 3600
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 @pytest.mark.skipif(WrongClock.compiler() is None, reason="needs a C compiler")
 def test_time_goes_on_when_a_server_with_a_wrong_clock_leads(tmp_path: Path) -> None:

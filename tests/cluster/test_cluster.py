@@ -55,6 +55,7 @@ def test_a_cluster_survives_all_kinds_of_faults(tmp_path: Path) -> None:
     assert verdict.returncode == 0, verdict.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("python", [sys.executable, PUBLISHED], ids=["own", "published"])
 def test_a_worker_continues_when_a_server_fails(python: str | Path, tmp_path: Path) -> None:

@@ -174,6 +174,7 @@ def test_servers_are_upgraded_one_after_the_other(tmp_path: Path) -> None:
             notes.check()
 
 
+@pytest.mark.slow
 def test_an_older_release_leaves_newer_data_alone(tmp_path: Path) -> None:
     """Newer data is detected in the log and in the store. An older server cannot join a newer one either."""
     server = ServerProcess(tmp_path / "first", *QUIET)

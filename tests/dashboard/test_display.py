@@ -34,6 +34,7 @@ def test_a_stopped_run_says_how_it_continues(open_page: Callable[..., Any]) -> N
     row.get_by_role("cell", name="stopped until it is resumed").wait_for()
 
 
+@pytest.mark.slow
 def test_rows_stay_under_the_pointer(open_page: Callable[..., Any], shop: Client) -> None:
     """A new run appears on top as soon as the pointer has left the list; until then, the page announces it."""
     page = open_page("runs")
@@ -49,6 +50,7 @@ def test_rows_stay_under_the_pointer(open_page: Callable[..., Any], shop: Client
     shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("width", [1280, 800])
 def test_long_names_do_not_overlap(open_page: Callable[..., Any], shop: Client, width: int) -> None:
     """Tables stay within their column, and each child run within its row."""
@@ -74,6 +76,7 @@ def test_long_names_do_not_overlap(open_page: Callable[..., Any], shop: Client, 
     assert page.locator(".waits > li > *").evaluate_all(cells) == 0
 
 
+@pytest.mark.slow
 def test_a_silent_server_is_reported(running: Any, tmp_path_factory: pytest.TempPathFactory) -> None:
     """It accepts connections but does not respond. The page keeps its data, and shows how old they are."""
     server = ServerProcess(tmp_path_factory.mktemp("silent") / "data", "--shards", "1", "--memory-limit", "64MiB")

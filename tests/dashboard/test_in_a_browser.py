@@ -343,6 +343,7 @@ def test_a_second_claim_shows_the_first_user(open_page: Callable[..., Any], shop
     shop.stub.DeleteWfRun(DeleteWfRunRequest(id=task.wf_run_id))
 
 
+@pytest.mark.slow
 def test_a_page_survives_a_restart_of_the_server(running: Any, tmp_path_factory: pytest.TempPathFactory) -> None:
     """The page keeps its content and says that it is old; when the server is back, the page is updated."""
     server = ServerProcess(tmp_path_factory.mktemp("mortal") / "data", "--shards", "1", "--memory-limit", "64MiB")

@@ -121,6 +121,7 @@ def test_other_forms_take_every_letter(open_page: Callable[..., Any], address: s
     assert type_everywhere(page) == fields
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_corrections_take_every_letter(open_page: Callable[..., Any], shop: Client) -> None:
     """A variable of the run, and one of a new run from its step."""
@@ -176,6 +177,7 @@ def test_a_draft_survives_other_pages(open_page: Callable[..., Any], shop: Clien
     shop.stub.DeleteWfRun(DeleteWfRunRequest(id={"id": run}))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("address", "label"),
     [

@@ -20,6 +20,7 @@ from tests.support.driver import eventually
 BACKUPS = 2
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_backups_under_load_hold_everything_once(tmp_path: Path) -> None:
     """I1 to I4, fault 41: as `python -m tests.faults.backups`, with a few of them."""

@@ -63,6 +63,7 @@ def digests(data_dir: Path) -> dict[str, str]:
     return {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in sorted(files)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", DAMAGES)
 def test_damage_is_refused_and_reported(name: str, data_dirs: DataDirs, tmp_path: Path) -> None:
     """I1, I21, faults 4, 5, 36 to 39: one sentence, exit code 1, no file changed; `lh doctor` finds the damage, too."""

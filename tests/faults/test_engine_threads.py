@@ -15,6 +15,7 @@ REPORTS_BETWEEN = 100
 PATIENT_SECONDS = 60
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("end", ["stop", "kill"])
 def test_threads_end_under_load(fresh_server: ServerProcess, end: str) -> None:

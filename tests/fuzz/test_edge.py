@@ -26,6 +26,7 @@ def test_kept_inputs_hold(edge: ColdEdge, path: Path) -> None:
     edge.one_input(path.read_bytes())
 
 
+@pytest.mark.slow
 def test_random_inputs_hold(edge: ColdEdge) -> None:
     """Bytes of fixed seeds; some calls must succeed, so that the test covers more than rejections."""
     succeeded = sum(edge.one_input(random.Random(seed).randbytes(16 << seed % 6)) for seed in range(RANDOM_INPUTS))

@@ -112,6 +112,7 @@ def order(thread: WorkflowThread) -> None:
     thread.execute("charge", thread.declare_str("customer"))
 
 
+@pytest.mark.slow
 def test_a_worker_obeys_a_limit(packages: Path, servers: Servers) -> None:
     """04/L-5: the worker executes as many tasks at a time as the server allows, and never more."""
     servers.add("anonymous")

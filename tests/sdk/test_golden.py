@@ -124,6 +124,7 @@ def test_programs_use_every_function_and_parameter(published: Any) -> None:
     assert [name for name in published["unused"] if not name.startswith(USED_WITH_A_SERVER)] == []
 
 
+@pytest.mark.slow
 def test_compiling_again_changes_nothing(own: Any, json_output_of: Callable[..., Any]) -> None:
     """09/PY-2, PY-49: registering an unchanged workflow must not create a new revision."""
     assert own["workflows"] == json_output_of(Path(sys.executable), str(SCRIPT), str(PROGRAMS))["workflows"]

@@ -16,16 +16,6 @@ from tests.versions.combinations import EXTRAS, Combination, combinations
 ROOT = Path(__file__).resolve().parents[2]
 # What the tests themselves import.
 TEST_PACKAGES = ("pytest>=9,<10", "pytest-timeout", "pytest-xdist", "django>=5.2,<6", "httpx")
-SDK_TESTS = ("tests/sdk", "tests/client", "tests/durable", "tests/security/test_login.py")
-# The tests of the parts of the server and the extras that use a dependency.
-SERVER_TESTS = (
-    "tests/mcp_server",
-    "tests/pydantic_ai",
-    "tests/security/test_tokens.py",
-    "tests/server/monitoring/test_health.py",
-    "tests/shard",
-    "tests/testing",
-)
 
 
 def install(combination: Combination, wheels: Path) -> Path:
@@ -49,11 +39,11 @@ def passes(combination: Combination, wheels: Path, options: list[str]) -> bool:
     print(f"== {combination.name}, on {combination.python}", flush=True)
     programs = install(combination, wheels)
     environment = os.environ | {"LH_BINARY": str(programs / "lh")}
-    selection = ["-m", "not slow and not locked", *SDK_TESTS, *SERVER_TESTS]
+    marks = "not slow and not locked"
     if not combination.has_server:
         environment |= {"LH_BINARY": str(ROOT / ".venv/bin/lh"), "LH_TESTING_PYTHON": sys.executable}
-        selection = ["-m", "not slow and not locked and not extension", *SDK_TESTS]
-    command = [str(programs / "python"), "-m", "pytest", "-q", "-p", "no:cacheprovider", *options, *selection]
+        marks += " and not extension"
+    command = [str(programs / "python"), "-m", "pytest", "-q", "-m", marks, *options, *combination.tests]
     return subprocess.run(command, cwd=ROOT, env=environment).returncode == 0
 
 

@@ -10,8 +10,17 @@ from packaging.specifiers import SpecifierSet
 
 # The newest Python that is released. The package without the server claims it, and `.ci/install` installs it.
 NEWEST_MINOR = 15
-# Extras whose lowest and newest versions are tested too.
 EXTRAS = ("mcp", "pydantic-ai")
+SDK_TESTS = ("tests/sdk", "tests/client", "tests/durable", "tests/security/test_login.py")
+# The parts of the server that use a dependency.
+SERVER_TESTS = (
+    "tests/security/test_tokens.py",
+    "tests/server/monitoring/test_health.py",
+    "tests/shard",
+    "tests/testing",
+)
+# `make test` runs them with the lock file, which has the lowest versions of the extras.
+EXTRAS_TESTS = ("tests/mcp_server", "tests/pydantic_ai")
 
 
 @dataclass(frozen=True)
@@ -20,6 +29,7 @@ class Combination:
 
     name: str
     python: str
+    tests: tuple[str, ...]
     has_server: bool
     # Exact versions. pip chooses the newest version of all other packages, as it does for users.
     pins: tuple[str, ...] = ()
@@ -32,9 +42,9 @@ def combinations(repository: Path) -> list[Combination]:
     pythons = [f"python3.{minor}" for minor in range(NEWEST_MINOR + 1) if f"3.{minor}" in allowed]
     ranges = project["dependencies"] + [line for extra in EXTRAS for line in project["optional-dependencies"][extra]]
     return [
-        Combination("oldest", pythons[0], has_server=True, pins=tuple(map(lowest, ranges))),
-        Combination("newest", pythons[-1], has_server=True),
-        Combination("sdk", f"python3.{NEWEST_MINOR}", has_server=False),
+        Combination("oldest", pythons[0], SDK_TESTS + SERVER_TESTS, has_server=True, pins=tuple(map(lowest, ranges))),
+        Combination("newest", pythons[-1], SERVER_TESTS + EXTRAS_TESTS, has_server=True),
+        Combination("sdk", f"python3.{NEWEST_MINOR}", SDK_TESTS, has_server=False),
     ]
 
 

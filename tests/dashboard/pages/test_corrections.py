@@ -91,6 +91,7 @@ def test_a_failed_run_continues_with_a_corrected_value(open_page: Callable[..., 
     assert letters.calls == ["look up", "Say hello."]
 
 
+@pytest.mark.slow
 def test_many_runs_are_repeated_after_a_trial(open_page: Callable[..., Any], shop: Client) -> None:
     """From a list of completed runs. The step must be chosen, since it is executed again."""
     letters = Letters(shop, "ruined")

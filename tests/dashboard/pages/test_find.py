@@ -85,6 +85,7 @@ def test_values_of_all_workflows_are_found(browser: Browser, shop: Client) -> No
     assert ids("9000007413") == {"runs", *twins}, "recent runs are also found by their titles"
 
 
+@pytest.mark.slow
 def test_a_value_is_found_in_the_form_in_which_it_was_given(
     open_page: Callable[..., Any],
     shop: Client,

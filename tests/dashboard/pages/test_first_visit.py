@@ -34,6 +34,7 @@ def find_an_order(page: Any) -> None:
     page.get_by_text("order-4711").first.wait_for()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answer", [see_since_when_payments_fail, find_the_slowest_step, find_an_order])
 def test_usual_questions_take_few_clicks(open_page: Callable[..., Any], answer: Callable[[Any], None]) -> None:
     """Each function has the clicks of one question."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+import pytest
+
 from littlehorse.model import ERROR, EXCEPTION, DeleteWfRunRequest, RescueThreadRunRequest
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
@@ -63,6 +65,7 @@ def test_exceptions_of_a_workflow_are_no_incident(browser: Browser, shop: Client
     assert name not in {cause["workflow"] for cause in now["failures"]}
 
 
+@pytest.mark.slow
 def test_an_acknowledged_cause_is_no_news(browser: Browser, open_page: Callable[..., Any], shop: Client) -> None:
     """For all users: it leaves the headline, but stays on the page. It can be withdrawn."""
 

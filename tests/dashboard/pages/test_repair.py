@@ -57,6 +57,7 @@ def test_a_successful_trial_is_followed_by_the_others(open_page: Callable[..., A
         shop.wait(run, COMPLETED)
 
 
+@pytest.mark.slow
 def test_a_repair_stops_when_the_error_comes_back(
     open_page: Callable[..., Any], browser: Browser, shop: Client
 ) -> None:
@@ -84,6 +85,7 @@ def test_a_repair_stops_when_the_error_comes_back(
         shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))
 
 
+@pytest.mark.slow
 def test_many_are_stopped_and_resumed(open_page: Callable[..., Any], shop: Client) -> None:
     """From the list of runs; the start page shows all users the repairs in progress."""
     workflow = shop.deploy("idle", lambda thread: thread.sleep(100_000))
@@ -129,6 +131,7 @@ def select_and_stop_by_keys(page: Any, workflow: str) -> None:
     page.get_by_role("heading", name=f"{RUNS - 1} runs stopped").wait_for()
 
 
+@pytest.mark.slow
 def test_all_results_are_listed(open_page: Callable[..., Any], shop: Client) -> None:
     """The page begins with the latest results of a long repair, and shows all on request."""
     number = RESULTS_MAX + 1

@@ -35,7 +35,9 @@ def findings_of(programs: Sequence[Program]) -> list[Finding]:
 
 
 @pytest.mark.usefixtures("lh_server")
-@pytest.mark.parametrize("first", range(0, 4 * PROGRAMS_PER_TEST, PROGRAMS_PER_TEST))
+@pytest.mark.parametrize(
+    "first", [0, *(pytest.param(n * PROGRAMS_PER_TEST, marks=pytest.mark.slow) for n in (1, 2, 3))]
+)
 def test_programs_do_what_cpython_does(first: int) -> None:
     """`make durable-seeds SEED=N` shrinks the program of a seed that fails here."""
     findings = findings_of([generate(seed) for seed in range(first, first + PROGRAMS_PER_TEST)])

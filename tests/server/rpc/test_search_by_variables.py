@@ -197,6 +197,7 @@ def _is_equal(stored: VariableValue | None, expected: VariableValue) -> bool:
     return len(numbers) == len(texts) == 1 and texts[0] in (str(numbers[0]), str(numbers[0]).removesuffix(".0"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_pages_equal_those_of_a_full_scan(server: FakeServer, seed: int) -> None:
     """07/W-1, W-7, S-3, S-5: results, order, pages and bookmarks, whatever was indexed when the runs were started."""
