@@ -73,7 +73,7 @@ class World:
 
 @dataclass(frozen=True)
 class Feature:
-    """Creates an agent. `approvals` are the answers of approvers by call; `fails` is the name of its exception."""
+    """Creates an agent. `approvals` are the answers of approvers by call; `fails` names a class of its exception."""
 
     create: Callable[[World], Agent[Any, Any]]
     deps: Any
@@ -102,12 +102,12 @@ def calls(*names: str) -> list[tuple[str, dict[str, Any]]]:
 
 
 def comparable(value: Sequence[Any] | Any) -> Any:
-    """Returns JSON without the times and ids that differ between any two runs."""
+    """Returns JSON that only says whether there are times and ids, because they differ between any two runs."""
 
     def strip(plain: Any) -> Any:
         if isinstance(plain, dict):
-            random = ("timestamp", "run_id", "conversation_id", "enqueue_id", "duration")
-            return {key: strip(item) for key, item in plain.items() if key not in random}
+            random = ("timestamp", "request_timestamp", "run_id", "conversation_id", "enqueue_id", "duration")
+            return {key: item is not None if key in random else strip(item) for key, item in plain.items()}
         return [strip(item) for item in plain] if isinstance(plain, list) else plain
 
     return strip(to_jsonable_python(value, bytes_mode="base64"))

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, nullcontext
 from dataclasses import dataclass
 from functools import partial
 
@@ -22,7 +22,7 @@ from pydantic_ai import (
     Tool,
     ToolFailed,
 )
-from pydantic_ai.capabilities import BatchModelRequests, RequestInput
+from pydantic_ai.capabilities import BatchModelRequests, HandleDeferredToolCalls, RequestInput
 from pydantic_ai.models.test import TestModel
 
 from littlehorse.cli.main import main
@@ -345,8 +345,15 @@ def test_mistakes_are_found_at_once() -> None:
         DurableAgent(Agent("test", name="my agent"))
     with pytest.raises(ValueError, match=r"\['pay'\], but the agent has only \['read'\]"):
         DurableAgent(Agent("test", name="a", tools=[Tool(lambda: "x", name="read")]), tools={"pay": PATIENT})
+    is_deprecated = issubclass(RequestInput, HandleDeferredToolCalls)  # which then takes a handler with a token
+    with pytest.warns(match="`RequestInput` is deprecated") if is_deprecated else nullcontext():
+        request_input = RequestInput(lambda *_: None)
     with pytest.raises(ValueError, match="cannot have the capability RequestInput"):
-        DurableAgent(Agent("test", name="a", capabilities=[RequestInput(lambda *_: None)]))
+        DurableAgent(Agent("test", name="a", capabilities=[request_input]))
+    if is_deprecated:
+        with_token = HandleDeferredToolCalls(lambda _ctx, _requests, _token: None)  # type: ignore[arg-type, misc]
+        with pytest.raises(ValueError, match="HandleDeferredToolCalls: it waits in the memory of one process"):
+            DurableAgent(Agent("test", name="a", capabilities=[with_token]))
     with pytest.raises(ValueError, match="cannot have the capability BatchModelRequests"):
         DurableAgent(Agent("test", name="a", capabilities=[BatchModelRequests()]))
     with pytest.raises(TypeError, match="cannot create Refunds from JSON"):

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pydantic_ai import Agent, ModelMessage, ModelRetry, Tool
+from pydantic_ai import Agent, ModelMessage, ModelRetry, RunContext, Tool
 from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.models.function import AgentInfo, FunctionModel
 
@@ -406,3 +406,25 @@ async def test_unusual_results_of_tools() -> None:
         await has_failed(await run_with(object()), "get has returned a value that cannot be recorded")
         assert await (await run_with(LHTaskException("declined", "no money"))).status() == "EXCEPTION"
     assert tools_in(world) == ["get"] * 3
+
+
+if hasattr(RunContext, "in_flight"):  # the oldest supported version of Pydantic AI lacks these features
+
+    @in_event_loop
+    async def test_what_a_replay_would_lose_is_refused() -> None:
+        """The first pass already fails, and names the cause."""
+
+        async def start(ctx: RunContext[Any]) -> None:
+            ctx.in_flight.start(asyncio.Event().wait, kind="k", name="n", id="1")  # type: ignore[attr-defined]
+
+        async def register(ctx: RunContext[Any]) -> None:
+            ctx.in_flight.register(kind="k", name="n", id="1")  # type: ignore[attr-defined]
+
+        async def submit(ctx: RunContext[Any]) -> None:
+            await ctx.submit_output("final_result", {"response": 1})  # type: ignore[attr-defined]
+
+        errors = {start: "cannot add work", register: "cannot add work", submit: "`submit_output` cannot be called"}
+        for tool, text in errors.items():
+            agent = Agent(World().model(calls(tool.__name__)), name="a", tools=[tool], output_type=int)
+            async with serving(DurableAgent(agent)) as client:
+                await has_failed(await client.start("a", inputs=HI), text)

@@ -19,7 +19,7 @@ from littlehorse.model import ExponentialBackoffRetryPolicy
 from littlehorse.pydantic_ai import DurableAgent, StepOptions
 from littlehorse.pydantic_ai.approvals import call_text
 from littlehorse.worker import WorkerContext, Workers
-from tests.pydantic_ai import run_features, tool_features  # noqa: F401  # they fill FEATURES
+from tests.pydantic_ai import newer_features, run_features, tool_features  # noqa: F401  # they fill FEATURES
 from tests.pydantic_ai.features import FEATURES, Feature, World, comparable
 
 pytestmark = pytest.mark.usefixtures("lh_server")
@@ -74,6 +74,8 @@ async def alone(feature: Feature, world: World, streams: bool) -> dict[str, Any]
             event_stream_handler=drain if streams else None,
         )
     except Exception as error:
+        if feature.fails not in [kind.__name__ for kind in type(error).__mro__]:
+            raise
         return {"error": f"{type(error).__name__}: {error}".partition("\n")[0]}
     conversation = ConversationTypeAdapter.dump_python(result.conversation, mode="json")
     return {"output": comparable(result.output), "conversation": comparable(conversation)}
@@ -132,7 +134,7 @@ def test_messages_output_usage_and_effects_are_equal(name: str) -> None:
     async def compare(crashes: bool) -> None:
         plain, durable = World(), World()
         expected, found = await alone(feature, plain, streams=crashes), await durably(feature, durable, crashes)
-        assert expected.get("error", "").partition(":")[0] == feature.fails
+        assert ("error" in expected) == bool(feature.fails)
         if feature.fails:
             assert expected["error"][:80] in found.get("error", "")
         else:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from pydantic_ai import FunctionToolset, UsageLimits
 from pydantic_ai.agent import AbstractAgent
-from pydantic_ai.capabilities import AbstractCapability, BatchModelRequests, RequestInput
+from pydantic_ai.capabilities import AbstractCapability, BatchModelRequests, HandleDeferredToolCalls, RequestInput
 from pydantic_ai.durable_exec import BaseDurabilityCapability
 
 from littlehorse import create_task_def, create_workflow_spec
@@ -136,5 +136,11 @@ class DurableAgent(WorkflowDefinition[..., Any]):
 
 def _refuse_unsupported(capability: AbstractCapability[Any]) -> None:
     for kind, reason in UNSUPPORTED.items():
-        if isinstance(capability, kind):
+        if isinstance(capability, kind) or (kind is RequestInput and _takes_resume_token(capability)):
             raise ValueError(f"A durable agent cannot have the capability {type(capability).__name__}: {reason}")
+
+
+def _takes_resume_token(capability: AbstractCapability[Any]) -> bool:
+    """Returns whether this is what replaces RequestInput in newer versions of Pydantic AI."""
+    takes_token = getattr(capability, "_takes_token", lambda _: False)
+    return isinstance(capability, HandleDeferredToolCalls) and takes_token(capability.handler)

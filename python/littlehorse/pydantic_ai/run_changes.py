@@ -1,7 +1,7 @@
 """Records what a tool changes in its run besides returning a result, and repeats these changes in a replay.
 
-A tool can add the usage of another agent, enqueue messages, load a capability, cancel the run, and change `ctx.deps`
-and `ctx.metadata`.
+A tool can add the usage of another agent, enqueue messages, load a capability, request a compaction, cancel the run,
+and change `ctx.deps` and `ctx.metadata`.
 """
 
 from __future__ import annotations
@@ -11,13 +11,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from copy import copy
 from dataclasses import replace
-from typing import Any
+from typing import Any, NoReturn
 
 from pydantic import BaseModel
-from pydantic_ai import RunContext, RunUsage
+from pydantic_ai import RunContext, RunUsage, UserError
 from pydantic_ai.run import PendingMessage, PendingMessageQueue  # type: ignore[attr-defined]
 from pydantic_core import PydanticSerializationError
 
+from littlehorse.pydantic_ai.compaction_requests import encode_compaction, pending_compaction, restore_compaction
 from littlehorse.pydantic_ai.journal import Record
 from littlehorse.pydantic_ai.recorded_values import attributes_of, decode, encode, encode_state
 
@@ -58,6 +59,26 @@ class QueueRecorder(PendingMessageQueue):
         return result
 
 
+class InFlightGuard:
+    """`ctx.in_flight` as a tool sees it. A replay does not call the tool, so work that outlives it would be lost."""
+
+    def __init__(self, registry: Any) -> None:
+        self._registry = registry
+
+    def __getattr__(self, name: str) -> Any:
+        """Returns an attribute of the registry."""
+        return getattr(self._registry, name)
+
+    def start(self, *_: Any, **__: Any) -> NoReturn:
+        """Raises UserError."""
+        raise UserError(
+            "A tool of a durable agent cannot add work to ctx.in_flight, because a replay would lose it. "
+            "Await the work in the tool"
+        )
+
+    register = start
+
+
 class RunChanges:
     """The changes of all tool calls in one pass through the loop.
 
@@ -76,6 +97,8 @@ class RunChanges:
         assert ctx.pending_messages is not None
         usage, queue = copy(ctx.usage), QueueRecorder(ctx.pending_messages)
         own = replace(ctx, usage=copy(usage), pending_messages=queue)  # parallel calls must not count for this one
+        if (registry := vars(ctx).get("_in_flight")) is not None:  # older versions of Pydantic AI have none
+            vars(own)["_in_flight"] = InFlightGuard(registry)
         with self.observing(own, record):
             try:
                 yield own
@@ -88,7 +111,7 @@ class RunChanges:
     @contextmanager
     def observing(self, ctx: RunContext[Any], record: Record) -> Iterator[None]:
         """Adds to `record` what a block changes in a context."""
-        usage = copy(ctx.usage)
+        usage, compaction = copy(ctx.usage), pending_compaction(ctx)
         before = {name: _snapshot(getattr(ctx, name)) for name in self._names}
         try:
             yield
@@ -97,6 +120,9 @@ class RunChanges:
                 record["usage"] = encode(ctx.usage - usage)
             if ctx._cancellation is not None and ctx._cancellation.cancel_requested:
                 record["cancels"] = True
+            if (pending := pending_compaction(ctx)) is not None and pending is not compaction:
+                self._version += 1
+                record["compaction"] = {"version": self._version, **encode_compaction(ctx)}
             for name, old in before.items():
                 if (new := _snapshot(getattr(ctx, name))) != old:
                     self._version += 1
@@ -113,15 +139,21 @@ class RunChanges:
         for name in self._names:
             if name in record:
                 self._restore(name, getattr(ctx, name), record[name])
+        if "compaction" in record and self._advance("compaction", "", record["compaction"]["version"]):
+            restore_compaction(ctx, record["compaction"])
         if "cancels" in record:
             ctx.cancel()
 
+    def _advance(self, name: str, key: str, version: int) -> bool:
+        """Notes that a field has this version. Returns false if it already has a later one."""
+        self._version = max(self._version, version)
+        self._versions[name, key] = max(self._versions.get((name, key), 0), version)
+        return self._versions[name, key] == version
+
     def _restore(self, name: str, target: Any, change: Record) -> None:
-        self._version = max(self._version, change["version"])
         for key in [*change["set"], *change["deleted"]]:
-            if self._versions.get((name, key), 0) > change["version"]:
+            if not self._advance(name, key, change["version"]):
                 continue
-            self._versions[name, key] = change["version"]
             if key in change["set"]:
                 _assign(target, key, decode(change["set"][key]))
             else:
