@@ -71,7 +71,7 @@ def approval_form(name: str) -> PutUserTaskDefRequest:
 
 @dataclass(frozen=True)
 class AgentWorkflow:
-    """The workflow function of a durable agent. Variables that begin with an underscore are no inputs."""
+    """The workflow function of a durable agent. Variables that begin with an underscore are not inputs."""
 
     name: str
     approvers: str
