@@ -102,6 +102,7 @@ def test_everything_continues_after_a_restart(
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("transport", ["LinkTransport", "GrpcTransport"])
 def test_workers_reconnect_after_a_kill(
     fresh_server: ServerProcess, loop_thread: EventLoopThread, transport: str, monkeypatch: pytest.MonkeyPatch

@@ -101,6 +101,7 @@ def test_lists_of_tables_are_rebuilt(data_dirs: DataDirs, tmp_path: Path) -> Non
     assert doctor(saved).returncode == 0
 
 
+@pytest.mark.slow
 def test_large_values_are_in_every_copy(tmp_path: Path, loop_thread: EventLoopThread) -> None:
     """01/SIZ-6: in the log after a crash, in the store after a stop, and in every copy of them."""
     server = ServerProcess(tmp_path / "original")

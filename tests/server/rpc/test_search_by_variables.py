@@ -226,6 +226,7 @@ def test_pages_equal_those_of_a_full_scan(server: FakeServer, seed: int) -> None
     assert found_any >= 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_pages_in_descending_order(server: FakeServer, seed: int) -> None:
     """The same runs in descending order, page by page."""

@@ -19,6 +19,7 @@ SHARDS = 3
 FILES_FOR_ONE_SHARD = 640
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_a_rolling_restart_adds_shards(tmp_path: Path) -> None:
     """No run is lost or executed twice, searches find each of them, and all shards get runs once every server was

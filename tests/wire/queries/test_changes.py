@@ -209,6 +209,7 @@ def test_a_webhook_gets_everything(fresh_server: ServerProcess, loop_thread: Eve
         assert not ask(client, "ListWebhooks", Struct()).get("webhooks")
 
 
+@pytest.mark.slow
 def test_a_receiver_that_limits_the_size_of_messages(fresh_server: ServerProcess, loop_thread: EventLoopThread) -> None:
     """Messages become smaller until they fit, and grow again later. An error names a change that never fits."""
     with Client(fresh_server.start(), loop_thread, "hook") as client, receiver() as (received, url):
