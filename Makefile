@@ -203,6 +203,8 @@ test-python: ready
 	@echo "== Python tests, our own SDK"
 	$(PY) -m pytest tests -m "not slow" --ignore tests/packaging --ignore tests/tidy $(TOGETHER)
 
+# Fewer at a time: unlike the others, these tests keep the processors busy.
+test-python-slow: TOGETHER = -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) --dist worksteal
 test-python-slow: ready
 	@echo "== Slow Python tests"
 	$(PY) -m pytest tests -m slow --ignore tests/packaging --ignore tests/tidy $(TOGETHER)

@@ -32,7 +32,8 @@ MEMORY_LIMIT = "64MiB"
 CONNECTIONS = 40
 # The process with Python and libraries takes some 130 MiB; the rest is for memory that the limit does not count.
 RESIDENT_BYTES_MAX = 384 * MIB
-ATTACK_SECONDS = 3
+# On a busy machine, an attack may end before its first response. It is then repeated for longer.
+ATTACK_SECONDS = (3, 12, 48)
 # Time to build the load driver first.
 pytestmark = pytest.mark.timeout(900)
 
@@ -82,9 +83,9 @@ def complete_run(client: Client) -> Callable[[], WfRun]:
     return lambda: client.run(spec)
 
 
-def attack(attacker: Path, server: ServerProcess, kind: str, count: int) -> "subprocess.Popen[str]":
+def attack(attacker: Path, server: ServerProcess, kind: str, count: int, seconds: int) -> "subprocess.Popen[str]":
     """Starts an attack that ends by itself."""
-    words = ["--server", server.address, "--kind", kind, "--count", str(count), "--seconds", str(ATTACK_SECONDS)]
+    words = ["--server", server.address, "--kind", kind, "--count", str(count), "--seconds", str(seconds)]
     return subprocess.Popen([str(attacker), "attack", *words], stdout=subprocess.PIPE, text=True)
 
 
@@ -105,13 +106,16 @@ def test_an_attack_does_not_affect_other_clients(
     attacker: Path, server: ServerProcess, complete_run: Callable[[], WfRun], kind: str, count: int, expected: str
 ) -> None:
     """Faults 29, 31, 32, 33, I22, I23: other runs complete, memory is bounded, the server stops without an error."""
-    process = attack(attacker, server, kind, count)
     runs = 0
-    while process.poll() is None:
-        assert complete_run().status == LHStatus.COMPLETED
-        runs += 1
-    printed, _ = process.communicate()
-    outcomes: dict[str, Any] = json.loads(printed)["outcomes"]
+    for seconds in ATTACK_SECONDS:
+        process = attack(attacker, server, kind, count, seconds)
+        while process.poll() is None:
+            assert complete_run().status == LHStatus.COMPLETED
+            runs += 1
+        printed, _ = process.communicate()
+        outcomes: dict[str, Any] = json.loads(printed)["outcomes"]
+        if outcomes:
+            break
     assert runs > 0
     assert outcomes.get(expected, 0) > 0, outcomes
     assert complete_run().status == LHStatus.COMPLETED

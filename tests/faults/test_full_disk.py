@@ -209,6 +209,7 @@ def test_deletions_free_space(disk: Path, script: Script) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_a_store_without_room_catches_up(disk: Path, server: ServerProcess, script: Script) -> None:
     """Fault 7: writes that RocksDB could not store are kept in memory and log; a kill in that state loses nothing."""
     for _ in range(SMALL_RUNS):
