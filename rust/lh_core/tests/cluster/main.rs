@@ -34,17 +34,25 @@ struct Cluster {
     servers: Vec<Process>,
     /// Runs whose start was acknowledged.
     runs: Vec<String>,
+    _reserved: Vec<tokio::net::TcpSocket>,
+}
+
+/// Returns a socket that keeps the kernel from giving its port to others. A server can listen on that port, because the
+/// socket does not, and both set SO_REUSEADDR.
+fn reserve_port() -> tokio::net::TcpSocket {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket
 }
 
 impl Cluster {
     fn start() -> Self {
         let directory = std::env::temp_dir().join(format!("lh-three-servers-{}", std::process::id()));
-        // Ports that are free now, and known before the first server starts.
-        let reserved: Vec<_> = (0..3).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let reserved: Vec<_> = (0..3).map(|_| reserve_port()).collect();
         let peers: Vec<String> = reserved.iter().map(|port| port.local_addr().unwrap().to_string()).collect();
-        drop(reserved);
         let servers = (1..=3).map(|number| Process::start(number, &directory, &peers)).collect();
-        Self { directory, peers, servers, runs: Vec::new() }
+        Self { directory, peers, servers, runs: Vec::new(), _reserved: reserved }
     }
 
     fn client(&self, server: usize) -> Client {
