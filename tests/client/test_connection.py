@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +14,7 @@ import grpc
 import pytest
 
 from littlehorse.client import AsyncClient, Client, NotFound, Unreachable
+from littlehorse.config import LHConfig
 from littlehorse.proxies import proxy_of
 from littlehorse.testing import Server, until
 from tests.client.workflows import deploy
@@ -63,35 +66,45 @@ def test_a_proxy_is_used_for_other_machines_only(lh_server: Server, monkeypatch:
         assert proxy_of("lh.invalid:2023") is None
 
 
-def test_several_servers(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The first one that accepts connections is used, and another one when it is gone, without an error."""
+WRITES: dict[str, Callable[[Client], object]] = {
+    "contract": lambda client: client.start("echo"),
+    "administrative": lambda client: client.run("none").cancel(),
+}
+
+
+@pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
+def test_several_servers(lh_server: Server, monkeypatch: pytest.MonkeyPatch, write: Callable[[Client], object]) -> None:
+    """The first one that accepts connections is used. A call that cannot reach it goes to another one."""
     with Server() as first:
         monkeypatch.setenv("LHC_API_HOST", f"{first.address}, {lh_server.address}")
-        with Client() as client:
+        unconnected, connected = LHConfig(), LHConfig()
+        assert unconnected.bootstrap_server == connected.bootstrap_server == first.address
+        with pytest.raises(NotFound):
+            write(Client(connected))
+
+    with closing(connected), closing(unconnected):
+        # Until gRPC has noticed the end of a connection, it sends calls through it, and their outcome is unknown.
+        with pytest.raises((NotFound, Unreachable)):
+            write(Client(connected))
+        for config in (connected, unconnected):
             with pytest.raises(NotFound):
-                client.start("echo")
-            first.__exit__(None, None, None)
-            with pytest.raises(NotFound):
-                client.start("echo")
-
-            async def start() -> None:
-                async with AsyncClient() as client:
-                    with pytest.raises(NotFound):
-                        await client.start("echo")
-
-            asyncio.run(start())
+                write(Client(config))
+            assert config.bootstrap_server == lh_server.address
 
 
-def test_a_run_is_cancelled_at_another_server(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Administrative calls, too, go to another server when theirs is gone."""
+def test_several_servers_with_asyncio(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A call that cannot reach the chosen server goes to another one."""
     with Server() as first:
         monkeypatch.setenv("LHC_API_HOST", f"{first.address}, {lh_server.address}")
-        with Client() as client:
-            with pytest.raises(NotFound):
-                client.run("none").cancel()
-            first.__exit__(None, None, None)
-            with pytest.raises(NotFound):
-                client.run("none").cancel()
+        config = LHConfig()
+        assert config.bootstrap_server == first.address
+
+    async def start() -> None:
+        with pytest.raises(NotFound):
+            await AsyncClient(config).start("echo")
+        await config.aclose()
+
+    asyncio.run(start())
 
 
 def test_only_reads_are_repeated_after_they_were_sent(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
