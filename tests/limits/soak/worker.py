@@ -22,6 +22,8 @@ from littlehorse.model.service_pb2_grpc import LittleHorseStub
 
 CALL_SECONDS = 5
 WORK_SECONDS_MAX = 0.05
+# In the last second of each period, no task ends in any process. So the limits are reached even if the server is slow.
+PERIOD_SECONDS = 3
 # The server was killed: the outcome of the call is unknown.
 LOST = {
     grpc.StatusCode.UNAVAILABLE,
@@ -77,6 +79,12 @@ def write(event: str, task: ScheduledTask) -> None:
     print(json.dumps(fields), flush=True)
 
 
+def work_seconds(rng: random.Random) -> float:
+    """Returns how long a task takes that begins now."""
+    rest_of_period = PERIOD_SECONDS - time.monotonic() % PERIOD_SECONDS
+    return rng.random() * WORK_SECONDS_MAX + (rest_of_period if rest_of_period < 1 else 0)
+
+
 async def serve(connection: Connection, task_def: str, worker: str, rng: random.Random) -> None:
     """Polls and executes tasks, one at a time, until it is cancelled."""
     while True:
@@ -90,7 +98,7 @@ async def serve(connection: Connection, task_def: str, worker: str, rng: random.
                     break
                 if response.HasField("result"):
                     write("received", response.result)
-                    await asyncio.sleep(rng.random() * WORK_SECONDS_MAX)
+                    await asyncio.sleep(work_seconds(rng))
                     write("reported", response.result)
                     await report(connection, response.result)
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError, grpc.aio.UsageError):
