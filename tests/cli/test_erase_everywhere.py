@@ -21,6 +21,7 @@ from littlehorse.run_ids import run_name
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import WorkflowThread
+from tests.faults.data_dirs import files_with
 from tests.security.readable_data import Call, caller_on, readable_data, rpcs_with
 from tests.server.notifications.receiver import receiver
 from tests.support.driver import Client, EventLoopThread, ServerProcess, eventually
@@ -40,17 +41,9 @@ class Contact:
 
 
 def files_with_marker(folder: Path) -> set[Path]:
-    """Returns the files that contain a quarter of the marker."""
+    """Returns the names of the files that contain a quarter of the marker."""
     parts = [ANN[start : start + 8].encode() for start in range(0, len(ANN), 8)]
-    found = set()
-    for path in folder.rglob("*"):
-        try:
-            content = path.read_bytes() if path.is_file() else b""
-        except FileNotFoundError:  # The server has just compacted it.
-            continue
-        if any(part in content for part in parts):
-            found.add(path)
-    return found
+    return {Path(name) for part in parts for name in files_with(part, folder)}
 
 
 def in_variables(client: Client, call: Call) -> list[WfRunId]:

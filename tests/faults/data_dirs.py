@@ -1,6 +1,7 @@
 """Creates data directories of stopped and killed servers, and damages their files."""
 
 import contextlib
+import os
 import re
 import shutil
 import subprocess
@@ -31,13 +32,11 @@ def doctor(data_dir: Path) -> "subprocess.CompletedProcess[str]":
 
 def files_with(value: bytes, folder: Path) -> list[str]:
     """Returns the files below a folder that contain the value, which must be random, so that it is not compressed."""
-    found = []
-    for path in folder.rglob("*"):
-        # Servers delete files meanwhile.
-        with contextlib.suppress(FileNotFoundError, IsADirectoryError):
-            if value in path.read_bytes():
-                found.append(path.name)
-    return found
+    while True:
+        # A compaction may move the value to a file that was not listed; it deletes a listed one then.
+        with contextlib.suppress(FileNotFoundError):
+            paths = [Path(parent, name) for parent, _, names in os.walk(folder) for name in names]
+            return [path.name for path in paths if value in path.read_bytes()]
 
 
 def create_data_dirs(folder: Path) -> Path:

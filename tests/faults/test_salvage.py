@@ -9,7 +9,8 @@ import pytest
 
 from littlehorse.model import ExternalEventDefId, PutExternalEventRequest, SearchWfRunRequest, WfRunId
 from littlehorse.shard.scrubber import StoreScrubber
-from littlehorse.shard.store import TABLES_PER_MERGE, Store, StoreMemory, StoreUnavailable
+from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable
+from littlehorse.shard.store_options import TABLES_PER_MERGE
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
 from tests.faults.backups import all_runs, lh, run_lh

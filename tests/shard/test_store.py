@@ -246,14 +246,31 @@ def test_deleted_values_leave_the_files(tmp_path: Path, store: Store) -> None:
         store.persist()
     put(store, **{"05-secret": secret, "19-secret": secret})
     store.persist()
+    # Once the deletion is in a table, RocksDB may compact it at any time.
+    assert files_with(secret, tmp_path)
     put(store, **{"05-secret": None, "19-secret": b"another", "99": b"last"})
     store.persist()
-    assert files_with(secret, tmp_path)
     start: bytes | None = b""
     while start is not None:
         start = store.remove_deleted(start)
     assert files_with(secret, tmp_path) == []
     assert store.get_many([b"05-secret", b"19-secret", b"99"]) == [None, b"another", b"last"]
+
+
+def test_a_removal_waits_for_readers_of_former_tables(tmp_path: Path, store: Store) -> None:
+    """07/T-10: a view keeps the tables that a compaction has replaced, and the removal ends only after them."""
+    secret = secrets.token_bytes(32)
+    put(store, a=b"1", secret=secret, z=b"2")
+    store.persist()
+    with store.view():
+        put(store, secret=None)
+        store.persist()
+        start = store.remove_deleted(b"")
+        assert files_with(secret, tmp_path)
+        assert start is not None
+    while start is not None:
+        start = store.remove_deleted(start)
+    assert files_with(secret, tmp_path) == []
 
 
 @pytest.mark.parametrize(("part", "entries"), [("MANIFEST-*", 100), ("*.sst", 1_000)])

@@ -20,11 +20,9 @@ from typing import Any, NoReturn
 
 from rocksdict import (
     AccessType,
-    BlockBasedOptions,
     Cache,
     Checkpoint,
     CompactOptions,
-    DBCompressionType,
     IngestExternalFileOptions,
     Options,
     Rdict,
@@ -36,17 +34,8 @@ from rocksdict import (
 
 from littlehorse.shard.close_guard import CloseGuard
 from littlehorse.shard.durable import empty_drive_cache, sync_file
+from littlehorse.shard.store_options import DELETIONS_MIN, TABLES_PER_MERGE, store_options
 
-# A bloom filter of this size has about one per cent false positives.
-BLOOM_BITS_PER_KEY = 10
-# Size of a compressed block: a few finished runs. Blocks of 4 KiB would need a fifth more disk space.
-BLOCK_BYTES = 8 << 10
-# Eight flushed tables at a time are compacted into a first level of this size. RocksDB's defaults of four tables and
-# 256 MiB rewrite the whole level for every 24 MiB of new data, which costs up to 22 µs of processor time per task
-# instead of 5.
-TABLES_PER_MERGE = 8
-FIRST_LEVEL_BYTES = 64 << 20
-TABLE_BYTES = 16 << 20
 # Table files that a store keeps open. The maximum is sufficient for a shard; with fewer, RocksDB opens tables again.
 OPEN_FILES_MAX = 512
 OPEN_FILES_MIN = 32
@@ -57,6 +46,11 @@ CACHE_BYTES_MIN = 8 << 20
 BUFFER_EXCESS_MAX = 1.25
 # Key after those of all tables of the machine.
 UNUSED_KEY = b"\xff"
+# Position of `remove_deleted` after the last table, while former tables are still on the disk.
+AFTER_TABLES = UNUSED_KEY * 2
+# How long it waits for their readers before it reports them, and the interval of its checks.
+FORMER_TABLES_SECONDS = 120.0
+FORMER_TABLES_POLL_SECONDS = 0.5
 # File of a large batch before it is ingested by RocksDB.
 NEXT_TABLE = "next-table"
 # Free space that such a table must leave. With less, the log needs the space, and a batch in memory needs none at once.
@@ -67,9 +61,6 @@ READ_AHEAD_MAX = 512
 # Size of the entries after which a scan for the engine ends. Servers that start and `lh doctor` read whole stores in
 # such pieces, and some records have megabytes.
 SCAN_BYTES = 4 << 20
-# Size and number of RocksDB's own text logs. Without a limit they grow by some 0.1 to 0.7 GB a day.
-TEXT_LOG_BYTES = 8 << 20
-TEXT_LOGS = 2
 # Parts of RocksDB's error messages for files that are damaged or missing.
 DAMAGE = ("corruption", "bad table magic", "no such file", "does not exist", "while pread")
 SALVAGE = "save what is whole by `lh doctor DIR --salvage TARGET`"
@@ -80,18 +71,10 @@ WRITTEN_BY_READERS = ("rocksdict-config.json", "LOG")
 # has nothing to flush: its thread pauses for a second after each attempt, and more frequent attempts prevent the
 # recovery.
 WRITE_STALL_SECONDS = 3.0
-# RocksDB compacts a table as soon as DELETIONS_MIN of WINDOW_ENTRIES entries in a row are deletions. Otherwise each
-# search that passes a finished queue reads its deleted entries again, which cost 190 ms after 600,000 deletions.
-WINDOW_ENTRIES = 10_000
-DELETIONS_MIN = 2_000
-# The same for a whole small table, as a share of its entries.
-DELETIONS_SHARE = 0.5
 # Processor time of one read of a view from which it has probably passed many deletions; a usual one takes a tenth.
 SLOW_READ_SECONDS = 0.002
 # Shortest interval between two flushes of the write buffer for such reads, since small tables cost more compactions.
 EARLY_FLUSH_SECONDS = 10.0
-# Compaction and flush threads of one shard. Most of the processor time belongs to the shards themselves.
-BACKGROUND_JOBS = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,6 +214,9 @@ class Store:
     _next_early_flush = -math.inf
     # Tables outside the store's list, as of the latest `reclaim_space`.
     _unlisted: frozenset[str] = frozenset()
+    # The same as of the last compaction of `remove_deleted`, and until when (s of `time.monotonic`) it waits for them.
+    _former_tables: frozenset[str] = frozenset()
+    _former_tables_until = math.inf
 
     def __init__(self, path: Path, memory: StoreMemory, *, read_only: bool = False, in_place: bool = False) -> None:
         self.path = path
@@ -248,7 +234,7 @@ class Store:
         self._without_log.no_slowdown = True
         try:
             access = AccessType.read_only() if read_only else AccessType.read_write()
-            self._options = options = _options(memory)
+            self._options = options = store_options(memory.cache, memory.write_buffer_bytes, memory.open_files)
             # Also set for the only column family: otherwise an existing store is opened with its OPTIONS file, which
             # can describe neither the shared cache nor bloom filters.
             directory = str(path) if self._links is None else self._links.name
@@ -341,11 +327,29 @@ class Store:
     def remove_deleted(self, start: bytes) -> bytes | None:
         """Removes deleted entries and former values of some tables from the files, from the key `start` on.
 
-        Returns where to continue; None = the end, or the store is closed. Other threads can use the store and the
-        interpreter meanwhile.
+        Returns where to continue; None = the former tables have left the disk, or the store is closed. Other threads
+        can use the store and the interpreter meanwhile.
         """
         with self._maintenance.use() as is_open:
-            return self._compact_part(start) if is_open else None
+            if not is_open:
+                return None
+            if start == AFTER_TABLES:
+                self._await_former_tables()
+            elif (end := self._compact_part(start)) is not None:
+                return end
+            else:
+                self._former_tables = self._unlisted_tables()
+                self._former_tables_until = time.monotonic() + FORMER_TABLES_SECONDS
+            return AFTER_TABLES if self._former_tables else None
+
+    def _await_former_tables(self) -> None:
+        """Waits a moment: a table stays as long as a read or another compaction uses it."""
+        time.sleep(FORMER_TABLES_POLL_SECONDS)
+        if self._former_tables & self._unlisted_tables():
+            self._delete_obsolete_tables()
+        self._former_tables &= self._unlisted_tables()
+        if self._former_tables and time.monotonic() > self._former_tables_until:
+            raise OSError(f"the former table {self.path / min(self._former_tables)} is still on the disk")
 
     def _compact_part(self, start: bytes) -> bytes | None:
         options = CompactOptions()
@@ -414,11 +418,14 @@ class Store:
             has_deletions = self._rocks.property_int_value("rocksdb.num-deletes-active-mem-table")
             before, self._unlisted = self._unlisted, self._unlisted_tables()
             if has_space and not compactions and not flushes and (has_deletions or before & self._unlisted):
-                # An empty write buffer is not flushed.
-                batch = WriteBatch(raw_mode=True)
-                batch.delete(UNUSED_KEY)
-                self.write(batch)
-                self.persist()
+                self._delete_obsolete_tables()
+
+    def _delete_obsolete_tables(self) -> None:
+        """Flushes, after which RocksDB deletes the tables that nothing uses. An empty write buffer is not flushed."""
+        batch = WriteBatch(raw_mode=True)
+        batch.delete(UNUSED_KEY)
+        self.write(batch)
+        self.persist()
 
     def checkpoint(self, path: Path) -> None:
         """Copies the present state of the store to the new directory `path`; quick, because files are hard links."""
@@ -488,7 +495,7 @@ class Store:
 def repair(path: Path, memory: StoreMemory) -> None:
     """Creates a new list of the readable tables; the others are set aside. Raises OSError."""
     try:
-        Rdict.repair(str(path), _options(memory))
+        Rdict.repair(str(path), store_options(memory.cache, memory.write_buffer_bytes, memory.open_files))
     except Exception as error:
         _raise_store_error(path, error)
 
@@ -508,32 +515,6 @@ def _check_root(path: Path) -> None:
     """Rejects table files without the file CURRENT: RocksDB would create a new store over them."""
     if not (path / "CURRENT").exists() and any(path.glob("*.sst")):
         raise StoreUnavailable(f"the store in {path} is damaged (its file CURRENT is missing): {RESTORE}")
-
-
-def _options(memory: StoreMemory) -> Options:
-    blocks = BlockBasedOptions()
-    blocks.set_block_cache(memory.cache)
-    blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, False)
-    blocks.set_block_size(BLOCK_BYTES)
-    blocks.set_cache_index_and_filter_blocks(True)
-    blocks.set_pin_l0_filter_and_index_blocks_in_cache(True)
-    options = Options(raw_mode=True)
-    options.create_if_missing(True)
-    options.set_block_based_table_factory(blocks)
-    options.set_write_buffer_size(memory.write_buffer_bytes)
-    options.set_max_write_buffer_number(2)
-    options.set_level_zero_file_num_compaction_trigger(TABLES_PER_MERGE)
-    options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES)
-    options.set_target_file_size_base(TABLE_BYTES)
-    options.set_max_open_files(memory.open_files)
-    options.set_max_background_jobs(BACKGROUND_JOBS)
-    options.set_level_compaction_dynamic_level_bytes(True)
-    options.add_compact_on_deletion_collector_factory(WINDOW_ENTRIES, DELETIONS_MIN, DELETIONS_SHARE)
-    options.set_compression_type(DBCompressionType.lz4())
-    options.set_keep_log_file_num(TEXT_LOGS)
-    options.set_max_log_file_size(TEXT_LOG_BYTES)
-    options.set_paranoid_checks(True)
-    return options
 
 
 def _entries(path: Path, cursor: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:

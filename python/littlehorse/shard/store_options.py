@@ -1,0 +1,54 @@
+"""Defines the options of RocksDB for a store, each with its reason."""
+
+from __future__ import annotations
+
+from rocksdict import BlockBasedOptions, Cache, DBCompressionType, Options
+
+# A bloom filter of this size has about one per cent false positives.
+BLOOM_BITS_PER_KEY = 10
+# Size of a compressed block: a few finished runs. Blocks of 4 KiB would need a fifth more disk space.
+BLOCK_BYTES = 8 << 10
+# Eight flushed tables at a time are compacted into a first level of this size. RocksDB's defaults of four tables and
+# 256 MiB rewrite the whole level for every 24 MiB of new data, which costs up to 22 µs of processor time per task
+# instead of 5.
+TABLES_PER_MERGE = 8
+FIRST_LEVEL_BYTES = 64 << 20
+TABLE_BYTES = 16 << 20
+# Size and number of RocksDB's own text logs. Without a limit they grow by some 0.1 to 0.7 GB a day.
+TEXT_LOG_BYTES = 8 << 20
+TEXT_LOGS = 2
+# RocksDB compacts a table as soon as DELETIONS_MIN of WINDOW_ENTRIES entries in a row are deletions. Otherwise each
+# search that passes a finished queue reads its deleted entries again, which cost 190 ms after 600,000 deletions.
+WINDOW_ENTRIES = 10_000
+DELETIONS_MIN = 2_000
+# The same for a whole small table, as a share of its entries.
+DELETIONS_SHARE = 0.5
+# Compaction and flush threads of one shard. Most of the processor time belongs to the shards themselves.
+BACKGROUND_JOBS = 2
+
+
+def store_options(cache: Cache, write_buffer_bytes: int, open_files: int) -> Options:
+    """Returns the options of a store with this share of memory and files."""
+    blocks = BlockBasedOptions()
+    blocks.set_block_cache(cache)
+    blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, False)
+    blocks.set_block_size(BLOCK_BYTES)
+    blocks.set_cache_index_and_filter_blocks(True)
+    blocks.set_pin_l0_filter_and_index_blocks_in_cache(True)
+    options = Options(raw_mode=True)
+    options.create_if_missing(True)
+    options.set_block_based_table_factory(blocks)
+    options.set_write_buffer_size(write_buffer_bytes)
+    options.set_max_write_buffer_number(2)
+    options.set_level_zero_file_num_compaction_trigger(TABLES_PER_MERGE)
+    options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES)
+    options.set_target_file_size_base(TABLE_BYTES)
+    options.set_max_open_files(open_files)
+    options.set_max_background_jobs(BACKGROUND_JOBS)
+    options.set_level_compaction_dynamic_level_bytes(True)
+    options.add_compact_on_deletion_collector_factory(WINDOW_ENTRIES, DELETIONS_MIN, DELETIONS_SHARE)
+    options.set_compression_type(DBCompressionType.lz4())
+    options.set_keep_log_file_num(TEXT_LOGS)
+    options.set_max_log_file_size(TEXT_LOG_BYTES)
+    options.set_paranoid_checks(True)
+    return options
