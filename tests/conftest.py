@@ -5,6 +5,8 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
+# After this time, a slow test is taken to hang. Beside other tests, some take more than a minute.
+SLOW_TEST_SECONDS = 600
 
 
 @pytest.fixture(scope="session")
@@ -14,5 +16,8 @@ def repository() -> Path:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begins with the test of `--copies`: it waits for two minutes, which would delay the end if it came late."""
+    """Gives slow tests more time, and begins with the test of `--copies`, which would delay the end if it came late."""
+    for item in items:
+        if item.get_closest_marker("slow") and not item.get_closest_marker("timeout"):
+            item.add_marker(pytest.mark.timeout(SLOW_TEST_SECONDS))
     items.sort(key=lambda item: item.path != ROOT / "tests" / "cluster" / "test_replicas.py")
