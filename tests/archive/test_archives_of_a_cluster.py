@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from littlehorse.model import LittleHorseStub, RunWfRequest, SearchWfRunRequest
-from littlehorse.server.data_files import archive_restore
+from littlehorse.server.data_files import archive_restore, data_copy
 from littlehorse.server.data_files.archive_files import ArchivePart, parts_of
 from littlehorse.server.errors import CopyError
 from tests.cluster.servers import JOIN_SECONDS, cluster
@@ -59,27 +59,27 @@ def test_each_server_archives_all_shards(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(500)
 def test_servers_archive_the_shards_that_they_store(tmp_path: Path) -> None:
-    """Four servers store three copies of each shard. The parts of all of them together have every run."""
+    """Four servers store three copies of each shard. The parts of all of them together have every run, and moves
+    make no server copy all of its stores again."""
     archive = tmp_path / "archive"
     with cluster(tmp_path, 4, shards=4, copies=3) as servers:
         servers.start_first()
+        servers.call_admin(servers.servers[0], "SetArchive", directory=str(archive))
         for server in servers.servers[1:]:
             servers.join(server)
 
         def is_shared() -> bool:
-            # Before the fourth server votes, each shard has three voters as well. A replica that leaves later makes
-            # its server copy the stores again.
+            # Before the fourth server votes, each shard has three voters as well.
             shards = [shard for name, shard in servers.shards().items() if name != "metadata"]
             deleted = [marker for server in servers.servers for marker in server.data_dir.glob("shards/*.remote")]
             return len(shards) == len(deleted) == 4 and all(len(shard["voters"]) == 3 for shard in shards)
 
         eventually(is_shared, "each shard has three copies", JOIN_SECONDS)
-        servers.call_admin(servers.servers[0], "SetArchive", directory=str(archive))
 
         def reaching(moment_ms: int) -> bool:
             parts = [part for part in parts_of(archive) if part.manifest.copies]
             return len(parts) == 4 and all(
-                part.manifest.copies[-1].first_ms <= moment_ms <= part.manifest.last_ms for part in parts
+                part.manifest.copies[0].first_ms <= moment_ms <= part.manifest.last_ms for part in parts
             )
 
         eventually(lambda: reaching(_now_ms() - 5_000), "the stores are copied", ARCHIVE_SECONDS)
@@ -88,6 +88,7 @@ def test_servers_archive_the_shards_that_they_store(tmp_path: Path) -> None:
         eventually(lambda: reaching(moment_ms), "everything is archived", ARCHIVE_SECONDS)
     assert _restored(archive, tmp_path / "restored", moment_ms) == {"shared"}
     for part in parts_of(archive):
+        assert sum(copy.is_full for copy in part.manifest.copies) == 1
         with pytest.raises(CopyError, match="copy the parts of all servers"):
             archive_restore.restore_until(part.path, tmp_path / "alone", moment_ms)
 
@@ -124,6 +125,38 @@ def test_the_archive_and_backups_continue_after_a_split(tmp_path: Path) -> None:
     assert _restored(archive, tmp_path / "restored-later", after_ms) == {"before", "after"}
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_a_waiting_split_stops_neither_backups_nor_the_archive(tmp_path: Path) -> None:
+    """The new shard has no definitions until the stopped server returns. That server cannot be backed up."""
+    archive = tmp_path / "archive"
+    with cluster(tmp_path) as servers:
+        servers.start_first()
+        servers.grow()
+        at = (servers.leader("metadata") + 1) % 3
+        stopped, server = servers.servers[at], servers.servers[(at + 1) % 3]
+        stopped.kill()
+        with pytest.raises(CopyError, match="belongs to a member of a cluster"):
+            data_copy.back_up(stopped.data_dir, tmp_path / "member")
+        _run(server, "before")
+        servers.command(server, "split", 0)
+        eventually(lambda: (server.data_dir / "shards" / "1").exists(), "the shard is added", ARCHIVE_SECONDS)
+        servers.call_admin(server, "SetArchive", directory=str(archive))
+        servers.call_admin(server, "Backup", directory=str(tmp_path / "backup"))
+
+        def reaches(moment_ms: int) -> bool:
+            manifests = [part.manifest for part in parts_of(archive)]
+            return any(it.copies and it.copies[0].first_ms <= moment_ms <= it.last_ms for it in manifests)
+
+        eventually(lambda: reaches(_now_ms() - 5_000), "the stores are copied", ARCHIVE_SECONDS)
+        _run(server, "waiting")
+        moment_ms = _now_ms()
+        eventually(lambda: reaches(moment_ms), "the runs are archived", ARCHIVE_SECONDS)
+    assert _restored(archive, tmp_path / "restored", moment_ms) == {"before", "waiting"}
+    data_copy.restore(tmp_path / "backup", tmp_path / "from-backup")
+    assert _names_of_runs(tmp_path / "from-backup") == {"before"}
+
+
 def _now_ms() -> int:
     return time.time_ns() // 1_000_000
 
@@ -150,8 +183,12 @@ def _try(call: object) -> bool:
 
 
 def _restored(part: Path, data_dir: Path, moment_ms: int) -> set[str]:
-    """Returns the names whose runs a server has after a restore; it must have all of them."""
     archive_restore.restore_until(part, data_dir, moment_ms)
+    return _names_of_runs(data_dir)
+
+
+def _names_of_runs(data_dir: Path) -> set[str]:
+    """Returns the names whose runs a restored server has; it must have all of them."""
     alone = ServerProcess(data_dir, "--dashboard", "off", "--health", "off")
     try:
         with grpc.insecure_channel(alone.start()) as channel:

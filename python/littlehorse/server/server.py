@@ -128,7 +128,9 @@ class Server:
                 files_in_use=files.total(directory.run_shards),
                 has_space=self._has_disk_space,
             )
-            self._backups = BackupRunner(directory, self._engine, self._replicas.all_stores)
+            self._backups = BackupRunner(
+                directory, self._engine, self._replicas.all_stores, lambda: self._cluster.slot_table().shards
+            )
             self._copy_provider = CopyProvider(
                 directory, self._engine, stores.keep_shards, lambda: bool(self._replicas.plan())
             )

@@ -72,6 +72,8 @@ class Fixture:
         self.log = FakeLog(self.data_dir)
         self.now_ms = 1_000_000_000_000
         self.failure: CopyError | None = None
+        self.replicas = {0, 1}
+        self.has_everything = [True, True]
         self.settings: ArchiveSettings | None = ArchiveSettings(str(self.archive), 2 * 24 * 3600)
         self.start()
 
@@ -85,16 +87,17 @@ class Fixture:
             settings=lambda: self.settings,
             back_up=self.back_up,
             clock_ms=lambda: self.now_ms,
-            has_everything=lambda: [True, True],
+            has_everything=lambda: self.has_everything,
+            replicas=lambda: set(self.replicas),
         )
 
-    def back_up(self, target: Path) -> int:
+    def back_up(self, target: Path, shards: set[int]) -> int:
         """Writes a backup with the markers of replicas on other servers, or fails."""
         if self.failure is not None:
             raise self.failure
         (target / "shards").mkdir(parents=True)
-        for marker in self.data_dir.glob("shards/*.remote"):
-            (target / "shards" / marker.name).touch()
+        if 0 not in shards:
+            (target / "shards" / "0.remote").touch()
         return self.now_ms
 
     def archived(self) -> bytes:
@@ -216,11 +219,43 @@ def test_shards_end_with_their_replica(fixture: Fixture) -> None:
     """The log has no later entries of a shard whose replica has left the server, so an earlier copy is of no use."""
     fixture.await_copies(1)
     last_ms = parts_of(fixture.archive)[0].manifest.shards_ms[0]
-    (fixture.data_dir / "shards").mkdir()
-    (fixture.data_dir / "shards" / "0.remote").touch()
-    fixture.now_ms += 10_000
+    for replicas in ({1}, {1}, {0, 1}):
+        fixture.replicas = replicas
+        fixture.now_ms += 10_000
+        fixture.archiver.step()
     part = fixture.await_copies(2)
-    assert [copy.ends for copy in part.manifest.copies] == [{"0": last_ms}, {}]
+    assert [(copy.is_full, copy.ends) for copy in part.manifest.copies] == [(True, {"0": last_ms}), (False, {})]
+
+
+def test_a_new_replica_does_not_set_the_part_back(fixture: Fixture) -> None:
+    """Other servers delete a part whose last moment is old."""
+    fixture.replicas = {1}
+    last_ms = fixture.await_copies(1).manifest.last_ms
+    fixture.replicas, fixture.has_everything = {0, 1}, [False, True]
+    fixture.now_ms += 10_000
+    fixture.await_copies(2)
+    fixture.archiver.step()
+    assert parts_of(fixture.archive)[0].manifest.last_ms == last_ms + 10_000
+
+
+def test_a_partial_copy_replaces_no_full_one(fixture: Fixture) -> None:
+    """The other shards still need the earlier copy, however old the partial one is."""
+    fixture.settings = ArchiveSettings(str(fixture.archive), 10)
+    fixture.replicas = {1}
+    fixture.await_copies(1)
+    fixture.replicas = {0, 1}
+    fixture.await_copies(2)
+    fixture.now_ms += 30_000
+    fixture.archiver.step()
+    assert [copy.is_full for copy in parts_of(fixture.archive)[0].manifest.copies] == [True, False]
+
+
+def test_a_stop_archives_the_rest(fixture: Fixture) -> None:
+    """The archive of a single server reaches the moment of its stop."""
+    fixture.await_copies(1)
+    fixture.log.append(b",last")
+    fixture.archiver.stop(is_alone=True)
+    assert (fixture.archived(), parts_of(fixture.archive)[0].manifest.last_ms) == (b"first,last", fixture.now_ms)
 
 
 def test_a_full_disk_ends_the_retention(fixture: Fixture) -> None:

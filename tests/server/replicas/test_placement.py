@@ -6,7 +6,8 @@ import threading
 from types import SimpleNamespace
 from typing import Any
 
-from littlehorse.server.replicas.placement import PlacementRegistry
+from littlehorse.server.cluster.groups import GroupStatus
+from littlehorse.server.replicas.placement import PlacementRegistry, PlannedReplicas, is_spare
 from littlehorse.server.replicas.replica_service import ReplicaService
 from tests.server.fakes import FakeServer
 
@@ -45,3 +46,11 @@ def test_a_backup_has_all_shards_only_while_it_lasts(server: FakeServer) -> None
     assert registry.current()[0].learners == {1}
     ReplicaService._release_backup_replicas(service)
     assert [planned.servers for planned in registry.current().values()] == [VOTERS, VOTERS]
+
+
+def test_only_a_replica_without_a_present_or_planned_vote_is_spare() -> None:
+    """A replica for a backup is, also after the backup. One that arrives or leaves is not, and none without a plan."""
+    group = GroupStatus(0, 2, 1, frozenset({1, 2, 3}), frozenset({4, 5, 6}), False, 9, 9)
+    plan = {0: PlannedReplicas(VOTERS, learners=frozenset({5}))}
+    assert [server for server in range(1, 7) if is_spare(server, group, plan)] == [5, 6]
+    assert not is_spare(5, group, {})

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from littlehorse.admin.admin_pb2 import ArchiveStatus, GetArchiveRequest, ServerArchive
 from littlehorse.server import engine as server_engine
+from littlehorse.server.cluster.groups import GroupStatus
 from littlehorse.server.cluster.member_registry import LEAVING_STATES
 from littlehorse.server.cluster.membership import Membership
 from littlehorse.server.data_files.backup import StoresForBackup
@@ -18,6 +19,7 @@ from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind, Met
 from littlehorse.server.engine import Engine
 from littlehorse.server.errors import CopyError
 from littlehorse.server.jobs.job_thread import JobThread
+from littlehorse.server.replicas.placement import is_spare
 from littlehorse.server.replicas.replica_service import ReplicaService
 from littlehorse.server.replicas.server_report import responses_of
 from littlehorse.shard.store import Store
@@ -52,6 +54,7 @@ class ArchiveService:
             back_up=self._copy_stores,
             clock_ms=engine.wall_ms,
             has_everything=self._has_everything,
+            replicas=self._archived_shards,
         )
         self.job = JobThread("archive", self._step, lambda: True)
         replicas.calls.offer(GetArchiveRequest, lambda _request: self._status([self._archiver.status()]))
@@ -109,30 +112,47 @@ class ArchiveService:
     def stop(self) -> None:
         """Stops the archiver. The next start continues."""
         self.job.stop()
-        self._archiver.stop()
+        self._archiver.set_run_shards(self._shards_in_use())
+        self._archiver.stop(is_alone=not self._cluster.has_peers)
 
     def _step(self) -> float | None:
-        with self._replicas.own_stores() as stores:
-            self._archiver.set_run_shards(len(stores) - 1)
+        with self._replicas.own_stores():
+            self._archiver.set_run_shards(self._shards_in_use())
             return self._archiver.step()
 
-    def _copy_stores(self, target: Path) -> int:
-        """Copies the stores; returns when their checkpoints were made. The copy of the files may end much later."""
+    def _shards_in_use(self) -> int:
+        """Returns the number of run shards, without those of a split that still waits for a server."""
+        return min(self._cluster.slot_table().shards, len(self._replicas.run_stores))
+
+    def _groups(self) -> list[GroupStatus]:
+        """Returns the groups of the shards that the archiver knows, in the order of `DataDir.stores`."""
+        *run_groups, metadata = self._cluster.groups()
+        return [*run_groups[: self._archiver.run_shards], metadata]
+
+    def _copy_stores(self, target: Path, shards: set[int]) -> int:
+        """Copies the stores of these run shards and the metadata; returns when their checkpoints were made. The copy
+        of the files may end much later."""
         moments_ms = []
 
         @contextmanager
         def timed_stores(_check_cancelled: Callable[[], None]) -> Iterator[Sequence[Store | None]]:
             with self._replicas.own_stores() as stores:
-                yield stores
+                yield [*(store if shard in shards else None for shard, store in enumerate(stores[:-1])), stores[-1]]
             moments_ms.append(self._engine.wall_ms())
 
         self._back_up(target, timed_stores)
         return moments_ms[0]
 
+    def _archived_shards(self) -> set[int]:
+        """Returns the positions of the replicas that this server has, except those that only serve a backup."""
+        this, plan = self._cluster.this.number, self._replicas.plan()
+        groups = enumerate(self._groups())
+        return {position for position, group in groups if group.is_stored and not is_spare(this, group, plan)}
+
     def _has_everything(self) -> list[bool]:
         """Returns for each shard whether this server gets all acknowledged entries."""
         readiness = self._cluster.readiness if self._cluster.has_peers else None
-        return [readiness is None or readiness.has_everything(group) for group in self._cluster.groups()]
+        return [readiness is None or readiness.has_everything(group) for group in self._groups()]
 
     def _status(self, archives: Iterable[ServerArchive | None]) -> ArchiveStatus:
         settings = self.settings()

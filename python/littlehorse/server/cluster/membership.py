@@ -33,7 +33,7 @@ from littlehorse.server.internal.cluster_pb2 import (
 )
 from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.monitoring.metric_samples import MetricSamples
-from littlehorse.server.replicas.placement import PlannedReplicas
+from littlehorse.server.replicas.placement import PlannedReplicas, is_spare
 from littlehorse.server.replicas.replica_service import ReplicaService
 from littlehorse.server.replicas.server_report import led_groups
 from littlehorse.server.services import wall_clock_ms
@@ -200,9 +200,11 @@ class Membership:
         return SlotTable.FromString(stored[0]) if stored else SlotTable(shards=shards)
 
     def _groups_in_use(self) -> list[GroupStatus]:
-        """Returns the groups except those of new shards, which all servers open at once and no call needs yet."""
-        shards = self.slot_table().shards
-        return [group for group in self.groups() if group.shard < shards or group.shard == METADATA_SHARD]
+        """Returns the groups except those of new shards, which all servers open at once and no call needs yet, and
+        those in which this server has a spare replica."""
+        shards, plan = self.slot_table().shards, self.plan()
+        groups = (group for group in self.groups() if not is_spare(self.this.number, group, plan))
+        return [group for group in groups if group.shard < shards or group.shard == METADATA_SHARD]
 
     def slots(self) -> Counter[int]:
         """Returns the number of hash slots of each run shard in that table."""

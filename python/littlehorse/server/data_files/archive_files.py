@@ -6,6 +6,7 @@ ARCHIVE/
         archive.json               how far the part is
         log/log-….seg              copies of the segments
         stores-20261224T130001Z/   backups to which the log is applied
+        shards-20261224T150000Z/   the same, of only the replicas that the server has got since
 ```
 
 A server begins another part when its log has a gap: when it was copied from another server, for example.
@@ -23,6 +24,9 @@ from pathlib import Path
 from littlehorse.shard.durable import sync, sync_file
 
 MANIFEST = "archive.json"
+# Names of copies begin with these: one of all stores of a server, and one of its new replicas and the metadata.
+FULL_COPY = "stores"
+PARTIAL_COPY = "shards"
 
 
 @dataclass(slots=True)
@@ -36,6 +40,11 @@ class StoresCopy:
     """First segment that it needs."""
     ends: dict[str, int] = field(default_factory=dict)
     """By position in `DataDir.stores`: the last moment of shards whose replica has left the server since."""
+
+    @property
+    def is_full(self) -> bool:
+        """Whether it has all stores that the server had, so that later moments need no earlier copy."""
+        return self.name.startswith(FULL_COPY)
 
 
 @dataclass(slots=True)

@@ -21,8 +21,8 @@ import shutil
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 
 from littlehorse.server.cluster.groups import METADATA_SHARD, GroupStatus, parse_groups
@@ -56,14 +56,19 @@ StoresForBackup = Callable[[Callable[[], None]], AbstractContextManager[Sequence
 class BackupRunner:
     """Makes backups of a running server, one at a time."""
 
-    def __init__(self, directory: DataDir, engine: Engine, stores: StoresForBackup) -> None:
+    def __init__(
+        self, directory: DataDir, engine: Engine, stores: StoresForBackup, shards_in_use: Callable[[], int]
+    ) -> None:
         """`stores` provides those of all shards in the order of `directory.stores`; it gets a function that raises if
-        the server stops. Deletes the leftover checkpoint of a killed server."""
+        the server stops. `shards_in_use` returns the number of run shards in the slot table. Deletes the leftover
+        checkpoint of a killed server."""
         self._directory = directory
         self._engine = engine
         self._stores = stores
+        self._shards_in_use = shards_in_use
         self._checkpoint = directory.path / "checkpoint"
         self._lock = threading.Lock()
+        self._request_lock = threading.Lock()
         self._stopping = threading.Event()
         if self._checkpoint.exists():
             shutil.rmtree(self._checkpoint)
@@ -73,19 +78,16 @@ class BackupRunner:
         then. `stores` replaces those of all shards, for an archive, which has the later entries, too."""
         if target.resolve().is_relative_to(self._directory.path.resolve()):
             raise CopyError(f"{target} is inside the data directory and would be lost with it: choose another place.")
-        if not self._lock.acquire(blocking=False):
-            raise CopyError("The server is already making a backup: wait until it is finished.")
-        try:
-            with staging_directory(target) as unfinished:
-                self._write(unfinished, stores)
-                self._check(unfinished)
-                size = size_of(unfinished)
-        except (OSError, CopyError) as error:
-            failure = error if isinstance(error, CopyError) else CopyError(_describe_error(error))
-            logger.warning("the backup to %s failed: %s", target, failure)
-            raise failure from error
-        finally:
-            self._lock.release()
+        with self._turn(is_for_archive=stores is not None):
+            try:
+                with staging_directory(target) as unfinished:
+                    self._write(unfinished, stores)
+                    self._check(unfinished)
+                    size = size_of(unfinished)
+            except (OSError, CopyError) as error:
+                failure = error if isinstance(error, CopyError) else CopyError(_describe_error(error))
+                logger.warning("the backup to %s failed: %s", target, failure)
+                raise failure from error
         logger.info("saved a backup of %.1f MiB in %s", size / (1 << 20), target)
         return size
 
@@ -93,18 +95,46 @@ class BackupRunner:
         """Cancels a backup in progress."""
         self._stopping.set()
 
+    @contextmanager
+    def _turn(self, *, is_for_archive: bool) -> Iterator[None]:
+        """Excludes other copies during the block. A backup and a copy for the archive wait for each other, and a
+        second backup is refused. Raises CopyError."""
+        with ExitStack() as stack:
+            if not is_for_archive:
+                if not self._request_lock.acquire(blocking=False):
+                    raise CopyError("The server is already making a backup: wait until it is finished.")
+                stack.callback(self._request_lock.release)
+            while not self._lock.acquire(timeout=POLL_SECONDS):
+                self._check_cancelled()
+            stack.callback(self._lock.release)
+            yield
+
     def _write(self, target: Path, own_stores: StoresForBackup | None) -> None:
         try:
             with (own_stores or self._stores)(self._check_cancelled) as stores:
-                checkpoint = DataDir(self._checkpoint, len(stores) - 1)
-                if own_stores is None and self._has_peers():
-                    self._checkpoint_and_replay(stores, checkpoint, target)
+                if own_stores is None and (self._has_peers() or self._shards_in_use() < len(stores) - 1):
+                    checkpoint = self._checkpoint_shards_in_use(stores, target)
                 else:
+                    checkpoint = DataDir(self._checkpoint, len(stores) - 1)
                     self._wait_for_commits()
                     checkpoint_stores(self._engine, stores, checkpoint, log_target=target)
             copy_stores(checkpoint, DataDir(target, checkpoint.run_shards), self._check_cancelled)
         finally:
             shutil.rmtree(self._checkpoint, ignore_errors=True)
+
+    def _checkpoint_shards_in_use(self, stores: Sequence[Store | None], target: Path) -> DataDir:
+        """Leaves out the shards that a split has added but not put to use: they have neither runs nor definitions, and
+        a restored server adds them again. Begins again if the split puts them to use meanwhile."""
+        while True:
+            self._check_cancelled()
+            run_shards = self._shards_in_use()
+            checkpoint = DataDir(self._checkpoint, run_shards)
+            self._checkpoint_and_replay([*stores[:-1][:run_shards], stores[-1]], checkpoint, target)
+            self._wait_for_commits()
+            if self._shards_in_use() == run_shards:
+                return checkpoint
+            for path in (self._checkpoint, *target.iterdir()):
+                shutil.rmtree(path) if path.is_dir() else path.unlink()
 
     def _checkpoint_and_replay(self, stores: Sequence[Store | None], checkpoint: DataDir, target: Path) -> None:
         """Makes checkpoints whose shards fit each other, and writes the identity and an empty log to `target`."""

@@ -117,12 +117,30 @@ def _copy(source: Path, target: Path, *, as_backup: bool) -> None:
     lock = engine.lock(str(source), shared=True)
     try:
         original, copy = DataDir(source, identity.run_shards), DataDir(target, identity.run_shards)
+        if not identity.is_backup:
+            _refuse_member(original)
         original.require_all_stores()
         copy_stores(original, copy, lambda: None)
         with open_stores(copy) as stores:
             engine.copy_log(str(source), stores, str(target), as_backup=as_backup)
     finally:
         lock.release()
+
+
+def _refuse_member(directory: DataDir) -> None:
+    """Raises CopyError for a stopped member of a cluster.
+
+    One of its shards may have received a message that its replica of the sender lacks. In a copy, the sender would
+    give that number to another message, which would be dropped as a repetition.
+    """
+    with open_stores(directory) as stores:
+        is_alone, _ = engine.inspect_stopped(str(directory.path), stores)
+    if not is_alone:
+        raise CopyError(
+            f"{directory.path} belongs to a member of a cluster, whose shards may not fit each other while it is "
+            "stopped. Back up a running server with `lh backup DIR`. If the cluster cannot run any more, see "
+            "`lh cluster recover --help`."
+        )
 
 
 def set_owner_like(copy: Path, like: Path) -> None:

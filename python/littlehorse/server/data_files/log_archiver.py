@@ -3,6 +3,7 @@
 ```text
 every two seconds: copy what was appended to the log ──► sync ──► archive.json ──► the engine may delete these segments
 every day:         back up the stores and delete what is older than wanted
+a new replica:     back up its store
 ```
 
 The engine retains all segments that the archive lacks, also during a restart: a file in the data directory names the
@@ -25,6 +26,8 @@ from typing import Protocol
 
 from littlehorse.admin.admin_pb2 import ServerArchive
 from littlehorse.server.data_files.archive_files import (
+    FULL_COPY,
+    PARTIAL_COPY,
     ArchivePart,
     Manifest,
     StoresCopy,
@@ -78,6 +81,16 @@ class ArchiveSettings:
         return min(max(self.kept_seconds * 1000 or COPY_INTERVAL_MS, COPY_INTERVAL_MS_MIN), COPY_INTERVAL_MS)
 
 
+@dataclass(frozen=True, slots=True)
+class _RunningCopy:
+    """A copy of stores that is being written. `moment_ms` results in a moment after which it has nothing."""
+
+    part: ArchivePart
+    copy: StoresCopy
+    shards: set[int]
+    moment_ms: Future[int]
+
+
 class ArchivedEngine(Protocol):
     """Methods of `littlehorse._core.Engine` that are used here."""
 
@@ -113,13 +126,15 @@ class LogArchiver:
         identity: Identity,
         *,
         settings: Callable[[], ArchiveSettings | None],
-        back_up: Callable[[Path], int],
+        back_up: Callable[[Path, set[int]], int],
         clock_ms: Callable[[], int],
         has_everything: Callable[[], list[bool]],
+        replicas: Callable[[], set[int]],
     ) -> None:
-        """`settings` returns those of the cluster. `back_up` copies the stores, and returns a moment after which the
-        copy has nothing. `has_everything` returns for each shard, run shards in order, then metadata, whether this
-        server gets all acknowledged entries."""
+        """`settings` returns those of the cluster. `back_up` copies the stores of some run shards and the metadata,
+        and returns a moment after which the copy has nothing. `has_everything` returns for each shard whether this
+        server gets all acknowledged entries. `replicas` returns the shards to archive. Shards are positions in
+        `DataDir.stores`."""
         self._data_dir = data_dir
         self._engine = engine
         self._identity = identity
@@ -127,17 +142,21 @@ class LogArchiver:
         self._back_up = back_up
         self._clock_ms = clock_ms
         self._has_everything = has_everything
+        self._replicas = replicas
         self._part: ArchivePart | None = None
-        self._copying: tuple[ArchivePart, Future[StoresCopy]] | None = None
+        self._copying: _RunningCopy | None = None
         self._copier = ThreadPoolExecutor(max_workers=1, thread_name_prefix="archive-stores")
         self._problem = ""
-        # Whether this server had the store of each shard in the previous step.
-        self._replicas: list[bool] = []
 
     @property
     def problems(self) -> list[str]:
         """Problems that need attention."""
         return [f"the log is not archived: {self._problem.rstrip('.')}"] if self._problem else []
+
+    @property
+    def run_shards(self) -> int:
+        """Number of the run shards that are archived."""
+        return self._identity.run_shards
 
     def status(self) -> ServerArchive | None:
         """Returns how far the archive of this server is; None if the log is not archived."""
@@ -178,9 +197,15 @@ class LogArchiver:
         self._problem = ""
         return INTERVAL_SECONDS
 
-    def stop(self) -> None:
-        """Waits for a copy of the stores in progress, which the caller has cancelled."""
+    def stop(self, *, is_alone: bool) -> None:
+        """Archives the rest of the log, after the last step. Waits for a copy of the stores in progress, which the
+        caller has cancelled. `is_alone`: the log of this server has everything that was acknowledged until now."""
         self._copier.shutdown()
+        if self._part is not None and self._settings() is not None:
+            try:
+                self._copy_log(self._part, 0 if is_alone else CLOCK_MARGIN_MS + ELECTION_MS)
+            except (OSError, CopyError, RpcError) as error:
+                logger.warning("the end of the log is archived after the next start: %s", error)
 
     def _archive(self, settings: ArchiveSettings) -> None:
         archive = Path(settings.directory)
@@ -190,7 +215,7 @@ class LogArchiver:
             part = self._part = self._continued_part(archive) or self._new_part(archive)
         if part is None:
             return
-        self._copy_log(part)
+        self._copy_log(part, CLOCK_MARGIN_MS + ELECTION_MS)
         self._copy_stores(part, settings.copy_interval_ms)
         if settings.kept_seconds:
             self._delete_old(part, self._clock_ms() - settings.kept_seconds * 1000)
@@ -234,7 +259,8 @@ class LogArchiver:
         self._write_state(part)
         return part
 
-    def _copy_log(self, part: ArchivePart) -> None:
+    def _copy_log(self, part: ArchivePart, margin_ms: int) -> None:
+        """Copies what was appended. Entries of the last `margin_ms` may not have reached this server."""
         manifest = part.manifest
         now_ms, has_everything = self._clock_ms(), self._has_everything()
         extent = self._engine.retain_log(manifest.last)
@@ -249,7 +275,7 @@ class LogArchiver:
         if has_new_segment or not manifest.end:
             sync(part.log)
         manifest.last, manifest.end = last, end
-        self._update_times(part, now_ms - CLOCK_MARGIN_MS - ELECTION_MS, has_everything)
+        self._update_times(part, now_ms - margin_ms, has_everything)
         part.write()
         if has_new_segment:
             self._write_state(part)
@@ -259,17 +285,22 @@ class LogArchiver:
     def _update_times(self, part: ArchivePart, until_ms: int, has_everything: list[bool]) -> None:
         """Records until when the log has everything, by shard; and for shards that this server has no more, until when
         copies of the stores can be used."""
-        manifest, replicas = part.manifest, self._stored(self._data_dir)
+        manifest, replicas = part.manifest, self._replicas()
         before = manifest.shards_ms or [0] * len(has_everything)
-        if replicas != self._replicas:
-            for copy in manifest.copies:
-                for shard, had_replica in enumerate(self._stored(part.path / copy.name)):
-                    if had_replica and not replicas[shard]:
-                        copy.ends.setdefault(str(shard), before[shard])
-            self._replicas = replicas
-        times = zip(before, has_everything, replicas, strict=True)
-        manifest.shards_ms = [until_ms if is_whole and has_replica else ms for ms, is_whole, has_replica in times]
-        manifest.last_ms = min(ms for ms, has_replica in zip(manifest.shards_ms, replicas, strict=True) if has_replica)
+        copies = [(copy, self._shards_of(part, copy)) for copy in manifest.copies]
+        if self._copying is not None and self._copying.part is part:
+            copies.append((self._copying.copy, self._copying.shards))
+        for copy, shards in copies:
+            for shard in shards - replicas:
+                copy.ends.setdefault(str(shard), before[shard])
+        # A new replica neither holds back the others nor has a moment before its store is copied.
+        archived = replicas & self._continued_shards(part) or replicas
+        manifest.shards_ms = [
+            max(ms, until_ms) if is_whole and shard in archived else ms
+            for shard, (ms, is_whole) in enumerate(zip(before, has_everything, strict=True))
+        ]
+        # Other servers delete a part by this time, so it never goes back.
+        manifest.last_ms = max(manifest.last_ms, min(manifest.shards_ms[shard] for shard in archived))
 
     def _write_state(self, part: ArchivePart) -> None:
         """Stores where the archive continues after a restart."""
@@ -278,38 +309,50 @@ class LogArchiver:
         unfinished.rename(self._data_dir / STATE_FILE)
 
     def _copy_stores(self, part: ArchivePart, interval_ms: int) -> None:
-        """Starts a copy of the stores if the latest one is old, and adds one that is complete."""
-        copies = part.manifest.copies
+        """Starts a copy of all stores if the latest one is old, or else of new replicas; adds one that is complete."""
         if self._copying is None:
-            is_old = not copies or self._clock_ms() - copies[-1].first_ms > interval_ms
-            # This server may have got or lost the replica of a shard.
-            if is_old or self._stored(part.path / copies[-1].name) != self._stored(self._data_dir):
-                _delete_unlisted(part)
-                extent = self._engine.retain_log(part.manifest.last)
-                first = part.manifest.last if extent is None else extent[0]
-                self._copying = part, self._copier.submit(self._write_stores, part, first)
-        elif self._copying[1].done():
-            (owner, finished), self._copying = self._copying, None
-            copy = finished.result()
-            if owner.path != part.path:
+            replicas, now_ms = self._replicas(), self._clock_ms()
+            if not any(copy.is_full and now_ms - copy.first_ms <= interval_ms for copy in part.manifest.copies):
+                self._start_copy(part, FULL_COPY, replicas)
+            elif new := replicas - self._continued_shards(part):
+                self._start_copy(part, PARTIAL_COPY, new)
+        elif self._copying.moment_ms.done():
+            finished, self._copying = self._copying, None
+            copy = finished.copy
+            copy.first_ms = finished.moment_ms.result() + CLOCK_MARGIN_MS
+            if finished.part.path != part.path:
                 # The copy may have more shards than that part.
-                shutil.rmtree(owner.path / copy.name, ignore_errors=True)
+                shutil.rmtree(finished.part.path / copy.name, ignore_errors=True)
             elif (part.path / copy.name).exists():
-                copies.append(copy)
+                part.manifest.copies.append(copy)
                 part.write()
 
-    def _stored(self, directory: Path) -> list[bool]:
-        """Returns whether a data directory or backup has the store of each shard."""
-        return [path is not None for path in DataDir(directory, self._identity.run_shards).own_stores]
+    def _start_copy(self, part: ArchivePart, kind: str, shards: set[int]) -> None:
+        _delete_unlisted(part)
+        extent = self._engine.retain_log(part.manifest.last)
+        log_from = part.manifest.last if extent is None else extent[0]
+        copy = StoresCopy(f"{kind}-{moment_name(self._clock_ms())}", 0, log_from)
+        moment_ms = self._copier.submit(self._back_up, part.path / copy.name, shards - {self.run_shards})
+        self._copying = _RunningCopy(part, copy, shards, moment_ms)
 
-    def _write_stores(self, part: ArchivePart, log_from: int) -> StoresCopy:
-        name = f"stores-{moment_name(self._clock_ms())}"
-        return StoresCopy(name, self._back_up(part.path / name) + CLOCK_MARGIN_MS, log_from)
+    def _shards_of(self, part: ArchivePart, copy: StoresCopy) -> set[int]:
+        """Returns the shards of which a copy has a store that the log still continues."""
+        stores = DataDir(part.path / copy.name, self._identity.run_shards).own_stores
+        return {shard for shard, path in enumerate(stores) if path is not None and str(shard) not in copy.ends}
+
+    def _continued_shards(self, part: ArchivePart) -> set[int]:
+        """Returns the same of all copies since the last full one, which replaces the earlier ones."""
+        shards: set[int] = set()
+        for copy in reversed(part.manifest.copies):
+            shards |= self._shards_of(part, copy)
+            if copy.is_full:
+                break
+        return shards
 
     def _delete_old(self, part: ArchivePart, before_ms: int) -> None:
         """Deletes what only moments before `before_ms` need."""
         copies = part.manifest.copies
-        while len(copies) > 1 and copies[1].first_ms <= before_ms:
+        while any(copy.is_full and copy.first_ms <= before_ms for copy in copies[1:]):
             old = copies.pop(0)
             part.write()
             shutil.rmtree(part.path / old.name)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 
+from littlehorse.server.cluster.groups import GroupStatus
 from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind, MetadataChange
 from littlehorse.server.engine_port import EnginePort
 from littlehorse.server.internal.server_calls_pb2 import Placement
@@ -28,6 +29,12 @@ class PlannedReplicas:
 
 
 NONE = PlannedReplicas(frozenset())
+
+
+def is_spare(server: int, group: GroupStatus, plan: Mapping[int, PlannedReplicas]) -> bool:
+    """Returns whether a server has a replica that neither votes nor shall vote, such as one for a backup."""
+    planned = plan.get(group.shard)
+    return group.is_stored and planned is not None and server not in group.voters | planned.voters
 
 
 class PlacementRegistry:
