@@ -150,6 +150,13 @@ def test_the_last_server_continues_alone_after_recover(tmp_path: Path) -> None:
         survivor.kill()
         runs.add("unconfirmed")
         assert "repeat the command with --unsafe" in recover(survivor.data_dir, "--yes").stderr
+        # A server with `--copies` marks the shards that it does not store.
+        for name, reason in (("shards/0.remote", "has no data of shard 0"), ("EXPELLED", "would not start")):
+            (survivor.data_dir / name).touch()
+            identity = (survivor.data_dir / "IDENTITY").read_bytes()
+            assert reason in recover(survivor.data_dir, "--unsafe", "--yes").stderr
+            assert (survivor.data_dir / "IDENTITY").read_bytes() == identity
+            (survivor.data_dir / name).unlink()
         refused = recover(survivor.data_dir, "--unsafe", typed="yes\n")
         assert "shard 0: term" in refused.stderr
         assert "Nothing was changed." in refused.stderr

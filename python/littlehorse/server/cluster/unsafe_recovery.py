@@ -7,16 +7,20 @@ and the other members reject each other.
 
 from __future__ import annotations
 
+import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
 from littlehorse.server import engine
+from littlehorse.server.cluster.expulsion import require_no_expulsion
 from littlehorse.server.cluster.groups import shard_name
 from littlehorse.server.data_files import atomic_replace
 from littlehorse.server.data_files.data_copy import open_stores, set_owner_like
 from littlehorse.server.data_files.data_dir import DataDir
-from littlehorse.server.errors import CopyError
+from littlehorse.server.data_files.doctor import Finding, problems
+from littlehorse.server.errors import CopyError, StartError
 from littlehorse.shard.durable import sync
+from littlehorse.shard.store import Store
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +34,10 @@ class Survivor:
 
 
 def inspect(data_dir: Path) -> Survivor:
-    """Reads the state of a stopped member. Raises CopyError if it can start by itself; OSError if it is in use."""
+    """Reads the state of a stopped member.
+
+    Raises CopyError if it can start by itself, or could not start after a recovery; OSError if it is in use.
+    """
     identity = engine.stored_identity(str(data_dir))
     if identity is None or identity.is_backup:
         raise CopyError(f"{data_dir} is not the data directory of a server.")
@@ -42,13 +49,40 @@ def inspect(data_dir: Path) -> Survivor:
             lock.release()
     lock = engine.lock(str(data_dir), shared=True)
     try:
-        with open_stores(DataDir(data_dir, identity.run_shards)) as stores:
+        directory = DataDir(data_dir, identity.run_shards)
+        _require_startable(directory)
+        with open_stores(directory) as stores:
             is_alone, ends = engine.inspect_stopped(str(data_dir), stores)
     finally:
         lock.release()
     if is_alone:
         raise CopyError(f"{data_dir} belongs to a server without a cluster, which needs no other server: start it.")
     return Survivor(identity.server, [(shard_name(shard), term, index) for shard, term, index in ends])
+
+
+def _require_startable(directory: DataDir) -> None:
+    """Raises CopyError if a server without a cluster could not start in the directory."""
+    missing = [str(shard) for shard, path in enumerate(directory.own_stores) if path is None]
+    if missing:
+        raise CopyError(
+            f"{directory.path} has no data of shard {', '.join(missing)}, so this server cannot continue alone. "
+            "Nothing was changed. Keep the directory: it may have the last copy of its other shards. Start the other "
+            "servers again, recover one that stores every shard, or restore a backup."
+        )
+    try:
+        require_no_expulsion(directory.path)
+    except StartError as error:
+        raise CopyError(f"Nothing was changed, because this server would not start: {error}") from error
+
+
+def _damage(new: Path, stores: list[Store | None]) -> list[str]:
+    """Returns the problems of the stores with the new log, as `lh doctor` finds them.
+
+    Run shards and metadata are examined apart: a survivor may have them at different moments, and starts nevertheless.
+    """
+    *run_stores, metadata = stores
+    parts = ([*run_stores, None], [*(None for _ in run_stores), metadata])
+    return problems([Finding(*row) for part in parts for row in engine.examine(str(new), list(part), None)])
 
 
 def recover(data_dir: Path) -> None:
@@ -59,6 +93,13 @@ def recover(data_dir: Path) -> None:
         new = atomic_replace.stage(data_dir)
         with open_stores(DataDir(data_dir, len(survivor.ends) - 1)) as stores:
             engine.copy_log(str(data_dir), stores, str(new), as_backup=False)
+            damage = _damage(new, stores)
+        if damage:
+            shutil.rmtree(new)
+            raise CopyError(
+                f"Nothing was changed, because the result would be damaged: {'; '.join(damage)}. Recover another "
+                "server, or see `lh doctor --salvage`."
+            )
         # Empty: the server has no address for peers.
         (new / "PEERS").touch()
         set_owner_like(new, data_dir)
