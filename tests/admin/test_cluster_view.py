@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
 from littlehorse.admin.admin_pb2 import (
@@ -14,7 +16,7 @@ from littlehorse.admin.admin_pb2 import (
     ReplicaCopy,
     ShardStatus,
 )
-from littlehorse.admin.cluster_advice import advice, server_state, summary
+from littlehorse.admin.cluster_advice import advice, removal_obstacle, server_state, summary
 from littlehorse.admin.cluster_view import ClusterView
 from tests.admin.statuses import group, member, peers, view
 
@@ -111,6 +113,34 @@ def test_a_missing_leader_is_reported_first() -> None:
     )
     assert "may fail" not in texts(cluster)
     assert "If one more" not in texts(cluster)
+
+
+def with_stopped_shard(**fields: Any) -> ClusterView:
+    """Returns five servers, of which 2 and 3 are silent: shard 0 has stopped, and shard 1 works."""
+    stopped, working = group(0), group(4, [1, 4, 5], shard="1")
+    return view({1: [stopped, working], 4: [working], 5: [working]}, **({"members": 5} | fields))
+
+
+@pytest.mark.parametrize("seconds", [0.0, 500.0])
+def test_a_stopped_shard_needs_its_servers(seconds: float) -> None:
+    """It can neither be copied nor change its members, also if the removal of one has begun."""
+    delays = PlacementDelays(silent=[PlacementDelays.Server(server=it, seconds=seconds) for it in (2, 3)])
+    members = [member(1), member(2, state=SERVER_LEAVING), member(3), member(4), member(5)]
+    said = texts(with_stopped_shard(members=members, delays={1: delays}))
+    for server in (2, 3):
+        assert f"Server {server} does not answer: start it again with its data" in said
+    assert "Runs in shard 1 continue." in said
+    assert "`lh cluster recover` on server 1" in said
+    for wrong in ("need not start", "get copies", "lh cluster remove", "it stops when"):
+        assert wrong not in said
+
+
+def test_no_voter_of_a_stopped_shard_can_be_removed() -> None:
+    """Neither a silent one nor the one with the last copy."""
+    cluster = with_stopped_shard()
+    assert [server for server in cluster.servers if removal_obstacle(cluster, server)] == [1, 2, 3]
+    assert "First start servers 2 and 3 again" in str(removal_obstacle(cluster, 2))
+    assert removal_obstacle(view({1: group(1, others=peers(3)), 2: group(1)}), 3) is None
 
 
 def test_an_election_is_no_incident() -> None:

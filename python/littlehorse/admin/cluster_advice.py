@@ -14,6 +14,8 @@ from littlehorse.admin.cluster_view import LAG_ENTRIES, ClusterView
 CLOCK_SECONDS = 1.0
 # A sentence names so many shards or servers, and counts the others.
 NAMES_MAX = 5
+# Name of the metadata group among the shards.
+METADATA = "metadata"
 
 Tone = Literal["bad", "wait", "busy", "good"]
 """How urgent something is: `bad` and `wait` need an operator, `busy` passes by itself."""
@@ -32,9 +34,8 @@ def summary(cluster: ClusterView) -> Advice:
     if not cluster.servers:
         return Advice("busy", "This server is alone: start others with --join and its address.")
     leaderless = cluster.leaderless_shards
-    if stopped := [shard for shard in leaderless if not cluster.has_majority(shard)]:
-        voters = {server for shard in stopped for server in cluster.voters[shard]}
-        silent = [server for server in sorted(voters) if server not in cluster.reports]
+    if stopped := cluster.stopped_shards:
+        silent = cluster.silent_voters(stopped)
         does = "does" if len(silent) == 1 else "do"
         reason = f", because {_name('server', silent)} {does} not answer" if silent else ""
         return Advice("bad", f"WORK HAS STOPPED in {_name('shard', stopped)}: there is no leader{reason}.")
@@ -62,6 +63,7 @@ def advice(cluster: ClusterView) -> list[Advice]:
     """Returns what else needs attention, most urgent first."""
     found = [
         *_about_silent_servers(cluster),
+        *_about_stopped_shards(cluster),
         *_about_disks(cluster),
         *_about_zones(cluster),
         *_about_clocks(cluster),
@@ -69,6 +71,17 @@ def advice(cluster: ClusterView) -> list[Advice]:
         *_about_moving_runs(cluster),
     ]
     return sorted(found, key=lambda one: ("bad", "wait", "busy", "good").index(one.tone))
+
+
+def removal_obstacle(cluster: ClusterView, server: int) -> str | None:
+    """Returns why a server must stay: a shard without a majority cannot change its members, and needs their data."""
+    shards = [it for it in cluster.shards if server in cluster.voters[it] and not cluster.has_majority(it)]
+    if not shards:
+        return None
+    return (
+        f"Server {server} cannot be removed now, because most voters of {_name('shard', shards)} do not answer. "
+        f"Nothing was changed. First start {_name('server', cluster.silent_voters(shards))} again, with the same data."
+    )
 
 
 def server_state(cluster: ClusterView, server: int) -> Advice:
@@ -95,6 +108,20 @@ def _about_moving_runs(cluster: ClusterView) -> Iterator[Advice]:
         yield Advice("busy", f"Runs move from shard {move.source} to shard {move.target}: {size} have arrived.")
 
 
+def _about_stopped_shards(cluster: ClusterView) -> Iterator[Advice]:
+    """Says what continues, and what is left to do if the silent servers never return."""
+    stopped = cluster.stopped_shards
+    if not stopped or not cluster.servers:
+        return
+    # Without the metadata group, other shards serve only a part of the calls.
+    working = [it for it in cluster.shards if it != METADATA and cluster.leaders[it]]
+    if working and METADATA not in stopped:
+        yield Advice("wait", f"Runs in {_name('shard', working)} continue.")
+    complete = [server for server in sorted(cluster.reports) if len(cluster.stored(server)) == len(cluster.shards)]
+    recovery = f", or stop all servers and use `lh cluster recover` on server {complete[0]}" if complete else ""
+    yield Advice("wait", f"Only if the data of the silent servers are lost for good, restore a backup{recovery}.")
+
+
 def _about_silent_servers(cluster: ClusterView) -> Iterator[Advice]:
     seconds_left = {
         it.server: it.seconds for report in cluster.reports.values() for it in report.delays.silent
@@ -103,7 +130,13 @@ def _about_silent_servers(cluster: ClusterView) -> Iterator[Advice]:
         state = cluster.servers[server].state
         if state == SERVER_JOINING:
             continue
-        if state == SERVER_LEAVING:
+        if needing := [shard for shard in cluster.stopped_shards if server in cluster.voters[shard]]:
+            yield Advice(
+                "bad",
+                f"Server {server} does not answer: start it again with its data, which loses nothing. No other server "
+                f"can take its place in {_name('shard', needing)} until work continues there.",
+            )
+        elif state == SERVER_LEAVING:
             yield Advice("busy", f"Server {server} does not answer, and is being removed: you need not start it again.")
         elif server not in seconds_left or not cluster.stored(server):
             yield Advice("bad", f"Server {server} does not answer: start it again, or replace it if it is lost.")
@@ -184,7 +217,9 @@ def _about_replicas(cluster: ClusterView) -> Iterator[Advice]:
                 f"Server {server} lacks entries of shard {shard} that the other servers no longer keep. It needs a "
                 "new copy of the data; its log says whether it is getting one.",
             )
-        if cluster.servers[server].state == SERVER_LEAVING and (shards := cluster.stored(server)):
+        shards = cluster.stored(server)
+        is_stuck = not set(shards).isdisjoint(cluster.stopped_shards)
+        if cluster.servers[server].state == SERVER_LEAVING and shards and not is_stuck:
             yield Advice(
                 "busy",
                 f"Server {server} is leaving: it stops when the others have copies of {_name('shard', shards)}.",

@@ -118,6 +118,15 @@ class ClusterView:
         """The shards that have no leader, so that no work is done there."""
         return [shard for shard in self.shards if self.leaders[shard] == 0]
 
+    @cached_property
+    def stopped_shards(self) -> list[str]:
+        """The shards that have no leader, and cannot elect one until a silent voter returns."""
+        return [shard for shard in self.leaderless_shards if not self.has_majority(shard)]
+
+    def silent_voters(self, shards: Iterable[str]) -> list[int]:
+        """Returns the voters of these shards that do not respond."""
+        return sorted({server for shard in shards for server in self.voters[shard]} - self.reports.keys())
+
     def has_majority(self, shard: str) -> bool:
         """Returns whether most voters of a shard respond, so that they can elect a leader."""
         return 2 * sum(server in self.reports for server in self.voters[shard]) > len(self.voters[shard])

@@ -19,6 +19,8 @@ from littlehorse.admin.admin_pb2 import (
     TransferShardRequest,
     TransferShardResponse,
 )
+from littlehorse.admin.cluster_advice import removal_obstacle
+from littlehorse.admin.cluster_view import ClusterView
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.cluster.copy_provider import CopyInProgress
 from littlehorse.server.cluster.membership import Membership
@@ -70,8 +72,12 @@ def status(services: Services, _call: Call, request: ClusterStatusRequest) -> Cl
 
 
 def remove_server(services: Services, _call: Call, request: RemoveServerRequest) -> Empty:
-    """Removes `server` from the cluster permanently."""
-    _cluster(services).remove(request.server)
+    """Removes `server` from the cluster permanently. FAILED_PRECONDITION if one of its shards has no majority."""
+    cluster = _cluster(services)
+    found = cluster_status(cluster, with_others=True)
+    if obstacle := removal_obstacle(ClusterView(found, found.others), request.server):
+        raise RpcError(Code.FAILED_PRECONDITION, obstacle)
+    cluster.remove(request.server)
     return Empty()
 
 
