@@ -20,6 +20,8 @@ Response = TypeVar("Response")
 EVALUATIONS_MAX = 64
 # 02/G-6: a write that takes longer ends with DEADLINE_EXCEEDED.
 WRITE_TIMEOUT_MS = 60_000
+# A write that no run shard needs waits this long for them, which suffices unless one has stopped.
+SHARDS_TIMEOUT_MS = 250
 # Maximum length of new names, in bytes: that of ids of runs (`NAME_BYTES_MAX` in rust/lh_machine/src/check/name.rs).
 NAME_BYTES_MAX = 4096
 # Entries fetched from the extension at once: few at first, because most pages need few.
@@ -61,6 +63,8 @@ class Kind(IntEnum):
             return 2
         return {Kind.STRUCT_DEF: 1, Kind.USER_TASK_DEF: 1, Kind.REPAIR_RESULTS: 1}.get(self, 0)
 
+
+UNREAD_BY_SHARDS = frozenset({Kind.WEBHOOK, Kind.NOTIFICATION_CHANNEL})
 
 # Tenants, principals and servers belong to no tenant (08/T-7).
 CLUSTER_SCOPE = ""
@@ -163,9 +167,34 @@ class Definitions:
                 self._engine.await_meta_delivery(WRITE_TIMEOUT_MS)
                 return change.response
             self._require_short_names(change)
-            if self._engine.meta_write(list(change.expects.items()), change.writes, WRITE_TIMEOUT_MS):
+            if self.write(change):
                 return change.response
         raise RpcError(Code.UNAVAILABLE, "Other clients keep changing this definition; try again.")
+
+    def write(self, change: MetadataChange[Response]) -> bool:
+        """Writes a change once; returns False if an entry has changed since it was seen.
+
+        It waits until all run shards have the change, unless they never read its kinds: then a stopped shard only
+        delays it briefly.
+        """
+        expects = list(change.expects.items())
+        if any(key[0] not in UNREAD_BY_SHARDS for key, _ in change.writes):
+            return self._engine.meta_write(expects, change.writes, WRITE_TIMEOUT_MS)
+        timeout_ms = SHARDS_TIMEOUT_MS
+        while True:
+            try:
+                # An earlier attempt may have taken effect meanwhile. The expected versions prevent a second one.
+                is_written = self._engine.meta_write(expects, change.writes, timeout_ms)
+                return is_written or (timeout_ms > SHARDS_TIMEOUT_MS and self._is_stored(change))
+            except RpcError as error:
+                if error.code == Code.DEADLINE_EXCEEDED and self._is_stored(change):
+                    return True
+                timeout_ms *= 2
+                if error.code != Code.DEADLINE_EXCEEDED or timeout_ms > WRITE_TIMEOUT_MS:
+                    raise
+
+    def _is_stored(self, change: MetadataChange[Response]) -> bool:
+        return all((self._engine.meta_get(key) or (0, None))[1] == value for key, value in change.writes)
 
     def _require_short_names(self, change: MetadataChange[Response]) -> None:
         for key, value in change.writes:

@@ -255,7 +255,8 @@ class Server:
         took = time.monotonic() - started_at
         logger.info("serving at %s; recovery applied %.0f log entries in %.1f s", addresses[0], entries, took)
         self._scrubber.start()
-        webhooks, notifier = WebhookSender(services), Notifier(replace(services, cluster=self._cluster))
+        with_cluster = replace(services, cluster=self._cluster)
+        webhooks, notifier = WebhookSender(with_cluster), Notifier(with_cluster)
         slot_mover = self._create_slot_mover(services)
         self.lifecycle.sources.append(lambda: self._archive.problems)
         self.lifecycle.sources.append(lambda: self._problems_of_jobs([webhooks, notifier, slot_mover]))

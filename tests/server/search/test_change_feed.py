@@ -80,6 +80,20 @@ def test_changes_of_a_moved_run_stay_in_order(server: FakeServer) -> None:
     assert found.index("0/5") < found.index("1/3")
 
 
+@pytest.mark.parametrize("start", [change_feed.OLDEST, "0.0.0", "0"])
+def test_the_changes_of_an_omitted_shard_follow_later(server: FakeServer, start: str) -> None:
+    """07/T-6: so do those of runs that came from there. Each change is returned once."""
+    for shard in range(3):
+        store_changes(server, shard, 0, 3)
+    marker = Changes(follows=Changes.FeedPosition(shard=1, number=3))
+    server.stores[2].entries[server.keys.change_key(TENANT, 1)] = FORMAT + marker.SerializeToString()
+    page = change_feed.read(server.services, TENANT, start, 99, without=[1])
+    assert keys_of(page) == ["0/0", "0/1", "0/2", "2/0"]
+    page = change_feed.read(server.services, TENANT, page.position, 99)
+    assert keys_of(page) == ["1/0", "1/1", "1/2", "2/2"]
+    assert change_feed.read(server.services, TENANT, page.position, 99, without=[1]).position == "3.3.3"
+
+
 def test_a_position_from_before_shards_were_added(server: FakeServer) -> None:
     """The new shards are read from their first change on."""
     store_changes(server, 0, 0, 2)

@@ -160,7 +160,7 @@ class RetryLoop(Generic[R]):
 
     def save(self, key: Key) -> None:
         """Stores the changes of a receiver that `refresh` has returned."""
-        self._save(key, *self._found[key])
+        self._save(*self._found[key])
 
     def _send(self, key: Key, delivery: _Delivery[R], send: Callable[[], str | None]) -> None:
         try:
@@ -182,7 +182,7 @@ class RetryLoop(Generic[R]):
             delivery.on_accepted()
         elif failure := delivery.on_rejected(delivery.rejection):
             self._record_failure(key, receiver, failure)
-        self._save(key, delivery.stored, receiver)
+        self._save(delivery.stored, receiver)
 
     def _record_failure(self, key: Key, receiver: R, failure: DeliveryRejected) -> None:
         receiver.failures, receiver.error = receiver.failures + 1, str(failure)[:ERROR_LENGTH_MAX]
@@ -196,16 +196,11 @@ class RetryLoop(Generic[R]):
         if receiver.failures == 1:
             logger.warning("%s: %s; the server will try again", self._title(key), receiver.error)
 
-    def _save(self, key: Key, stored: StoredDefinition, receiver: R) -> None:
-        def evaluate() -> MetadataChange[None]:
-            change: MetadataChange[None] = MetadataChange(None)
-            now = self._services.definitions.get(self._kind, *key)
-            # If the receiver was changed meanwhile, its new settings take precedence.
-            if now is not None and now.version == stored.version:
-                change.put(stored.key, receiver.to_json(), stored)
-            return change
-
-        self._services.definitions.change(evaluate)
+    def _save(self, stored: StoredDefinition, receiver: R) -> None:
+        """Stores a receiver. If it was changed meanwhile, the write fails, and its new settings take precedence."""
+        change = MetadataChange(None)
+        change.put(stored.key, receiver.to_json(), stored)
+        self._services.definitions.write(change)
 
     def _problem(self, key: Key, receiver: R) -> str:
         if receiver.next_ms == NEVER_MS:

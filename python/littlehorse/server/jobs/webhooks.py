@@ -2,7 +2,7 @@
 
 A webhook is stored as metadata with its progress, so it continues after a restart and on another server. The leader of
 the metadata group delivers. A message may arrive twice, but none is lost unless its receiver is unavailable for longer
-than changes are retained.
+than changes are retained. The changes of a shard that cannot be read follow when it is back; the others do not wait.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from littlehorse.server.delivery.http_post import post, redacted_url
 from littlehorse.server.delivery.retry_loop import Backoff, Key, Receiver, RetryLoop
 from littlehorse.server.delivery.signature import message_id, signed_headers
 from littlehorse.server.search import change_feed
+from littlehorse.server.search.store_views import unreadable_shards
 from littlehorse.server.services import Services
 
 logger = logging.getLogger(__name__)
@@ -31,6 +32,8 @@ logger = logging.getLogger(__name__)
 MESSAGE_CHANGES = 500
 # Interval of the search for changes while there is nothing to send.
 IDLE_SECONDS = 1.0
+# Interval of the check for shards that cannot be read, which calls other servers.
+SHARD_CHECK_SECONDS = 2.0
 # A webhook that keeps failing is a problem of the server after some ten minutes.
 BACKOFF = Backoff(first_ms=1_000, max_ms=300_000)
 
@@ -61,6 +64,7 @@ class PageProgress:
     start: str
     page: change_feed.ChangePage
     has_gap: bool
+    missing_shards: list[int]
     accepted: int = 0
 
 
@@ -73,11 +77,15 @@ class WebhookSender:
         self._pages: dict[Key, PageProgress] = {}
         # Number of changes that receivers with a limit can take; it grows with each accepted message.
         self._limits: dict[Key, int] = {}
+        self._missing_shards: list[int] = []
+        self._next_shard_check = 0.0
 
     @property
     def problems(self) -> list[str]:
-        """Webhooks that fail repeatedly, for `littlehorse.server.monitoring.server_status`."""
-        return self._loop.problems
+        """Webhooks that fail repeatedly or lack shards, for `littlehorse.server.monitoring.server_status`."""
+        missing = ", ".join(map(str, self._missing_shards))
+        lack = [f"webhooks get the changes of shard {missing} only when it has a leader again"] if missing else []
+        return self._loop.problems + lack
 
     def step(self) -> float | None:
         """Records finished deliveries and starts new ones. Returns the seconds to pause, None if there is no
@@ -85,6 +93,11 @@ class WebhookSender:
         hooks = self._loop.refresh()
         self._pages = {key: progress for key, progress in self._pages.items() if key in hooks}
         self._limits = {key: limit for key, limit in self._limits.items() if key in hooks}
+        if not hooks:
+            self._missing_shards = []
+        elif time.monotonic() >= self._next_shard_check:
+            self._missing_shards = unreadable_shards(self._services)
+            self._next_shard_check = time.monotonic() + SHARD_CHECK_SECONDS
         for key in self._loop.due():
             self._send_next(key, hooks[key])
         if not self._loop.is_sending:
@@ -110,6 +123,8 @@ class WebhookSender:
             "changes": [MessageToDict(it, always_print_fields_with_no_presence=True) for it in changes],
             "has_gap": progress.has_gap,
         }
+        if progress.missing_shards:
+            message["missing_shards"] = progress.missing_shards
         body = dump_json(message).encode()
         id = message_id(key, progress.start, page.position, hook.delivered, len(body))
         headers = signed_headers(hook.signature, hook.secret, id, int(time.time()), body)
@@ -123,13 +138,14 @@ class WebhookSender:
 
     def _read(self, tenant: str, hook: Webhook) -> PageProgress:
         """Reads the next page of changes."""
+        missing = self._missing_shards
         try:
-            page = change_feed.read(self._services, tenant, hook.position, MESSAGE_CHANGES)
-            return PageProgress(hook.position, page, has_gap=False)
+            page = change_feed.read(self._services, tenant, hook.position, MESSAGE_CHANGES, missing)
+            return PageProgress(hook.position, page, has_gap=False, missing_shards=missing)
         except change_feed.PositionExpired as error:
             logger.warning("webhook %s of tenant %s lost changes: %s", hook.name, tenant, error.message)
-            page = change_feed.read(self._services, tenant, change_feed.OLDEST, MESSAGE_CHANGES)
-            return PageProgress(hook.position, page, has_gap=True)
+            page = change_feed.read(self._services, tenant, change_feed.OLDEST, MESSAGE_CHANGES, missing)
+            return PageProgress(hook.position, page, has_gap=True, missing_shards=missing)
 
     def _on_accepted(self, key: Key, hook: Webhook, progress: PageProgress, count: int) -> None:
         limit = self._limits.get(key, MESSAGE_CHANGES)

@@ -30,6 +30,7 @@ from littlehorse.server.rpc.acknowledgement import acknowledged
 from littlehorse.server.rpc.runs import search_task_run, wf_run
 from littlehorse.server.search.metric_windows import task_sums
 from littlehorse.server.search.run_counts import counts_of
+from littlehorse.server.search.store_views import unreadable_shards
 from littlehorse.server.services import Call, Services
 from littlehorse.story import RunData, describe_run, wait_reasons
 from littlehorse.story.error_causes import node_title
@@ -100,7 +101,8 @@ def find_problems(services: Services, tenant: str, topics: Collection[Topic]) ->
 def _failures(services: Services, tenant: str) -> Iterator[Problem]:
     """Yields the causes of failures that no operator has acknowledged."""
     first_day = services.clock_ms() // DAY_MS - FAILURE_DAYS + 1
-    totals = services.failure_counts.by_cause(services, tenant, None, first_day)
+    missing = unreadable_shards(services)
+    totals = services.failure_counts.by_cause(services, tenant, None, first_day, missing)
     known = acknowledged(services, tenant)
     for cause, count in totals.causes.items():
         if cause.status != ERROR or cause in known:
@@ -116,7 +118,7 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
             count.first_ms,
             count.last.ended_ms,
         )
-    if totals.left_out:
+    if totals.left_out or missing:
         raise IncompleteSearch
 
 

@@ -10,6 +10,7 @@ Runs can move from one shard to another. There, a record says which changes of t
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from littlehorse.admin.admin_pb2 import Change
@@ -61,16 +62,22 @@ def is_followed(services: Services, tenant: str) -> bool:
     return stored is not None and Tenant.FromString(stored.value).HasField("output_topic_config")
 
 
-def read(services: Services, tenant: str, position: str, limit: int) -> ChangePage:
+def read(services: Services, tenant: str, position: str, limit: int, without: Collection[int] = ()) -> ChangePage:
     """Returns about `limit` changes after a position, as of about a second ago. It reads the stores only.
+
+    The shards in `without` keep their part of the position, so a later call returns their changes. `position` must not
+    be NOW then, because the end of their feeds is unknown.
 
     Raises INVALID_ARGUMENT if the position is not valid, and PositionExpired.
     """
     changes: list[Change] = []
-    with open_stores(services, is_exact=False) as views:
-        requested = _parse_position(position, len(views))
+    with open_stores(services, is_exact=False, without=without) as views:
+        requested = _parse_position(position, len(views) + len(without))
         retained = {shard: _retention(services, view, tenant) for shard, view in views.items()}
-        starts = [_resolve_start(position, requested[shard], it) for shard, it in retained.items()]
+        starts = [
+            _resolve_start(position, start, retained[shard]) if shard in retained else start or ShardPosition(0)
+            for shard, start in enumerate(requested)
+        ]
         positions = list(starts)
         for shard, view in views.items():
             found, positions[shard] = _read_shard(

@@ -12,7 +12,7 @@ from __future__ import annotations
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, NodeRun, WfRun, WfRunId
@@ -118,10 +118,12 @@ class FailureCounts:
         # By tenant, shard and key of the run counts.
         self._days: dict[tuple[str, int, bytes], _Day] = {}
 
-    def by_cause(self, services: Services, tenant: str, wf_spec: str | None, first_day: int) -> FailureTotals:
-        """Counts the WfRuns that failed on `first_day` or later, in days since the epoch."""
+    def by_cause(
+        self, services: Services, tenant: str, wf_spec: str | None, first_day: int, without: Collection[int] = ()
+    ) -> FailureTotals:
+        """Counts the WfRuns that failed on `first_day` (days since the epoch) or later, except in shards `without`."""
         since_ms = first_day * DAY_MS
-        with self._lock, open_stores(services, is_exact=False) as views:
+        with self._lock, open_stores(services, is_exact=False, without=without) as views:
             index = RunIndex(services, tenant, views)
             found = list(_failed_days(services, views, services.keys.counts_prefix(tenant, wf_spec)))
             if wf_spec is None:

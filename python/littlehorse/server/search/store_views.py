@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import Protocol
 
@@ -25,9 +25,17 @@ class ViewOpener(Protocol):
     def __call__(self, shard: int, *, is_flushed: bool) -> View: ...
 
 
+def unreadable_shards(services: Services) -> list[int]:
+    """Returns the run shards that this server does not store, and that no other server confirms to lead."""
+    if services.cluster is None:
+        return []
+    unknown = [group.shard for group in services.cluster.all_groups() if not group.members]
+    return [shard for shard in unknown if shard < services.cluster.slot_table().shards]
+
+
 @contextlib.contextmanager
-def open_stores(services: Services, *, is_exact: bool) -> Iterator[dict[int, View]]:
-    """Opens the stores of all run shards at their present state.
+def open_stores(services: Services, *, is_exact: bool, without: Collection[int] = ()) -> Iterator[dict[int, View]]:
+    """Opens the stores of all run shards, except those in `without`, at their present state.
 
     With `is_exact`, they are flushed first. Otherwise acknowledged writes of about the last second may be missing, and
     the shards have no work, however many readers there are.
@@ -51,7 +59,8 @@ def open_stores(services: Services, *, is_exact: bool) -> Iterator[dict[int, Vie
                 table = SlotTable.FromString(before.value) if before else SlotTable(shards=opened)
                 if table.shards > len(services.stores):
                     raise RpcError(Code.UNAVAILABLE, "This server lacks the newest shards: ask another one.")
-                views = {shard: open_view(shard, is_flushed=is_exact) for shard in range(table.shards)}
+                shards = [shard for shard in range(table.shards) if shard not in without]
+                views = {shard: open_view(shard, is_flushed=is_exact) for shard in shards}
                 if before is None:
                     if opened == len(services.stores):
                         break
@@ -79,7 +88,7 @@ def _align(views: dict[int, View], table: SlotTable, open_view: ViewOpener, is_c
     Returns False if the table has changed: a shard that takes part in the next move has forgotten this one.
     """
     move = table.move
-    while table.HasField("move"):
+    while table.HasField("move") and move.source in views and move.target in views:
         left, arrived = (moved_until(views[shard], move) for shard in (move.source, move.target))
         if left == arrived:
             break
