@@ -151,6 +151,8 @@ class Engine:
         """
     def applied_erasures(self, /) -> int:
         """Returns how many commands that erase personal data this server has applied since its start."""
+    def reserve_for_compaction(self, size: int, /) -> None:
+        """Sets the free bytes of the disk that new work must leave, so that the stores can be compacted."""
     def slot_load(self, shard: int, /) -> list[tuple[int, int]]:
         """Returns hash slots with their recent load, in proportion to each other, if this server leads the shard."""
     def expire_log(self, timeout_ms: int, /) -> None:

@@ -4,6 +4,7 @@ import errno
 import os
 import random
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import grpc
@@ -18,6 +19,7 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.shard.store import Store, StoreMemory
+from tests.cluster.servers import cluster
 from tests.faults.data_dirs import doctor
 from tests.faults.disks import MIB, fill, free_bytes, mount, unmount
 from tests.faults.script import Script, success_report
@@ -27,8 +29,7 @@ DISK_BYTES = 192 * MIB
 # Free bytes below which new runs are rejected, and below which all writes are (limits.rs: RESERVE_BYTES, FULL_BYTES).
 RESERVE_BYTES = 64 * MIB
 FULL_BYTES = 32 * MIB
-# Half of these runs exceed the store's buffers each time that they are written.
-RUNS = 20
+REFUSALS = 20
 RUN_BYTES = 1_000_000
 # Each change of such a run is written with its variable. Larger values are stored once.
 SMALL_RUNS = 700
@@ -190,22 +191,58 @@ def test_a_server_that_fills_its_disk_refuses_in_time(disk: Path, server: Server
     check_data_dir(server)
 
 
-def test_deletions_free_space(disk: Path, script: Script) -> None:
-    """Users can delete runs that they do not need, and start new ones.
+def is_large_run_refused(script: Script) -> bool:
+    """Starts a large run; returns whether the disk is too full for it."""
+    return is_refused(lambda: start_padded(script, incompressible(script.next_number, RUN_BYTES)))
 
-    Another file takes the rest of the disk: a store that fills it alone may lack the space to compact its tables.
-    """
 
-    def one_more() -> bool:
-        return is_refused(lambda: start_padded(script, incompressible(script.next_number, RUN_BYTES)))
+def fill_with_runs(script: Script) -> None:
+    """Starts runs until they are refused repeatedly: a compaction takes space for a moment only."""
+    for _ in range(REFUSALS):
+        eventually(lambda: is_large_run_refused(script), "the disk is full", ROOM_SECONDS)
 
-    for _ in range(2 * RUNS):
-        assert not one_more()
-    fill(disk, RESERVE_BYTES - 4 * MIB)
-    eventually(one_more, "the disk is full", ROOM_SECONDS)
-    while script.started:
-        assert not is_refused(lambda: delete(script, next(iter(script.started))))
-    eventually(lambda: not one_more(), "there is room again", ROOM_SECONDS)
+
+def free_by_deletions(script: Script) -> None:
+    """Deletes all runs, and starts half as many again: a shorter log alone makes space for a few."""
+    number = len(script.started)
+    for wf_run_id in list(script.started):
+        eventually(lambda id=wf_run_id: not is_refused(lambda: delete(script, id)), "it is deleted", ROOM_SECONDS)
+    for _ in range(number // 2):
+        eventually(lambda: not is_large_run_refused(script), "there is room again", ROOM_SECONDS)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("is_restarted", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_deletions_free_space(server: ServerProcess, script: Script, is_restarted: bool) -> None:
+    """Users can delete runs that they do not need, and start new ones, although the store alone has filled the disk."""
+    fill_with_runs(script)
+    if is_restarted:
+        server.kill()
+        script.connect(server.start())
+    free_by_deletions(script)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_deletions_free_space_in_a_cluster(tmp_path: Path, disk: Path) -> None:
+    """Each member has a small disk of its own, which is larger at first because a join needs more free space."""
+    with ExitStack() as mounts, cluster(tmp_path) as servers:
+        disks = [disk / str(at) for at in range(len(servers.servers))]
+        for own, server in zip(disks, servers.servers, strict=True):
+            own.mkdir()
+            assert mount(own, f"size={4 * DISK_BYTES}").returncode == 0
+            mounts.callback(unmount, own)
+            server.data_dir = own / "data"
+        servers.start_first()
+        servers.grow()
+        for own in disks:
+            assert mount(own, "remount", f"size={DISK_BYTES}").returncode == 0
+        script = Script()
+        script.connect(servers.servers[0].address)
+        script.define()
+        fill_with_runs(script)
+        free_by_deletions(script)
+        script.close()
 
 
 @pytest.mark.slow

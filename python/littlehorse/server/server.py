@@ -32,7 +32,7 @@ from littlehorse.server.errors import EngineFailed, RpcError, StartError
 from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest
 from littlehorse.server.jobs.erased_data import ErasedDataRemover
 from littlehorse.server.jobs.job_thread import JobThread
-from littlehorse.server.jobs.reclaimed_space import reclaim_space
+from littlehorse.server.jobs.reclaimed_space import reclaim_space, reserve_space
 from littlehorse.server.jobs.server_jobs import create_jobs
 from littlehorse.server.jobs.webhooks import WebhookSender
 from littlehorse.server.monitoring import access_notice, open_files
@@ -263,7 +263,11 @@ class Server:
         leads_metadata = self._cluster.leads_metadata
         erased_data = ErasedDataRemover(self._engine, lambda: len(services.stores), lambda: self._open_stores)
         self._jobs = create_jobs(services, webhooks, notifier, slot_mover, erased_data, leads_metadata)
-        self._jobs += [self._archive.job, JobThread("reclaim-space", self._reclaim_space, lambda: True)]
+        self._jobs += [
+            self._archive.job,
+            JobThread("reserve-space", lambda: reserve_space(self._engine, self._open_stores), lambda: True),
+            JobThread("reclaim-space", lambda: reclaim_space(self._engine, self._open_stores), lambda: True),
+        ]
         for job in self._jobs:
             job.start()
         self._listeners = [
@@ -283,9 +287,6 @@ class Server:
         cluster.run_move = lambda: slot_mover.run_move
         cluster.wanted_shards = lambda: slot_mover.wanted_shards
         return slot_mover
-
-    def _reclaim_space(self) -> float:
-        return reclaim_space(MetricSamples(self._engine.metrics()), self._open_stores)
 
     def _has_disk_space(self) -> bool:
         return self.lifecycle.status().samples.total("lh_disk_space") == 0

@@ -34,7 +34,7 @@ from rocksdict import (
 
 from littlehorse.shard.close_guard import CloseGuard
 from littlehorse.shard.durable import empty_drive_cache, sync_file
-from littlehorse.shard.store_options import DELETIONS_MIN, TABLES_PER_MERGE, store_options
+from littlehorse.shard.store_options import COMPACTION_BYTES_MAX, DELETIONS_MIN, TABLES_PER_MERGE, store_options
 
 # Table files that a store keeps open. The maximum is sufficient for a shard; with fewer, RocksDB opens tables again.
 OPEN_FILES_MAX = 512
@@ -46,6 +46,8 @@ CACHE_BYTES_MIN = 8 << 20
 BUFFER_EXCESS_MAX = 1.25
 # Key after those of all tables of the machine.
 UNUSED_KEY = b"\xff"
+# Empty file in the copy of a store whose tables may contain erased data.
+ERASED_MARKER = "has-erased-data"
 # Position of `remove_deleted` after the last table, while former tables are still on the disk.
 AFTER_TABLES = UNUSED_KEY * 2
 # How long it waits for their readers before it reports them, and the interval of its checks.
@@ -340,7 +342,14 @@ class Store:
             else:
                 self._former_tables = self._unlisted_tables()
                 self._former_tables_until = time.monotonic() + FORMER_TABLES_SECONDS
-            return AFTER_TABLES if self._former_tables else None
+            if self._former_tables:
+                return AFTER_TABLES
+            (self.path / ERASED_MARKER).unlink(missing_ok=True)
+            return None
+
+    def has_copied_erased_data(self) -> bool:
+        """Returns whether this is a copy that may contain erased data, which `remove_deleted` has not removed yet."""
+        return (self.path / ERASED_MARKER).exists()
 
     def _await_former_tables(self) -> None:
         """Waits a moment: a table stays as long as a read or another compaction uses it."""
@@ -402,6 +411,21 @@ class Store:
     def _unlisted_tables(self) -> frozenset[str]:
         listed = {file["name"].lstrip("/") for file in self._rocks.live_files()}
         return frozenset(path.name for path in self.path.glob("*.sst")) - listed
+
+    def compaction_bytes(self) -> int:
+        """Returns the free bytes that the largest compaction needs once the write buffers are flushed; 0 if closed.
+
+        After a write has failed for lack of space, RocksDB starts a compaction only if its whole input would fit on the
+        disk again, even if all of it is deleted.
+        """
+        with self._maintenance.use() as is_open:
+            if not is_open:
+                return 0
+            buffered = self._rocks.property_int_value("rocksdb.cur-size-all-mem-tables") or 0
+            tables = self._rocks.live_files()
+        flushed = sum(table["size"] for table in tables if table["level"] == 0)
+        compacted = sum(table["size"] for table in tables) - flushed
+        return int(buffered + flushed + min(compacted, COMPACTION_BYTES_MAX))
 
     def reclaim_space(self) -> None:
         """Flushes if that frees space: RocksDB has no other reason to do so while the server refuses writes.

@@ -427,6 +427,11 @@ impl Engine {
         self.engine.applied_erasures()
     }
 
+    #[pyo3(signature = (size, /))]
+    fn reserve_for_compaction(&self, size: u64) {
+        self.engine.reserve_for_compaction(size);
+    }
+
     #[pyo3(signature = (shard, /))]
     fn slot_load(&self, shard: u32) -> Vec<(usize, u64)> {
         self.engine.slot_load(shard)

@@ -1,23 +1,50 @@
-"""Frees the space of deleted records and obsolete tables while the disk is nearly full."""
+"""Keeps disk space free for compactions, and frees that of deleted records while the disk is nearly full."""
 
 from __future__ import annotations
 
 import logging
+import shutil
 from collections.abc import Iterable
+from typing import Protocol
 
-from littlehorse.server.monitoring.metric_samples import MetricSamples
+from littlehorse.server.monitoring.metric_samples import MetricSamples, Sample
 from littlehorse.shard.store import Store
 
 logger = logging.getLogger(__name__)
 
 INTERVAL_SECONDS = 3.0
+SHORT_INTERVAL_SECONDS = 0.1
+"""Interval while the disk could fill up within the usual one."""
+GROWTH_BYTES_MAX = 1 << 30
+"""Bytes by which the data and the reserve may grow within the usual interval."""
 REFUSING_LEVEL = 2
 """Value of `lh_disk_space` from which the server refuses new runs."""
 
 
-def reclaim_space(samples: MetricSamples, stores: Iterable[Store]) -> float:
-    """Executes a step of the job; returns the seconds to pause."""
-    for store in stores if samples.total("lh_disk_space") >= REFUSING_LEVEL else ():
+class SpaceEngine(Protocol):
+    """Methods of `littlehorse._core.Engine` that are used here."""
+
+    def metrics(self, /) -> list[Sample]: ...
+
+    def reserve_for_compaction(self, size: int, /) -> None: ...
+
+
+def reserve_space(engine: SpaceEngine, stores: Iterable[Store]) -> float:
+    """Makes new work leave the space for the largest compaction; returns the seconds to pause.
+
+    The stores share this space: RocksDB repeats a compaction that has failed for lack of it.
+    """
+    needs = {store.path: store.compaction_bytes() for store in stores}
+    reserved = max(needs.values(), default=0)
+    engine.reserve_for_compaction(reserved)
+    # The metadata store comes last, and never leaves the server.
+    is_ample = not needs or shutil.disk_usage(next(reversed(needs))).free > reserved + GROWTH_BYTES_MAX
+    return INTERVAL_SECONDS if is_ample else SHORT_INTERVAL_SECONDS
+
+
+def reclaim_space(engine: SpaceEngine, stores: Iterable[Store]) -> float:
+    """Lets the stores compact their deletions if the server refuses new runs; returns the seconds to pause."""
+    for store in stores if MetricSamples(engine.metrics()).total("lh_disk_space") >= REFUSING_LEVEL else ():
         try:
             store.reclaim_space()
         except OSError as error:

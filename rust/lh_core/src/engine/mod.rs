@@ -32,7 +32,7 @@ use std::{
     io,
     net::SocketAddr,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering, mpsc},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc},
     thread::JoinHandle,
     time::Duration,
 };
@@ -475,7 +475,12 @@ impl Engine {
 
     /// Returns how many commands that erase personal data this server has applied since its start.
     pub fn applied_erasures(&self) -> u64 {
-        self.metrics.shards().iter().map(|shard| shard.erasures.load(Ordering::Relaxed)).sum()
+        self.metrics.erasures()
+    }
+
+    /// Sets the free disk space that new work must leave, so that the stores can be compacted.
+    pub fn reserve_for_compaction(&self, bytes: u64) {
+        self.metrics.disk_space.reserve_for_compaction(bytes);
     }
 
     /// Returns hash slots with their recent load, in proportion to each other, if this server leads the shard.

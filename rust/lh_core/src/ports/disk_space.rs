@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU8, Ordering},
+    atomic::{AtomicU8, AtomicU64, Ordering},
 };
 
 /// Level of free space on the disk.
@@ -23,7 +23,10 @@ pub enum DiskSpace {
 
 /// The latest level, shared with everything that depends on it. The job that prepares log segments updates it.
 #[derive(Clone, Debug, Default)]
-pub struct SharedDiskSpace(Arc<AtomicU8>);
+pub struct SharedDiskSpace {
+    level: Arc<AtomicU8>,
+    compaction_bytes: Arc<AtomicU64>,
+}
 
 impl DiskSpace {
     /// Returns the level with this number.
@@ -41,11 +44,21 @@ impl DiskSpace {
 impl SharedDiskSpace {
     /// Returns the latest level.
     pub fn get(&self) -> DiskSpace {
-        DiskSpace::from_u8(self.0.load(Ordering::Relaxed))
+        DiskSpace::from_u8(self.level.load(Ordering::Relaxed))
     }
 
     /// Records a new level.
     pub fn set(&self, space: DiskSpace) {
-        self.0.store(space as u8, Ordering::Relaxed);
+        self.level.store(space as u8, Ordering::Relaxed);
+    }
+
+    /// Returns the free bytes that the stores need for a compaction, which new work must not take.
+    pub fn compaction_bytes(&self) -> u64 {
+        self.compaction_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`Self::compaction_bytes`]; the next check of the free space uses it.
+    pub fn reserve_for_compaction(&self, bytes: u64) {
+        self.compaction_bytes.store(bytes, Ordering::Relaxed);
     }
 }

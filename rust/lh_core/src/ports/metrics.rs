@@ -38,6 +38,8 @@ pub struct ServerMetrics {
     /// When any shard has closed its latest batch, in ns of the monotonic clock.
     pub latest_batch_ns: Arc<AtomicU64>,
     shards: Mutex<Vec<Arc<ShardMetrics>>>,
+    /// Erasures of the replicas that were closed. It changes only while `shards` is locked.
+    former_erasures: AtomicU64,
 }
 
 impl ServerMetrics {
@@ -49,6 +51,7 @@ impl ServerMetrics {
             memory: RunMemoryLimit::default(),
             latest_batch_ns: Arc::default(),
             shards: Mutex::default(),
+            former_erasures: AtomicU64::new(0),
         }
     }
 
@@ -63,7 +66,17 @@ impl ServerMetrics {
 
     /// Removes the metrics of a shard whose replica was closed.
     pub fn unregister_shard(&self, number: u32) {
-        self.shards.lock().unwrap_or_else(PoisonError::into_inner).retain(|shard| shard.shard != number);
+        let mut shards = self.shards.lock().unwrap_or_else(PoisonError::into_inner);
+        for closed in shards.extract_if(.., |shard| shard.shard == number) {
+            self.former_erasures.fetch_add(closed.erasures.load(Relaxed), Relaxed);
+        }
+    }
+
+    /// Returns the number of erasures that present and former replicas have applied. It never decreases.
+    pub fn erasures(&self) -> u64 {
+        let shards = self.shards.lock().unwrap_or_else(PoisonError::into_inner);
+        let present: u64 = shards.iter().map(|shard| shard.erasures.load(Relaxed)).sum();
+        present + self.former_erasures.load(Relaxed)
     }
 
     /// Returns the metrics of every shard that has a replica on this server, by number.

@@ -9,8 +9,8 @@ pub const SEGMENT_BYTES: u64 = 16 << 20;
 /// Free space in bytes below which the log retains nothing that the stores have: compaction comes before refusing work.
 pub const TIGHT_BYTES: u64 = 2 * RESERVE_BYTES;
 
-/// Free space in bytes below which work that grows the data (new runs, new definitions) is refused. Existing runs can
-/// still finish and the store can still be compacted (fault 7).
+/// Free space in bytes below which work that grows the data (new runs, new definitions) is refused, so that existing
+/// runs can still finish (fault 7). The space that the stores need for a compaction is added to this and the limit above.
 pub const RESERVE_BYTES: u64 = 64 << 20;
 
 /// Free space in bytes below which only deletions are proposed: the size of two segments, so that a segment that is

@@ -25,8 +25,10 @@ use crate::{
 /// The disk operation failed.
 pub fn check_disk_space(disk_space: &SharedDiskSpace, disk: &dyn Disk) -> io::Result<()> {
     let free = disk.free_bytes()?;
-    disk_space.set(match free {
-        free if free < limits::FULL_BYTES => DiskSpace::Full,
+    // Existing runs may use the space for compactions: it is more important that they finish.
+    let unreserved = free.saturating_sub(disk_space.compaction_bytes());
+    disk_space.set(match unreserved {
+        _ if free < limits::FULL_BYTES => DiskSpace::Full,
         free if free < limits::RESERVE_BYTES => DiskSpace::Low,
         free if free < limits::TIGHT_BYTES => DiskSpace::Tight,
         _ => DiskSpace::Ample,

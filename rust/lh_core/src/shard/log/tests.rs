@@ -514,6 +514,24 @@ fn the_disk_space_is_monitored() {
     }
 }
 
+/// Fault 7: new work leaves the space for a compaction, and existing runs may use it.
+#[test]
+fn space_is_reserved_for_compactions() {
+    let (disk, disk_space, reserved) = (MemoryDisk::default(), SharedDiskSpace::default(), 1 << 30);
+    disk_space.reserve_for_compaction(reserved);
+    for (free, expected) in [
+        (reserved + limits::TIGHT_BYTES, DiskSpace::Ample),
+        (reserved + limits::RESERVE_BYTES, DiskSpace::Tight),
+        (reserved + limits::RESERVE_BYTES - 1, DiskSpace::Low),
+        (limits::FULL_BYTES, DiskSpace::Low),
+        (limits::FULL_BYTES - 1, DiskSpace::Full),
+    ] {
+        disk.set_free(free);
+        segment_pool::check_disk_space(&disk_space, &disk).unwrap();
+        assert_eq!(disk_space.get(), expected);
+    }
+}
+
 /// A record that is larger than a segment is an error, not an endless loop.
 #[test]
 fn an_oversized_record_is_an_error() {
