@@ -262,6 +262,7 @@ class Server:
         self.lifecycle.sources.append(lambda: self._problems_of_jobs([webhooks, notifier, slot_mover]))
         leads_metadata = self._cluster.leads_metadata
         erased_data = ErasedDataRemover(self._engine, lambda: len(services.stores), lambda: self._open_stores)
+        self.lifecycle.sources.append(lambda: erased_data.problems)
         self._jobs = create_jobs(services, webhooks, notifier, slot_mover, erased_data, leads_metadata)
         self._jobs += [
             self._archive.job,

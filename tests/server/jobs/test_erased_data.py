@@ -5,7 +5,13 @@ from __future__ import annotations
 import pytest
 
 from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.jobs.erased_data import DELAY_SECONDS, PAUSE_SECONDS, SPACE_SECONDS, ErasedDataRemover
+from littlehorse.server.jobs.erased_data import (
+    DELAY_SECONDS,
+    INCOMPLETE,
+    PAUSE_SECONDS,
+    SPACE_SECONDS,
+    ErasedDataRemover,
+)
 from littlehorse.server.monitoring.metric_samples import Sample
 
 
@@ -38,11 +44,16 @@ class Tables:
 
     def __init__(self, files: Files, *keys: bytes) -> None:
         self._files = files
+        self.is_copy = False
         self._next = dict(zip(keys, (*keys[1:], None), strict=True))
 
     def remove_deleted(self, start: bytes) -> bytes | None:
         self._files.steps.append(f"store from {start.decode()!r}")
+        self.is_copy &= self._next[start] is not None
         return self._next[start]
+
+    def has_copied_erased_data(self) -> bool:
+        return self.is_copy
 
 
 def test_stores_are_compacted_before_the_log() -> None:
@@ -53,13 +64,15 @@ def test_stores_are_compacted_before_the_log() -> None:
     assert remover.step() is None
     files.erasures = 1
     assert [remover.step() for _ in range(2)] == [DELAY_SECONDS, SPACE_SECONDS]
+    assert remover.problems == [f"{INCOMPLETE}: the disk has too little space to compact them"]
     files.disk_space = 0.0
     assert [remover.step() for _ in range(3)] == [0.0, 0.0, 0.0]
     files.erasures = 2
     with pytest.raises(RpcError):
         remover.step()
+    assert remover.problems == [f"{INCOMPLETE}: a backup reads the log"]
     files.log_is_in_use = False
-    assert remover.step() == PAUSE_SECONDS
+    assert (remover.step(), remover.problems) == (PAUSE_SECONDS, [])
     assert files.steps == ["flush 0", "flush 1", "store from ''", "store from 'k'", "store from ''", "log"]
     assert remover.step() == DELAY_SECONDS, "another erasure came after the flush"
 
@@ -74,3 +87,14 @@ def test_no_store_is_skipped_when_a_replica_leaves() -> None:
     del stores[0]
     assert [remover.step() for _ in range(3)] == [0.0, 0.0, PAUSE_SECONDS]
     assert files.steps == ["store from ''", "store from ''", "store from 'second'", "log"]
+
+
+def test_a_copy_with_erased_data_is_compacted_alone() -> None:
+    """07/T-10: this server has applied no erasure, so its other stores and its log stay as they are."""
+    files = Files()
+    files.disk_space = 0.0
+    stores = [Tables(files, b"", b"other"), Tables(files, b"", b"copy")]
+    stores[1].is_copy = True
+    remover = ErasedDataRemover(files, lambda: 2, lambda: stores)
+    assert [remover.step() for _ in range(5)] == [DELAY_SECONDS, 0.0, 0.0, 0.0, None]
+    assert files.steps == ["store from ''", "store from 'copy'"]

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from littlehorse.server.errors import RpcError
 from littlehorse.server.monitoring.metric_samples import MetricSamples, Sample
 
 logger = logging.getLogger(__name__)
@@ -18,6 +19,7 @@ SPACE_SECONDS = 60.0
 PAUSE_SECONDS = 600.0
 # The stores persist what the log contains first.
 LOG_TIMEOUT_MS = 60_000
+INCOMPLETE = "erased data is still in the files of this server"
 
 
 class ErasureEngine(Protocol):
@@ -37,12 +39,14 @@ class CompactedStore(Protocol):
 
     def remove_deleted(self, start: bytes) -> bytes | None: ...
 
+    def has_copied_erased_data(self) -> bool: ...
+
 
 class ErasedDataRemover:
     """Compacts stores and log of this server after data was erased.
 
     Every server of a cluster does so for its own files. After a restart, the erasures that are still in the log count
-    again, so the log comes last.
+    again, so the log comes last. A store that was copied from another server after an erasure is compacted as well.
     """
 
     def __init__(
@@ -60,27 +64,46 @@ class ErasedDataRemover:
         self._removing = 0
         # By store: the key where the present pass continues, or None at its end. None = there is no pass.
         self._positions: dict[CompactedStore, bytes | None] | None = None
+        self.problems: list[str] = []
+        """Why erased data is still in the files, for `littlehorse.server.monitoring.server_status`."""
 
     def step(self) -> float | None:
         """Compacts a part; returns the seconds to pause, or None if there is nothing to do."""
-        erasures = self._engine.applied_erasures()
         if self._positions is None:
-            if erasures == self._removed:
+            has_copies = any(store.has_copied_erased_data() for store in self._stores())
+            if self._engine.applied_erasures() == self._removed and not has_copies:
                 return None
             self._positions = {}
             return DELAY_SECONDS
         if MetricSamples(self._engine.metrics()).total("lh_disk_space") > 0:
             # New tables and log segments exist beside the old ones at first.
+            self.problems = [f"{INCOMPLETE}: the disk has too little space to compact them"]
             return SPACE_SECONDS
-        if not self._positions:
-            self._removing = erasures
+        try:
+            pause = self._compact_part(self._positions)
+        except (RpcError, OSError) as error:
+            reason = error.message if isinstance(error, RpcError) else str(error)
+            self.problems = [f"{INCOMPLETE}: {reason.removesuffix('.')}"]
+            raise
+        self.problems = []
+        return pause
+
+    def _compact_part(self, positions: dict[CompactedStore, bytes | None]) -> float:
+        if not positions:
+            self._removing = self._engine.applied_erasures()
+        has_new_erasures = self._removing != self._removed
+        if has_new_erasures and not positions:
             for shard in range(self._run_shards()):
                 self._engine.flush(shard)
         # Replicas may come and go between two steps.
         for store in self._stores():
-            if (start := self._positions.get(store, b"")) is not None:
-                self._positions[store] = store.remove_deleted(start)
+            is_affected = has_new_erasures or store.has_copied_erased_data()
+            if is_affected and (start := positions.get(store, b"")) is not None:
+                positions[store] = store.remove_deleted(start)
                 return 0.0
+        if not has_new_erasures:
+            self._positions = None
+            return 0.0
         self._engine.expire_log(LOG_TIMEOUT_MS)
         self._removed, self._positions = self._removing, None
         logger.info("erased data has left the files of this server")

@@ -216,6 +216,8 @@ class ReplicaKeeper:
                 self._fetch(shard, planned)
             finally:
                 self.copy = None
+                # A partial copy is never continued, and no erasure would reach it.
+                shutil.rmtree(self._stores.directory.stores[shard].with_name(f"{shard}.copy"), ignore_errors=True)
         elif self._this not in planned:
             self._delete_if_departed(shard)
 

@@ -125,6 +125,7 @@ class ReplicaService:
         self._planner = PlacementPlanner(self._registry, copies, servers, self.reports, self._request_transfer)
         self._jobs = [
             JobThread("placement", self._planner.step, leads_metadata),
+            JobThread("idle-copies", self._source.delete_idle, lambda: True),
             JobThread("backup-replicas", self._release_backup_replicas, lambda: True),
         ]
         for job in self._jobs:

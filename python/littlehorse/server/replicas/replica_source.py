@@ -6,6 +6,7 @@ import shutil
 import threading
 import time
 from pathlib import Path
+from typing import Protocol
 
 from littlehorse.server.cluster.groups import GroupEngine, GroupStatus, parse_groups
 from littlehorse.server.data_files.file_chunks import read_chunk
@@ -21,15 +22,22 @@ from littlehorse.server.internal.server_calls_pb2 import (
     ReadReplicaResponse,
 )
 from littlehorse.server.replicas.shard_stores import ShardStores
+from littlehorse.shard.store import ERASED_MARKER
 
 IDLE_SECONDS = 60.0
 """After this time without a request a copy is deleted: its links would keep old tables on the disk."""
 
 
+class SourceEngine(GroupEngine, Protocol):
+    """Methods of `littlehorse._core.Engine` that are used here."""
+
+    def applied_erasures(self, /) -> int: ...
+
+
 class ReplicaSource:
     """Makes checkpoints of this server's stores for other servers, each in a folder of its own."""
 
-    def __init__(self, stores: ShardStores, engine: GroupEngine) -> None:
+    def __init__(self, stores: ShardStores, engine: SourceEngine) -> None:
         """Deletes the leftovers of a killed server."""
         self._stores = stores
         self._engine = engine
@@ -42,7 +50,6 @@ class ReplicaSource:
 
     def prepare(self, request: PrepareReplicaRequest) -> PrepareReplicaResponse:
         """Makes a new copy, in place of the previous one, for a member of the group. Raises RpcError."""
-        self._delete_idle()
         group = self._group(request.shard)
         if request.server not in group.members:
             # Waiting here would occupy a thread that other calls need.
@@ -59,7 +66,11 @@ class ReplicaSource:
             self._last_requests[copy] = time.monotonic()
             shutil.rmtree(copy, ignore_errors=True)
             copy.parent.mkdir(parents=True, exist_ok=True)
+            is_marked = store.has_copied_erased_data()
             store.checkpoint(copy)
+            # The receiver never applies the erasures that the copy includes.
+            if is_marked or self._engine.applied_erasures():
+                (copy / ERASED_MARKER).touch()
         return PrepareReplicaResponse(files={path.name: path.stat().st_size for path in copy.iterdir()})
 
     def _group(self, shard: int) -> GroupStatus:
@@ -91,8 +102,9 @@ class ReplicaSource:
             raise RpcError(Code.UNAVAILABLE, f"Shard {request.shard} is changing its leader or its members.")
         return GroupMembersResponse(servers=sorted(group.members))
 
-    def _delete_idle(self) -> None:
-        idle = [copy for copy, last in self._last_requests.items() if time.monotonic() - last > IDLE_SECONDS]
+    def delete_idle(self) -> None:
+        """Deletes the copies that their receivers have abandoned."""
+        idle = [copy for copy, last in list(self._last_requests.items()) if time.monotonic() - last > IDLE_SECONDS]
         for copy in idle:
             self._delete(copy)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import shutil
 import threading
 import time
 from collections import Counter
@@ -45,10 +46,13 @@ class ShardStores:
             return iter([self._stores[shard] for shard in sorted(self._stores)])
 
     def open_all(self) -> None:
-        """Opens the store of every shard that this server has. Raises OSError."""
+        """Opens the store of every shard that this server has, and deletes partial copies. Raises OSError."""
         for shard, path in self._paths().items():
             if path is not None:
                 self._stores[shard] = Store(path, self._memory)
+        # Only now: the lock of the metadata store proves that no other server uses the directory.
+        for shard in range(self.directory.run_shards):
+            shutil.rmtree(self.directory.stores[shard].with_name(f"{shard}.copy"), ignore_errors=True)
 
     def _paths(self) -> dict[int, Path | None]:
         numbers = [*range(self.directory.run_shards), METADATA_SHARD]

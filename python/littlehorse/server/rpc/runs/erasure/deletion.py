@@ -8,6 +8,7 @@ from collections import defaultdict
 from littlehorse.admin.admin_pb2 import EraseWfRunsRequest, EraseWfRunsResponse
 from littlehorse.model import DeleteWfRunRequest, OutputTopicRecord, WfRunId
 from littlehorse.run_ids import run_name
+from littlehorse.server.cluster.groups import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError, invalid
 from littlehorse.server.internal.command_pb2 import Command, EraseChanges
 from littlehorse.server.internal.record_pb2 import Changes
@@ -56,6 +57,8 @@ def erase(services: Services, call: Call, request: EraseWfRunsRequest) -> EraseW
         _propose(
             services, shard, [Command(tenant=call.tenant, erase_changes=EraseChanges(erased_runs=by_shard[shard]))]
         )
+    # Every server has the metadata, also one whose replicas have moved and whose log still has their entries.
+    _propose(services, METADATA_SHARD, [Command(tenant=call.tenant, erase_changes=EraseChanges())])
     return EraseWfRunsResponse(changes=removed)
 
 
