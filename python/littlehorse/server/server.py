@@ -264,11 +264,7 @@ class Server:
         erased_data = ErasedDataRemover(self._engine, lambda: len(services.stores), lambda: self._open_stores)
         self.lifecycle.sources.append(lambda: erased_data.problems)
         self._jobs = create_jobs(services, webhooks, notifier, slot_mover, erased_data, leads_metadata)
-        self._jobs += [
-            self._archive.job,
-            JobThread("reserve-space", lambda: reserve_space(self._engine, self._open_stores), lambda: True),
-            JobThread("reclaim-space", lambda: reclaim_space(self._engine, self._open_stores), lambda: True),
-        ]
+        self._jobs += [self._archive.job, *self._create_space_jobs()]
         for job in self._jobs:
             job.start()
         self._listeners = [
@@ -288,6 +284,12 @@ class Server:
         cluster.run_move = lambda: slot_mover.run_move
         cluster.wanted_shards = lambda: slot_mover.wanted_shards
         return slot_mover
+
+    def _create_space_jobs(self) -> list[JobThread]:
+        return [
+            JobThread("reserve-space", lambda: reserve_space(self._engine, self._open_stores), lambda: True),
+            JobThread("reclaim-space", lambda: reclaim_space(self._engine, self._open_stores), lambda: True),
+        ]
 
     def _has_disk_space(self) -> bool:
         return self.lifecycle.status().samples.total("lh_disk_space") == 0
