@@ -53,7 +53,7 @@ class Cluster:
             listen = f"127.0.0.1:{free_port()}"
             peer_flags = ("--peer-listen", listen, "--peer-advertise", self._links.add_proxy(listen))
         if self._copies is not None:
-            peer_flags += ("--copies", str(self._copies))
+            peer_flags += ("--copies", str(self._copies), "--split", "off")
         server = TracedServer(self._folder / f"server-{self._created}", None, *MEMORY, *peer_flags)
         server.environment = {}
         server.address = address

@@ -43,7 +43,7 @@ ADMIN_RPCS: dict[str, tuple[str, str] | None] = {
 WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("FollowWfRun", "GetPermitWait", "GetWfRunHistory", "GetWfRunMoment"), ("ACL_WORKFLOW", "READ")),
     "ListLimitUse": ("ACL_TASK", "READ"),
-    "TestNotificationChannel": None,
+    **dict.fromkeys(("SetCopies", "TestNotificationChannel"), None),
     "GetWfSpecSource": ("ACL_WORKFLOW", "READ"),
     "PutWfSpecSource": ("ACL_WORKFLOW", "WRITE_METADATA"),
     **dict.fromkeys(("CancelWfRun", "RerunWfRun", "SetVariable"), ("ACL_WORKFLOW", "RUN")),

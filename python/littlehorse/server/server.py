@@ -118,7 +118,9 @@ class Server:
                 cold=self._cold,
                 lock=self._lock,
             )
-            self._replicas = ReplicaService(stores, self._engine, Definitions(self._engine, engine.keys), threads)
+            self._replicas = ReplicaService(
+                stores, self._engine, Definitions(self._engine, engine.keys), threads, config.copies
+            )
             self._cold.server_calls = self._replicas.calls
             self._shard_opener = ShardOpener(
                 stores,
@@ -329,7 +331,7 @@ class Server:
             self._threads,
         )
         member.start()
-        self._replicas.start(identity.server, self._config.copies, member.known_servers, member.leads_metadata)
+        self._replicas.start(identity.server, self._config.replace_after, member.known_servers, member.leads_metadata)
         if self._config.join and not member.has_peers:
             raise StartError(
                 f"{self._config.data_dir} already contains data, and a server can only join a cluster with a new or "

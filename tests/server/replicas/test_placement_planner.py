@@ -6,26 +6,43 @@ import random
 from collections import Counter
 from collections.abc import Mapping
 
+import pytest
+
 from littlehorse.admin.admin_pb2 import PlacementDelays
 from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING, SERVER_MEMBER, ServerEntry
 from littlehorse.server.internal.server_calls_pb2 import LedGroup, ServerReport
 from littlehorse.server.replicas.placement import PlannedReplicas
 from littlehorse.server.replicas.placement_planner import (
     INTERVAL_SECONDS,
-    LOST_SECONDS,
     ROUNDS_BEFORE_BALANCING,
     PlacementPlanner,
 )
 
 SHARDS = 6
+LOST_SECONDS = 600.0
 FREE_BYTES = 100 << 30
 LOST_ROUNDS = int(LOST_SECONDS / INTERVAL_SECONDS) + 50
+
+
+class StoredCopies:
+    """The number of copies in metadata."""
+
+    number: int | None = None
+
+    def current(self) -> int | None:
+        """Returns it."""
+        return self.number
+
+    def store(self, copies: int, *, replaces: bool) -> int:
+        """Changes it."""
+        self.number = copies if replaces else self.number or copies
+        return self.number
 
 
 class SimulatedCluster:
     """Groups whose members are always as planned."""
 
-    def __init__(self, servers: int, copies: int) -> None:
+    def __init__(self, servers: int, copies: int, lost_seconds: float = LOST_SECONDS) -> None:
         self.entries = {number: ServerEntry(number=number, state=SERVER_MEMBER) for number in range(1, servers + 1)}
         self.silent: set[int] = set()
         self.plan: dict[int, PlannedReplicas] = {}
@@ -34,9 +51,13 @@ class SimulatedCluster:
         self.loads: dict[int, float] = {}
         self.now = 0.0
         self.free_bytes = FREE_BYTES
+        self.flags: dict[int, int | None] = dict.fromkeys(self.entries, copies)
+        """`--copies` by server: 0 = unset, None = an older release."""
+        self.stored = StoredCopies()
         self.planner = PlacementPlanner(
             self,
-            copies,
+            self.stored,
+            lost_seconds,
             lambda: self.entries,
             self.reports,
             self.transfer,
@@ -62,7 +83,10 @@ class SimulatedCluster:
 
     def reports(self) -> dict[int, ServerReport]:
         """Returns what the servers report."""
-        reports = {number: ServerReport(free_bytes=self.free_bytes) for number in self.entries.keys() - self.silent}
+        reports = {
+            number: ServerReport(free_bytes=self.free_bytes, copies_flag=self.flags[number])
+            for number in self.entries.keys() - self.silent
+        }
         for shard in self.leaders:
             voters = self.voters(shard)
             if self.leaders[shard] not in voters - self.silent:
@@ -107,9 +131,34 @@ def test_more_copies_are_planned_in_pairs() -> None:
     """From three to five: a fourth copy waits for the fifth, because four voters tolerate no more than three do."""
     cluster = SimulatedCluster(7, 3)
     cluster.run()
-    cluster.planner._copies = 5
+    cluster.stored.number = 5
     cluster.run()
     assert {len(cluster.voters(shard)) for shard in range(SHARDS)} == {5}
+
+
+def test_flags_do_not_change_the_stored_number() -> None:
+    """Not even if all servers have another one."""
+    cluster = SimulatedCluster(7, 5)
+    cluster.run()
+    cluster.flags = dict.fromkeys(cluster.entries, 3)
+    cluster.run()
+    assert {len(cluster.voters(shard)) for shard in range(SHARDS)} == {5}
+
+
+@pytest.mark.parametrize(("copies", "kept"), [(0, 7), (3, 3), (5, 5)])
+@pytest.mark.parametrize("first_flag", [None, 0, 3])
+def test_an_upgrade_keeps_the_number(copies: int, kept: int, first_flag: int | None) -> None:
+    """Also if the first server that is upgraded has a wrong flag. The number is stored only if all servers agree."""
+    cluster = SimulatedCluster(7, copies)
+    cluster.run()
+    flags = cluster.flags | ({} if first_flag is None else {1: first_flag})
+    cluster.stored.number, cluster.flags = None, dict.fromkeys(cluster.entries)
+    for server, flag in flags.items():
+        assert cluster.stored.number is None
+        cluster.flags[server] = flag
+        cluster.run(10)
+        assert {len(cluster.voters(shard)) for shard in range(SHARDS)} == {kept}
+    assert cluster.stored.number == (copies if copies and first_flag in (None, copies) else None)
 
 
 def test_only_a_long_silence_moves_replicas() -> None:
@@ -215,3 +264,31 @@ def test_a_leaving_server_gives_up_the_shards_that_it_leads() -> None:
     cluster.entries[1].state = SERVER_LEAVING
     cluster.run(1)
     assert set(cluster.leaders.values()) == {2}
+
+
+@pytest.mark.parametrize(("servers", "shards", "seed"), [(20, 64, 0), (20, 64, 1), (40, 128, 2)])
+def test_many_servers_come_to_rest_after_failures(servers: int, shards: int, seed: int) -> None:
+    """Servers of ten zones fail, return and leave, those of one zone at a time. Then the plan stops changing."""
+    cluster, chance = SimulatedCluster(servers, 3, lost_seconds=3 * INTERVAL_SECONDS), random.Random(seed)
+    zones = [[server for server in cluster.entries if server % 10 == zone] for zone in range(10)]
+    for server, entry in cluster.entries.items():
+        entry.zone = str(server % 10)
+    cluster.store_voters({shard: frozenset(map(chance.choice, chance.sample(zones, 3))) for shard in range(shards)})
+    cluster.leaders = {shard: min(cluster.voters(shard)) for shard in range(shards)}
+    for zone in chance.sample(zones, 4):
+        cluster.silent = set(chance.sample(zone, chance.randint(1, len(zone))))
+        cluster.entries[chance.choice(zone)].state = SERVER_LEAVING
+        cluster.run(chance.randint(1, 8))
+    for _ in range(30):
+        before = dict(cluster.plan), dict(cluster.leaders)
+        cluster.run(ROUNDS_BEFORE_BALANCING + 1)
+        if (cluster.plan, cluster.leaders) == before:
+            break
+    else:
+        pytest.fail("replicas or leaders keep moving")
+    staying = {server for server, entry in cluster.entries.items() if entry.state == SERVER_MEMBER} - cluster.silent
+    copies = cluster.copies()
+    assert copies.keys() == staying
+    assert max(copies.values()) <= 1.3 * min(copies.values())
+    for shard in range(shards):
+        assert len(cluster.voters(shard)) == len({server % 10 for server in cluster.voters(shard)}) == 3

@@ -10,6 +10,7 @@ from littlehorse.server.settings.setting import SHARDS_MAX
 from littlehorse.server.slots.shard_needs import (
     BUSY_LOAD,
     BUSY_SECONDS,
+    EMPTY_SERVER_SECONDS,
     STABLE_SECONDS,
     STORE_BYTES_MAX,
     ClusterSize,
@@ -128,3 +129,13 @@ def test_splits_by_load_come_to_an_end(seed: int) -> None:
     assert max(shares) < BUSY_LOAD
     assert table.shards == 8
     assert splits[-1] < 60
+
+
+def test_a_server_without_a_replica_causes_a_split_within_minutes() -> None:
+    """Also if the operator has chosen the number of shards."""
+    policy, size = GrowthPolicy(), ClusterSize(0, {}, shards_min=3)
+    assert policy.wanted(TWO, size, 0.0) is None
+    assert policy.wanted(TWO, size, EMPTY_SERVER_SECONDS - 1) is None
+    table = policy.wanted(TWO, size, EMPTY_SERVER_SECONDS)
+    assert table is not None
+    assert (table.wanted_shards, table.HasField("split_shard")) == (3, False)

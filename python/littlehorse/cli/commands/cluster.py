@@ -20,6 +20,7 @@ from littlehorse.admin.admin_pb2 import (
     DrainServerRequest,
     RemoveServerRequest,
     ServerState,
+    SetCopiesRequest,
     SplitShardRequest,
     TransferShardRequest,
     TransferShardResponse,
@@ -71,6 +72,10 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     )
     split_parser.add_argument("shard", metavar="SHARD", help="name of the shard, as `lh cluster status` shows it")
     split_parser.set_defaults(carry_out=split)
+    set_parser = actions.add_parser("set", parents=[output], help="change how many servers store each shard")
+    set_parser.add_argument("name", choices=["copies"], help="what to change")
+    set_parser.add_argument("value", metavar="N", type=whole_number, help="3 or 5")
+    set_parser.set_defaults(carry_out=set_copies)
     recover_parser = actions.add_parser(
         "recover", parents=[output], help="let one server continue alone after most servers are permanently lost"
     )
@@ -180,6 +185,12 @@ def split(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     return _result(cluster, note)
 
 
+def set_copies(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Changes how many servers store each shard."""
+    connection.call_admin("SetCopies", SetCopiesRequest(copies=arguments.value))
+    return _result(fetch_cluster(connection), "Shards move as needed: `lh cluster status` shows how far that is.")
+
+
 def _wait_until(connection: Connection, is_done: Callable[[ClusterView], bool], timeout_message: str) -> ClusterView:
     """Polls until the cluster satisfies `is_done`, and returns it. Raises CliError after `CHANGE_TIMEOUT`."""
     deadline = time.monotonic() + CHANGE_TIMEOUT
@@ -225,11 +236,16 @@ def _result(cluster: ClusterView, note: str = "") -> CommandResult:
         share = f"{group.slots / SLOTS:.0%}" if group.slots else ""
         shards.rows.append([shard, str(leader or "none"), voters, learners, share, str(group.last), move])
         reply["shards"].append(_to_dict(group) | {"leader": leader})
+    # Servers that lag behind may have an earlier number.
+    latest = cluster.reports.get(cluster.leaders.get("metadata") or 0) or next(iter(cluster.reports.values()), None)
+    copies = latest.copies if latest else 0
+    reply["copies"] = copies or None
     message = Struct()
     message.update(reply)
     blocks: list[Block] = [servers, shards] if cluster.servers else [shards]
     sentences = [summary(cluster), *advice(cluster)]
-    return CommandResult(message, blocks, " ".join(filter(None, [note, *(sentence.text for sentence in sentences)])))
+    texts = [note, *(sentence.text for sentence in sentences), f"Copies of each shard: {copies}." if copies else ""]
+    return CommandResult(message, blocks, " ".join(filter(None, texts)))
 
 
 def _to_dict(message: Message) -> dict[str, Any]:

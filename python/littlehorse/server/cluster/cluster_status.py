@@ -59,6 +59,9 @@ def server_status(cluster: Membership, groups: Iterable[GroupStatus]) -> Cluster
             status.load = min(1.0, sum(report.loads.values()) / report.threads)
         status.run_shards = len(replicas.run_stores)
         status.replica_problems.extend(replicas.problems)
+        status.copies = replicas.copies() or 0
+        if warning := replicas.copies_warning():
+            status.replica_problems.append(warning)
         if copy is not None:
             status.copy.CopyFrom(
                 ReplicaCopy(

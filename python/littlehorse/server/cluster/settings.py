@@ -6,6 +6,14 @@ from pathlib import Path
 
 from littlehorse.server.settings.setting import Setting, parse_address, parse_switch
 
+COPIES_ALLOWED = (3, 5)
+"""Fewer copies tolerate no failure, and an even number tolerates no more than the next lower one."""
+REPLACE_AFTER_SECONDS = 900
+"""Default time for which a silent server keeps its replicas. A restart or an upgrade takes less."""
+REPLACE_AFTER_SECONDS_MIN = 10
+"""A busy server can miss a few rounds of planning."""
+REPLACE_AFTER_SECONDS_MAX = 7 * 86400
+
 
 def parse_addresses(text: str) -> str:
     """Parses a list of HOST:PORT, separated by commas. Raises ValueError."""
@@ -14,8 +22,16 @@ def parse_addresses(text: str) -> str:
 
 def parse_copies(text: str) -> int:
     """Parses a number of copies that tolerates the loss of a server. Raises ValueError."""
-    if text not in ("3", "5"):
+    if text not in map(str, COPIES_ALLOWED):
         raise ValueError(f"{text!r} is not 3 or 5")
+    return int(text)
+
+
+def parse_replace_after(text: str) -> int:
+    """Parses the seconds after which a silent server is replaced. Raises ValueError."""
+    least, most = REPLACE_AFTER_SECONDS_MIN, REPLACE_AFTER_SECONDS_MAX
+    if not (text.isdecimal() and least <= int(text) <= most):
+        raise ValueError(f"{text!r} is not a whole number of seconds from {least} to {most}")
     return int(text)
 
 
@@ -37,8 +53,14 @@ CLUSTER_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "copies", "N", None, parse_copies, "count",
-        "How many servers of a cluster store each shard: 3 or 5, the same for all servers. Unset = all of them. With "
-        "fewer copies than servers, capacity grows with every server.",
+        "How many servers of a cluster store each shard: 3 or 5. Unset = all of them. With fewer copies than "
+        "servers, capacity grows with every server. The cluster stores the number once all its servers have it; then "
+        "only `lh cluster set copies` changes it.",
+    ),
+    Setting(
+        "replace_after", "SECONDS", str(REPLACE_AFTER_SECONDS), parse_replace_after, "seconds",
+        "With --copies, how long a server may be silent before others get copies of its shards. The value of the "
+        "metadata leader applies, so give all servers the same.",
     ),
     Setting(
         "peer_listen", "HOST:PORT", None, parse_address, "address",

@@ -49,7 +49,7 @@ AUDITED_FIELDS = frozenset([
 ])  # fmt: skip
 # The same for administrative RPCs, by JSON names.
 AUDITED_ADMIN_FIELDS = frozenset([
-    "directory", "server", "shard", "address", "name", "task", "workflow",
+    "directory", "server", "shard", "copies", "address", "name", "task", "workflow",
     "id", "wf_spec", "wf_spec_id", "force", "does", "node", "failure", "skips", "rate", "state",
 ])  # fmt: skip
 

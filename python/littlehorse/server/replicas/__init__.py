@@ -6,7 +6,7 @@ placement_delays.py  what moves wait for                    replica_keeper.py   
 placed_group.py      changes that a group needs for moves   server_calls.py       calls between servers
 replica_source.py    sends copies of single shards          server_report.py      state of groups and storage
 shard_stores.py      the open stores of this server         remote_views.py       reads of stores on other servers
-load_meter.py        how busy each replica is
+load_meter.py        how busy each replica is               copies.py             number of copies, in metadata
 ```
 
 Without a plan, every server stores every shard.

@@ -20,15 +20,13 @@ from littlehorse.server.internal.cluster_pb2 import (
     ServerEntry,
 )
 from littlehorse.server.internal.server_calls_pb2 import LedGroup, ServerReport
+from littlehorse.server.replicas.copies import CopiesRegistry, agreed_copies, provisional_copies
 from littlehorse.server.replicas.placement import PlacementRegistry
 from littlehorse.server.replicas.placement_delays import SILENT_STATES, PlannedRound
 
 logger = logging.getLogger(__name__)
 
 INTERVAL_SECONDS = 3.0
-LOST_SECONDS = 900.0
-"""A server that is silent for longer is replaced. A restart or an upgrade takes less. If it returns, it gets no
-replicas for the same time: a server that fails again and again would otherwise make data move back and forth."""
 GAP_SECONDS = 60.0
 """After a longer pause between two steps, the planner does not know whether servers were silent."""
 ROUNDS_BEFORE_BALANCING = 20
@@ -46,18 +44,21 @@ class PlacementPlanner:
     def __init__(
         self,
         registry: PlacementRegistry,
-        copies: int | None,
+        copies: CopiesRegistry,
+        replace_after_seconds: float,
         servers: Callable[[], Mapping[int, ServerEntry]],
         reports: Callable[[], Mapping[int, ServerReport]],
         transfer: Callable[[int, int, int], None],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`copies`: how many servers shall store each shard; None = all, unless there is a plan already.
+        """A server that is silent for `replace_after_seconds` is replaced. If it returns, it gets no replicas for the
+        same time: a server that fails again and again would otherwise make data move back and forth.
 
         `transfer` makes a server transfer the leadership of a shard to another one; it raises RpcError.
         """
         self._registry = registry
         self._copies = copies
+        self._lost_seconds = replace_after_seconds
         self._servers = servers
         self._reports = reports
         self._transfer = transfer
@@ -72,11 +73,11 @@ class PlacementPlanner:
     def step(self) -> float | None:
         """Plans the next moves; returns the seconds to pause, None if every server stores every shard."""
         plan = {shard: planned.voters for shard, planned in self._registry.current().items()}
-        copies = self._copies or max(map(len, plan.values()), default=0)
-        if not copies:
-            return None
         entries = {number: entry for number, entry in self._servers().items() if entry.state != SERVER_REMOVED}
         reports = self._reports()
+        copies = self._number_of_copies(entries, reports, max(map(len, plan.values()), default=0))
+        if not copies:
+            return None
         groups = {group.shard: (leader, group) for leader, it in reports.items() for group in it.groups}
         groups.pop(METADATA_SHARD, None)
         if not plan:
@@ -105,6 +106,18 @@ class PlacementPlanner:
         self._replace_leaving_leaders(entries, groups)
         return INTERVAL_SECONDS
 
+    def _number_of_copies(
+        self, entries: Mapping[int, ServerEntry], reports: Mapping[int, ServerReport], planned: int
+    ) -> int | None:
+        """Returns the stored number of copies. If there is none, it stores the `--copies` that all servers have."""
+        if stored := self._copies.current():
+            return stored
+        known = {number: report.copies_flag for number, report in reports.items() if report.HasField("copies_flag")}
+        flags = [known.get(number) for number in entries.keys() | reports.keys()]
+        if agreed := agreed_copies(flags):
+            return self._copies.store(agreed, replaces=False)
+        return provisional_copies(flags, planned)
+
     def _replace_leaving_leaders(
         self, entries: Mapping[int, ServerEntry], groups: Mapping[int, tuple[int, LedGroup]]
     ) -> None:
@@ -132,15 +145,15 @@ class PlacementPlanner:
             silence = now - self._last_response.setdefault(number, now)
             if report is not None:
                 self._last_response[number] = now
-                if silence > LOST_SECONDS:
+                if silence > self._lost_seconds:
                     self._returned[number] = now
-            has_returned = now - self._returned.get(number, now - LOST_SECONDS) < LOST_SECONDS
+            has_returned = now - self._returned.get(number, now - self._lost_seconds) < self._lost_seconds
             if entry.state == SERVER_LEAVING:
                 if report is None:
                     continue
                 state = ServerState.REMOVED
             elif report is None:
-                state = ServerState.LOST if silence > LOST_SECONDS else ServerState.SILENT
+                state = ServerState.LOST if silence > self._lost_seconds else ServerState.SILENT
             elif entry.state in (SERVER_JOINING, SERVER_DRAINING) or has_returned:
                 state = ServerState.CORDONED
             else:
@@ -156,7 +169,7 @@ class PlacementPlanner:
             for server, capacity in servers.items()
             if capacity.state in SILENT_STATES or server in self._returned
         }
-        return {server: max(0.0, LOST_SECONDS - (now - moment)) for server, moment in since.items()}
+        return {server: max(0.0, self._lost_seconds - (now - moment)) for server, moment in since.items()}
 
     def _balance_leaders(
         self,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -10,9 +11,10 @@ from contextlib import AbstractContextManager
 
 from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
 from littlehorse.server.cluster.groups import GroupStatus, parse_groups
+from littlehorse.server.cluster.settings import COPIES_ALLOWED
 from littlehorse.server.definitions import Definitions
 from littlehorse.server.engine import Engine
-from littlehorse.server.errors import CopyError
+from littlehorse.server.errors import Code, CopyError, RpcError, invalid
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
 from littlehorse.server.internal.server_calls_pb2 import (
     AwaitDeliveryRequest,
@@ -33,6 +35,7 @@ from littlehorse.server.internal.server_calls_pb2 import (
 )
 from littlehorse.server.jobs.job_thread import JobThread
 from littlehorse.server.monitoring.metric_samples import MetricSamples
+from littlehorse.server.replicas.copies import CopiesRegistry
 from littlehorse.server.replicas.load_meter import LoadMeter
 from littlehorse.server.replicas.placement import PlacementRegistry, PlannedReplicas
 from littlehorse.server.replicas.placement_delays import PlannedRound
@@ -45,6 +48,8 @@ from littlehorse.server.replicas.server_report import all_groups, own_report, re
 from littlehorse.server.replicas.shard_stores import ShardStores
 from littlehorse.shard.store import Store
 
+logger = logging.getLogger(__name__)
+
 POLL_SECONDS = 0.2
 PROBLEM_SECONDS = 30.0
 """How long a backup waits although this server cannot get a replica."""
@@ -53,8 +58,10 @@ PROBLEM_SECONDS = 30.0
 class ReplicaService:
     """The replicas of this server, for the other parts of the server and for other servers."""
 
-    def __init__(self, stores: ShardStores, engine: Engine, definitions: Definitions, threads: int) -> None:
-        """The engine need not run yet; it has this number of threads."""
+    def __init__(
+        self, stores: ShardStores, engine: Engine, definitions: Definitions, threads: int, copies_flag: int | None
+    ) -> None:
+        """The engine need not run yet; it has this number of threads. `copies_flag` is this server's `--copies`."""
         self.calls = ServerCalls()
         self.run_stores = [ShardStore(shard, stores, engine) for shard in range(stores.directory.run_shards)]
         self._stores = stores
@@ -62,6 +69,9 @@ class ReplicaService:
         self._meter = LoadMeter()
         self._engine = engine
         self._registry = PlacementRegistry(engine, definitions)
+        self._copies = CopiesRegistry(engine, definitions)
+        self._copies_flag = copies_flag
+        self._logged_warning: str | None = None
         self._views = ViewProvider(stores, engine)
         self._source = ReplicaSource(stores, engine)
         self._servers: Callable[[], Mapping[int, ServerEntry]] = dict
@@ -101,31 +111,69 @@ class ReplicaService:
 
     def set_cluster(self, cluster: bytes) -> None:
         """Sets the identity of the cluster, before the plan is read."""
-        self._registry.cluster = cluster
+        self._registry.cluster = self._copies.cluster = cluster
 
     def plan(self) -> dict[int, PlannedReplicas]:
         """Returns the servers that shall store each run shard; empty = all servers store all shards."""
         return self._registry.known()
 
+    def copies(self) -> int | None:
+        """Returns how many servers shall store each run shard; None if the cluster has stored no number."""
+        return self._copies.known()
+
+    def set_copies(self, copies: int) -> None:
+        """Changes that number. Raises RpcError."""
+        if copies not in COPIES_ALLOWED:
+            raise invalid(f"A shard can have 3 or 5 copies, not {copies}.")
+        if older := [server for server, report in self.reports().items() if not report.HasField("copies_flag")]:
+            raise RpcError(
+                Code.FAILED_PRECONDITION,
+                f"Server {min(older)} has an older release, which follows its own --copies: upgrade it first.",
+            )
+        self._copies.store(copies, replaces=True)
+
+    def copies_warning(self) -> str | None:
+        """Returns a sentence without its full stop if this server's `--copies` has no effect."""
+        flag, stored = self._copies_flag, self.copies()
+        if flag is None or flag == stored:
+            return None
+        if stored:
+            reason, remedy = f"the cluster keeps {stored} copies", "correct the setting"
+        elif len(self._servers()) > 1:
+            reason, remedy = "not all servers are known to have it", "give it to all of them"
+        else:
+            return None
+        return f"--copies {flag} is not applied, because {reason}: {remedy}, or run `lh cluster set copies {flag}`"
+
+    def _may_limit_copies(self) -> bool:
+        """Returns whether there can be anything to plan. Other clusters are spared the reports of all servers."""
+        return bool(self._copies_flag or self.copies() or self.plan())
+
+    def _log_copies_warning(self) -> None:
+        warning = self.copies_warning()
+        if warning and warning != self._logged_warning:
+            logger.warning("%s", warning)
+        self._logged_warning = warning
+
     def start(
         self,
         this: int,
-        copies: int | None,
+        replace_after_seconds: float,
         servers: Callable[[], Mapping[int, ServerEntry]],
         leads_metadata: Callable[[], bool],
     ) -> None:
-        """Starts to manage the replicas of server `this`. The engine must run.
-
-        `copies`: how many servers shall store each run shard; None = all, unless there is a plan already.
-        """
+        """Starts to manage the replicas of server `this`. The engine must run."""
         self.calls.offer(ServerReportRequest, lambda _request: self.own_report())
         self._source.this, self._servers = this, servers
         self._keeper = ReplicaKeeper(this, self._stores, self._engine, self.plan)
         self._keeper.start()
-        self._planner = PlacementPlanner(self._registry, copies, servers, self.reports, self._request_transfer)
+        self._planner = PlacementPlanner(
+            self._registry, self._copies, replace_after_seconds, servers, self.reports, self._request_transfer
+        )
         self._jobs = [
-            JobThread("placement", self._planner.step, leads_metadata),
             JobThread("idle-copies", self._source.delete_idle, lambda: True),
+            JobThread("placement", self._planner.step, lambda: leads_metadata() and self._may_limit_copies()),
+            JobThread("copies-flag", self._log_copies_warning, lambda: True),
             JobThread("backup-replicas", self._release_backup_replicas, lambda: True),
         ]
         for job in self._jobs:
@@ -200,6 +248,7 @@ class ReplicaService:
         busy = {int(labels["shard"]): seconds for labels, seconds in samples if labels["shard"].isdigit()}
         report.loads.update(self._meter.loads(busy, time.monotonic()))
         report.threads = self._threads
+        report.copies_flag = self._copies_flag or 0
         return report
 
     def slot_load(self, shard: int) -> dict[int, int]:

@@ -15,6 +15,7 @@ from littlehorse.admin.admin_pb2 import (
     JoinResponse,
     PieceOfCopyRequest,
     RemoveServerRequest,
+    SetCopiesRequest,
     SplitShardRequest,
     TransferShardRequest,
     TransferShardResponse,
@@ -96,6 +97,14 @@ def transfer_shard(services: Services, _call: Call, request: TransferShardReques
 def split_shard(services: Services, _call: Call, request: SplitShardRequest) -> Empty:
     """Adds a run shard, which gets half of the runs of `shard`."""
     shard_requests.split_shard(services, request.shard)
+    return Empty()
+
+
+def set_copies(services: Services, _call: Call, request: SetCopiesRequest) -> Empty:
+    """Changes how many servers store each run shard."""
+    replicas = _cluster(services).replicas
+    assert replicas is not None, "a server that accepts calls has them"
+    replicas.set_copies(request.copies)
     return Empty()
 
 

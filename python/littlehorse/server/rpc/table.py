@@ -178,6 +178,7 @@ ADMIN_TABLE = {
     "ReadChanges": RpcEntry(admin.ReadChangesRequest, changes.read, is_strict=True),
     "RemoveServer": RpcEntry(admin.RemoveServerRequest, cluster.remove_server),
     "SetArchive": RpcEntry(admin.SetArchiveRequest, backup.set_archive, is_strict=True),
+    "SetCopies": RpcEntry(admin.SetCopiesRequest, cluster.set_copies),
     "SplitShard": RpcEntry(admin.SplitShardRequest, cluster.split_shard),
     "SumTaskMetrics": RpcEntry(model.ListTaskMetricsRequest, metrics.sum_tasks),
     "TestNotificationChannel": RpcEntry(admin.TestNotificationChannelRequest, notification_channel.send_trial),

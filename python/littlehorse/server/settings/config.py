@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from littlehorse.dashboard import parse_dashboard_address
-from littlehorse.server.cluster.settings import CLUSTER_SETTINGS
+from littlehorse.server.cluster.settings import CLUSTER_SETTINGS, REPLACE_AFTER_SECONDS
 from littlehorse.server.monitoring import health
 from littlehorse.server.monitoring.log_format import parse_format
 from littlehorse.server.settings import legacy_variables
@@ -71,7 +71,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "split", "on/off", "on", parse_switch, "switch",
         "Servers add shards by themselves: without --shards one for each thread, and one for a shard that stores more "
-        "than 20 GB.",
+        "than 20 GB. With --copies, also as many as give each server a shard.",
     ),
     Setting(
         "threads", "N", None, parse_threads, "count",
@@ -174,6 +174,7 @@ class ServerConfig:
     servers: str | None = None
     zone: str = ""
     copies: int | None = None
+    replace_after: int = REPLACE_AFTER_SECONDS
     peer_listen: str | None = None
     peer_advertise: str | None = None
     peer_cert: Path | None = None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Sequence
 
 from littlehorse.server.cluster.groups import METADATA_SHARD
@@ -105,7 +106,9 @@ class ClusterShards:
                 if shard not in loads or load > loads[shard].load:
                     loads[shard] = ReplicaLoad(load, report.threads)
         responding_threads = sum(report.threads for report in reports)
-        return ClusterSize(sum(threads) if all(threads) else 0, store_bytes, loads, responding_threads)
+        copies = self._replicas.copies()
+        shards_min = math.ceil(len(reports) / copies) if copies else 0
+        return ClusterSize(sum(threads) if all(threads) else 0, store_bytes, loads, responding_threads, shards_min)
 
     def slot_load(self, shard: int) -> dict[int, int]:
         """Returns the recent load of the hash slots of a shard, in proportion to each other."""

@@ -15,6 +15,8 @@ STORE_BYTES_MAX = 20 << 30
 """A shard with a larger store gives half of its runs to a new one: copies of it would take too long."""
 STABLE_SECONDS = 1800.0
 """How long the servers must have needed more shards for their threads or data before they get them."""
+EMPTY_SERVER_SECONDS = 180.0
+"""The same if there are too few replicas for each server to have one. It lets several new servers cause one change."""
 BUSY_LOAD = 0.6
 """Share of a thread from which a shard keeps it busy: the connections of that thread need the rest."""
 BUSY_SECONDS = 300.0
@@ -42,6 +44,8 @@ class ClusterSize:
     loads: Mapping[int, ReplicaLoad] = field(default_factory=dict)
     responding_threads: int = 0
     """Number of engine threads of the servers that respond."""
+    shards_min: int = 0
+    """Number of shards with which each server can have a replica."""
 
 
 class GrowthPolicy:
@@ -64,7 +68,8 @@ class GrowthPolicy:
         wanted = _needed(table, size)
         if wanted != self._wanted:
             self._wanted, self._since = wanted, now
-        if wanted is not None and now - self._since >= STABLE_SECONDS:
+        delay = EMPTY_SERVER_SECONDS if size.shards_min > table.shards else STABLE_SECONDS
+        if wanted is not None and now - self._since >= delay:
             return SlotTable(shards=table.shards, owners=table.owners, wanted_shards=wanted[0], split_shard=wanted[1])
         return self._split_busy(table, size, now)
 
@@ -89,9 +94,9 @@ class GrowthPolicy:
 
 
 def _needed(table: SlotTable, size: ClusterSize) -> tuple[int, int | None] | None:
-    """Returns the number of shards that threads and data need, and the shard to split; None if they need no more."""
-    if min(size.threads, SHARDS_MAX) > table.shards:
-        return min(size.threads, SHARDS_MAX), None
+    """Returns the number of shards that servers, threads and data need, and the shard to split; None = no more."""
+    if (shards := min(max(size.threads, size.shards_min), SHARDS_MAX)) > table.shards:
+        return shards, None
     slots = Counter(owners_of(table))
     large = {
         shard: bytes_ for shard, bytes_ in size.store_bytes.items() if bytes_ > STORE_BYTES_MAX and slots[shard] > 1

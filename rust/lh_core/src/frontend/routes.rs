@@ -289,7 +289,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 52] = [
+pub const ADMIN_ROUTES: [Route; 53] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CancelWfRun", ADMIN_WRITE, Hot(CancelWfRun), grant(AclWorkflow, Run)),
@@ -338,6 +338,7 @@ pub const ADMIN_ROUTES: [Route; 52] = [
     row("ReportProgress", READ, Hot(ReportProgress), grant(AclTask, Run)),
     row("RerunWfRun", ADMIN_WRITE, Hot(RerunWfRun), grant(AclWorkflow, Run)),
     row("SetArchive", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
+    row("SetCopies", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("SetVariable", ADMIN_WRITE, Hot(SetVariable), grant(AclWorkflow, Run)),
     row("SplitShard", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("SumTaskMetrics", READ, Cold, grant(AclWorkflow, Read)),
@@ -347,7 +348,7 @@ pub const ADMIN_ROUTES: [Route; 52] = [
 ];
 
 /// RPCs in Python that no released program calls at [`STRUCT_ADMIN_PATH`].
-const TYPED_ONLY: &[&str] = &["GetWfSpecSource", "PutWfSpecSource", "TestNotificationChannel"];
+const TYPED_ONLY: &[&str] = &["GetWfSpecSource", "PutWfSpecSource", "SetCopies", "TestNotificationChannel"];
 
 /// The RPCs at [`STRUCT_ADMIN_PATH`], except that those in Rust and in [`TYPED_ONLY`] are not available there.
 const STRUCT_ADMIN_ROUTES: [Route; ADMIN_ROUTES.len()] = {
