@@ -10,7 +10,7 @@ import pytest
 
 from littlehorse.model import LittleHorseStub, RunWfRequest, SearchWfRunRequest
 from littlehorse.server.data_files import archive_restore, data_copy
-from littlehorse.server.data_files.archive_files import ArchivePart, parts_of
+from littlehorse.server.data_files.archive_directory import ArchivePart, parts_of
 from littlehorse.server.errors import CopyError
 from tests.cluster.servers import JOIN_SECONDS, cluster
 from tests.faults.soak import specs

@@ -220,6 +220,7 @@ class Server:
             self._engine.wall_ms,
             self._backups.create,
             BackupList(self._config.data_dir),
+            upload_backup=self._backups.upload,
             wake_jobs=self._wake_jobs,
             dashboard_url=f"http://{dashboard_address}/",
         )
@@ -228,7 +229,7 @@ class Server:
             addresses = self._engine.start()
             self._cluster = self._create_membership(definitions, addresses)
             self._archive = ArchiveService(
-                self._config.data_dir, self._engine, definitions, self._replicas, self._cluster, self._backups.create
+                self._config.data_dir, self._engine, definitions, self._replicas, self._cluster, self._backups
             )
             self._cold.serve(replace(services, cluster=self._cluster, archive=self._archive))
             self.lifecycle.sources += [lambda: self._cluster.problems, lambda: self._resync.problems]

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from littlehorse.server.cluster.archive_service import ArchiveService
     from littlehorse.server.cluster.membership import Membership
     from littlehorse.server.data_files.backup_list import BackupList
+    from littlehorse.server.data_files.bucket_copy import UploadedBackup
     from littlehorse.server.search.failure_counts import FailureCounts
 
 
@@ -46,7 +47,7 @@ class Services:
 
     `stores` are those of the run shards, in order. `back_up` writes a backup to a new directory and returns its bytes;
     it raises CopyError. `backup_list` has the finished ones. `cluster` is this server's membership of its cluster,
-    `archive` the continuous archive of its log.
+    `archive` the continuous archive of its log. `upload_backup` writes a backup to a bucket, to be kept until a time.
     `wake_jobs` is called after a durable job has been created. `dashboard_url` is the address for links in messages.
     """
 
@@ -59,6 +60,7 @@ class Services:
     backup_list: BackupList | None = None
     cluster: Membership | None = None
     archive: ArchiveService | None = None
+    upload_backup: Callable[[str, int], UploadedBackup] | None = None
     wake_jobs: Callable[[], None] = lambda: None
     dashboard_url: str = "http://127.0.0.1:8080/"
     failure_counts: FailureCounts = field(default_factory=_failure_counts)

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.data_files.archive_files import ArchivePart, Manifest, parts_of, segment_name
+from littlehorse.server.data_files.archive_directory import ArchivePart, parts_of
+from littlehorse.server.data_files.archive_files import Manifest, segment_name
 from littlehorse.server.data_files.log_archiver import (
     COPY_INTERVAL_MS,
     STATE_FILE,

@@ -97,6 +97,13 @@ def test_administrative_rpcs() -> None:
     assert written["time"] == "2027-01-15T08:00:00.042Z"
 
 
+def test_credentials_in_the_address_of_a_bucket_are_not_logged() -> None:
+    """The server refuses such an address, but refused calls are logged, too."""
+    request = Struct()
+    request.update({"directory": "s3://key:se/cret@bucket/path"})
+    assert json.loads(as_json(line("Backup", request)))["request"] == {"directory": "(hidden)"}
+
+
 def test_only_the_host_of_a_webhook_is_logged() -> None:
     """The host of a webhook is logged; the path of its URL may be a secret."""
     request = Struct()

@@ -12,7 +12,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.admin.admin_pb2 import BackupRequest, BackupResponse
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.data_files import archive
+from littlehorse.cli.data_files import archive, buckets
 from littlehorse.cli.display.output import CommandResult, FieldList
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.durations import parse_duration
@@ -30,7 +30,12 @@ def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
         "With --follow, all servers archive their logs in DIR continuously, so that `lh restore` can go back to any "
         "moment. Without DIR, the command shows the archive and the backups."
     )
-    parser.add_argument("directory", metavar="DIR", nargs="?", help="a directory that does not exist yet")
+    parser.add_argument(
+        "directory", metavar="DIR", nargs="?", help="a directory that does not exist yet, or s3://BUCKET/PATH"
+    )
+    parser.add_argument(
+        "--list", action="store_true", help="show the backups and moments in s3://BUCKET/PATH; needs no server"
+    )
     parser.add_argument(
         "--follow",
         action=argparse.BooleanOptionalAction,
@@ -41,7 +46,7 @@ def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
         type=parse_duration,
         metavar="DURATION",
         help="how long you keep it, e.g. 14d: `lh erase` reports until when it still has the data of a person. The "
-        "servers delete older parts of an archive",
+        "servers delete older parts of an archive, and expired backups in a bucket",
     )
     parser.add_argument(
         "--data-dir", metavar="DATA_DIR", type=Path, help="back up this data directory of a stopped server instead"
@@ -54,7 +59,7 @@ def add_restore_arguments(parser: argparse.ArgumentParser) -> None:
         "Create a data directory on this machine from a backup, and check it. This needs no running server and leaves "
         "the backup unchanged. Stop the old server first: otherwise both servers hand out the same tasks."
     )
-    parser.add_argument("backup", metavar="BACKUP", type=Path, help="the directory that `lh backup` wrote")
+    parser.add_argument("backup", metavar="BACKUP", help="the directory that `lh backup` wrote, or s3://BUCKET/PATH")
     parser.add_argument(
         "--until",
         type=latest,
@@ -66,11 +71,19 @@ def add_restore_arguments(parser: argparse.ArgumentParser) -> None:
 
 def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Has the running server write a backup, or copies the data directory of a stopped server."""
+    is_bucket = buckets.is_address(arguments.directory)
+    if arguments.list:
+        if not is_bucket:
+            raise CliError("--list needs a bucket: lh backup s3://BUCKET/PATH --list", exit_code=2)
+        return buckets.show(arguments.directory)
     if arguments.follow is not None or (arguments.directory is None and arguments.data_dir is None):
-        return archive.follow(connection, arguments)
+        return archive.follow(connection, arguments, is_bucket=is_bucket)
     if arguments.directory is None:
         raise CliError("Where to? Write lh backup --data-dir DATA_DIR DIR.", exit_code=2)
-    directory = os.path.abspath(arguments.directory)
+    directory = arguments.directory if is_bucket else os.path.abspath(arguments.directory)
+    kept_until_ms = 0 if arguments.keep is None else int((time.time() + arguments.keep) * 1000)
+    if is_bucket and arguments.data_dir is not None:
+        return _result(*buckets.back_up(arguments.data_dir, directory, kept_until_ms), "")
     if arguments.data_dir is not None:
         # Imported here, because a machine with the command line only may lack the extension.
         from littlehorse.server.data_files import data_copy
@@ -81,27 +94,32 @@ def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         except CopyError as error:
             raise CliError(str(error)) from error
         return _result(directory, size, "this machine")
-    kept_until_ms = 0 if arguments.keep is None else int((time.time() + arguments.keep) * 1000)
     request = BackupRequest(directory=directory, kept_until_ms=kept_until_ms)
     reply: BackupResponse = connection.call_admin("Backup", request, BACKUP_SECONDS)
+    if is_bucket:
+        return _result(reply.directory, reply.bytes, "")
     return _result(directory, reply.bytes, f"the machine of the server at {connection.settings.address}")
 
 
 def restore(_connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Creates a data directory from a backup."""
-    from littlehorse.server.data_files import archive_restore, data_copy
+    from littlehorse.server.data_files import archive_restore, bucket_copy, data_copy
     from littlehorse.server.errors import CopyError
 
+    is_bucket, origin = buckets.is_address(arguments.backup), ""
     try:
-        if arguments.until is None:
-            size = data_copy.restore(arguments.backup, arguments.data_dir)
+        if is_bucket and arguments.until is None:
+            address, size = bucket_copy.restore(arguments.backup, arguments.data_dir)
+            origin = f"Restored from {address}\n"
+        elif arguments.until is None:
+            size = data_copy.restore(Path(arguments.backup), arguments.data_dir)
         else:
             until_ms = arguments.until.ToMilliseconds()
             size = archive_restore.restore_until(arguments.backup, arguments.data_dir, until_ms)
     except CopyError as error:
         raise CliError(str(error)) from error
     result = _result(str(arguments.data_dir), size, "this machine", arguments.until)
-    result.note = f"Start it: lh server start --data-dir {arguments.data_dir}"
+    result.note = f"{origin}Start it: lh server start --data-dir {arguments.data_dir}"
     return result
 
 

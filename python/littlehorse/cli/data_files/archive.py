@@ -5,10 +5,17 @@ from __future__ import annotations
 import argparse
 import os
 import time
+from collections.abc import Iterable
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.admin.admin_pb2 import ArchiveStatus, GetArchiveRequest, ListBackupsRequest, SetArchiveRequest
+from littlehorse.admin.admin_pb2 import (
+    ArchiveStatus,
+    GetArchiveRequest,
+    ListBackupsRequest,
+    SetArchiveRequest,
+    StoredBackup,
+)
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.errors import CliError
@@ -20,11 +27,13 @@ FIRST_COPY_SECONDS = 60.0
 POLL_SECONDS = 0.5
 
 
-def follow(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+def follow(connection: Connection, arguments: argparse.Namespace, *, is_bucket: bool) -> CommandResult:
     """Begins or ends the archive; or shows archive and backups, if no directory is given."""
     if arguments.follow is None:
         return _show(connection)
-    directory = os.path.abspath(arguments.directory) if arguments.directory else ""
+    directory = arguments.directory or ""
+    if directory and not is_bucket:
+        directory = os.path.abspath(directory)
     if arguments.follow != bool(directory):
         text = "--follow needs a directory: lh backup DIR --follow" if arguments.follow else "--no-follow needs no DIR"
         raise CliError(text, exit_code=2)
@@ -50,17 +59,18 @@ def _show(connection: Connection) -> CommandResult:
     archive: ArchiveStatus = connection.call_admin("GetArchive", GetArchiveRequest())
     backups = connection.call_admin("ListBackups", ListBackupsRequest()).backups
     blocks = _blocks(archive)
-    if backups:
-        rows = [
-            [it.directory, _moment(it.created_ms), _moment(it.kept_until_ms)]
-            for it in backups
-            if it.directory != archive.directory
-        ]
-        blocks += [Table(["BACKUP", "CREATED", "KEPT UNTIL"], rows)] if rows else []
+    if others := [it for it in backups if it.directory != archive.directory]:
+        blocks.append(backup_table(others))
     note = (
         "" if archive.directory else "The log is not archived. To be able to restore any moment: lh backup DIR --follow"
     )
     return CommandResult(archive, blocks, note)
+
+
+def backup_table(backups: Iterable[StoredBackup]) -> Table:
+    """Returns a table with a row for each backup."""
+    rows = [[it.directory, _moment(it.created_ms), _moment(it.kept_until_ms)] for it in backups]
+    return Table(["BACKUP", "CREATED", "KEPT UNTIL"], rows, complete=["BACKUP"])
 
 
 def _is_ready(status: ArchiveStatus) -> bool:
@@ -83,7 +93,7 @@ def _blocks(status: ArchiveStatus) -> list[Table | FieldList]:
     ]
     return [
         FieldList([("Archive", status.directory), ("Kept", kept)]),
-        Table(["SERVER", "RESTORES FROM", "UNTIL", "SIZE", "PROBLEM"], rows),
+        Table(["SERVER", "RESTORES FROM", "UNTIL", "SIZE", "PROBLEM"], rows, complete=["PROBLEM"]),
     ]
 
 

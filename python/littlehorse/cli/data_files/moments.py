@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 RUNS_MAX = 30
 
 
-def compare_moments(archive: Path, first: Timestamp, last: Timestamp | None) -> CommandResult:
+def compare_moments(archive: Path | str, first: Timestamp, last: Timestamp | None) -> CommandResult:
     """Restores both moments to temporary directories, and compares them. `last` None = the end of the archive."""
     # Imported here, because a machine with the command line only may lack the extension.
     from littlehorse.server.data_files.archive_diff import RunChange, changes_between

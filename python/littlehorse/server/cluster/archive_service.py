@@ -3,26 +3,43 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, replace
 from pathlib import Path
 
 from littlehorse.admin.admin_pb2 import ArchiveStatus, GetArchiveRequest, ServerArchive
 from littlehorse.server import engine as server_engine
+from littlehorse.server.backup.bucket import SCHEME
 from littlehorse.server.cluster.groups import GroupStatus
 from littlehorse.server.cluster.member_registry import LEAVING_STATES
 from littlehorse.server.cluster.membership import Membership
-from littlehorse.server.data_files.backup import StoresForBackup
+from littlehorse.server.data_files.archive_files import CopyTarget
+from littlehorse.server.data_files.archive_targets import open_archive
+from littlehorse.server.data_files.backup import BackupRunner
 from littlehorse.server.data_files.log_archiver import ArchiveSettings, LogArchiver
 from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind, MetadataChange
 from littlehorse.server.engine import Engine
 from littlehorse.server.errors import CopyError
+from littlehorse.server.internal.cluster_pb2 import ServerEntry
 from littlehorse.server.jobs.job_thread import JobThread
 from littlehorse.server.replicas.placement import is_spare
 from littlehorse.server.replicas.replica_service import ReplicaService
 from littlehorse.server.replicas.server_report import responses_of
 from littlehorse.shard.store import Store
+
+# Servers with an earlier machine version would take the address of a bucket for a directory.
+BUCKET_VERSION_MIN = 9
+
+
+def require_support(address: str, servers: Mapping[int, ServerEntry], this: int) -> None:
+    """Raises CopyError if another server has a release that cannot archive to this address."""
+    for number, entry in servers.items():
+        is_older = number != this and entry.machine_version < BUCKET_VERSION_MIN
+        if is_older and address.startswith(SCHEME) and entry.state not in LEAVING_STATES:
+            raise CopyError(
+                f"Server {number} has an older release, which cannot archive to a bucket: upgrade it first."
+            )
 
 
 class ArchiveService:
@@ -35,7 +52,7 @@ class ArchiveService:
         definitions: Definitions,
         replicas: ReplicaService,
         cluster: Membership,
-        back_up: Callable[[Path, StoresForBackup], int],
+        backups: BackupRunner,
     ) -> None:
         """The engine must run."""
         identity = server_engine.stored_identity(str(data_dir))
@@ -45,7 +62,7 @@ class ArchiveService:
         self._definitions = definitions
         self._cluster = cluster
         self._replicas = replicas
-        self._back_up = back_up
+        self._back_up = backups.create
         self._archiver = LogArchiver(
             data_dir,
             engine,
@@ -55,6 +72,7 @@ class ArchiveService:
             clock_ms=engine.wall_ms,
             has_everything=self._has_everything,
             replicas=self._archived_shards,
+            check_cancelled=backups.check_upload_cancelled,
         )
         self.job = JobThread("archive", self._step, lambda: True)
         replicas.calls.offer(GetArchiveRequest, lambda _request: self._status([self._archiver.status()]))
@@ -74,15 +92,11 @@ class ArchiveService:
     def change(self, settings: ArchiveSettings | None) -> None:
         """Has all servers archive their logs, or end that. Raises CopyError if this server cannot write there."""
         if settings is not None:
-            archive = Path(settings.directory)
-            if archive.resolve().is_relative_to(self._data_dir.resolve()):
-                raise CopyError(
-                    f"{archive} is inside the data directory and would be lost with it: choose another one."
-                )
+            require_support(settings.directory, self._cluster.known_servers(), self._cluster.this.number)
             try:
-                archive.mkdir(mode=0o700, parents=True, exist_ok=True)
+                open_archive(settings.directory).prepare(self._data_dir)
             except OSError as error:
-                raise CopyError(f"The server cannot write to {archive}: {error.strerror}.") from error
+                raise CopyError(f"The server cannot write to {settings.directory}: {error.strerror}.") from error
 
         def evaluate() -> MetadataChange[None]:
             stored = self._definitions.get(Kind.ARCHIVE, CLUSTER_SCOPE, "")
@@ -129,7 +143,7 @@ class ArchiveService:
         *run_groups, metadata = self._cluster.groups()
         return [*run_groups[: self._archiver.run_shards], metadata]
 
-    def _copy_stores(self, target: Path, shards: set[int]) -> int:
+    def _copy_stores(self, target: CopyTarget, shards: set[int]) -> int:
         """Copies the stores of these run shards and the metadata; returns when their checkpoints were made. The copy
         of the files may end much later."""
         moments_ms = []

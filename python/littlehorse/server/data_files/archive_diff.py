@@ -42,7 +42,7 @@ class RunChange:
     after: RunState | None
 
 
-def changes_between(archive: Path, first_ms: int, last_ms: int) -> Iterator[DefinitionChange | RunChange]:
+def changes_between(archive: Path | str, first_ms: int, last_ms: int) -> Iterator[DefinitionChange | RunChange]:
     """Yields the definitions, schedules and runs that differ. Raises CopyError."""
     with TemporaryDirectory(prefix="lh-diff-") as folder, contextlib.ExitStack() as stack:
         sides: list[list[View]] = []

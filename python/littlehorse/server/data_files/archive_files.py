@@ -10,23 +10,26 @@ ARCHIVE/
 ```
 
 A server begins another part when its log has a gap: when it was copied from another server, for example.
+`archive_directory` stores these files in a directory, `archive_bucket` in a bucket.
 """
 
 from __future__ import annotations
 
-import contextlib
-import glob
-import json
-from dataclasses import asdict, dataclass, field
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from copy import deepcopy
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-
-from littlehorse.shard.durable import sync, sync_file
+from typing import Any, Protocol
 
 MANIFEST = "archive.json"
 # Names of copies begin with these: one of all stores of a server, and one of its new replicas and the metadata.
 FULL_COPY = "stores"
 PARTIAL_COPY = "shards"
+
+# Where a backup goes: a new directory, or a function that uploads the finished one.
+CopyTarget = Path | Callable[[Path], None]
 
 
 @dataclass(slots=True)
@@ -64,64 +67,120 @@ class Manifest:
     """The same for each shard, by position in `DataDir.stores`, also for those that this server has no more."""
     copies: list[StoresCopy] = field(default_factory=list)
 
-
-class ArchivePart:
-    """The archived log of one server without gaps, and backups to which it is applied."""
-
-    def __init__(self, path: Path, manifest: Manifest) -> None:
-        self.path = path
-        self.manifest = manifest
-
     @classmethod
-    def create(cls, archive: Path, manifest: Manifest, now_ms: int) -> ArchivePart:
-        """Creates the directory of a new part. Raises OSError."""
-        part = cls(archive / f"server-{manifest.server}-{moment_name(now_ms)}", manifest)
-        part.log.mkdir(mode=0o700, parents=True)
-        part.write()
-        sync(archive)
-        return part
-
-    @classmethod
-    def read(cls, path: Path) -> ArchivePart:
-        """Reads the state of a part. Raises OSError, and ValueError if the file is damaged."""
-        content = json.loads((path / MANIFEST).read_text("utf-8"))
+    def from_fields(cls, fields: Any, origin: str) -> Manifest:
+        """Converts parsed JSON. Raises ValueError."""
         try:
-            copies = [StoresCopy(**copy) for copy in content.pop("copies")]
-            return cls(path, Manifest(**content, copies=copies))
+            copies = [StoresCopy(**copy) for copy in fields.pop("copies")]
+            return cls(**fields, copies=copies)
         except (AttributeError, KeyError, TypeError) as error:
-            raise ValueError(f"{path / MANIFEST} has other fields than expected") from error
+            raise ValueError(f"{origin}/{MANIFEST} has other fields than expected") from error
+
+
+class Part(ABC):
+    """The archived log of one server without gaps, and backups to which it is applied.
+
+    Methods raise OSError and CopyError. Shards are positions in `DataDir.stores`.
+    """
+
+    def __init__(self, address: str, manifest: Manifest) -> None:
+        self.address = address
+        self.name = address.rpartition("/")[2]
+        self.manifest = manifest
+        self.written = deepcopy(manifest)
+        """The manifest that a restore would find."""
 
     def reaches(self, copy: StoresCopy, shard: int, moment_ms: int) -> bool:
         """Returns whether the log brings this shard of a copy to a moment."""
         ends = [copy.ends.get(str(shard), moment_ms), *self.manifest.shards_ms[shard : shard + 1]]
         return copy.first_ms <= moment_ms <= min(ends)
 
-    @property
-    def log(self) -> Path:
-        """Directory of the segments."""
-        return self.path / "log"
-
     def write(self) -> None:
-        """Replaces the file with the state durably. Raises OSError."""
-        unfinished = self.path / f"{MANIFEST}.unfinished"
-        with unfinished.open("w", encoding="utf-8") as file:
-            json.dump(asdict(self.manifest), file)
-            file.flush()
-            sync_file(file.fileno())
-        unfinished.rename(self.path / MANIFEST)
-        sync(self.path)
+        """Replaces the stored manifest durably."""
+        self._store(self.manifest)
+        self.written = deepcopy(self.manifest)
+
+    @abstractmethod
+    def _store(self, manifest: Manifest) -> None:
+        """Stores the manifest."""
+
+    @abstractmethod
+    def size(self) -> int:
+        """Returns the stored bytes."""
+
+    @abstractmethod
+    def append_log(self, segment: Path, start: int, end: int | None) -> None:
+        """Stores a range of a segment durably; `end` None = the rest of a segment that is complete."""
+
+    @abstractmethod
+    def log_start(self, sequence: int, length: int) -> bytes:
+        """Returns the first bytes of a segment."""
+
+    @abstractmethod
+    def local_log(self, first: int, scratch: Path) -> Path:
+        """Returns a directory with the segments from `first` on. It may create `scratch` for that."""
+
+    @abstractmethod
+    def copy_target(self, copy: StoresCopy) -> CopyTarget:
+        """Returns where a new copy of the stores goes."""
+
+    @abstractmethod
+    def has_copy(self, copy: StoresCopy) -> bool:
+        """Returns whether a copy is stored completely."""
+
+    @abstractmethod
+    def stored_shards(self, copy: StoresCopy) -> set[int]:
+        """Returns the shards of which a copy has a store."""
+
+    @abstractmethod
+    def store_size(self, copy: StoresCopy, shard: int) -> int:
+        """Returns the bytes of one store of a copy."""
+
+    @abstractmethod
+    def fetch_store(self, copy: StoresCopy, shard: int, target: Path) -> None:
+        """Writes one store of a copy to a new directory."""
+
+    @abstractmethod
+    def delete_unlisted(self) -> None:
+        """Deletes copies of the stores whose writing or deletion a crash has interrupted."""
+
+    @abstractmethod
+    def delete_copy(self, copy: StoresCopy) -> None:
+        """Deletes a copy that the manifest does not name, if it exists."""
+
+    @abstractmethod
+    def delete_log_before(self, sequence: int) -> None:
+        """Deletes the segments with lower numbers."""
+
+    @abstractmethod
+    def delete(self) -> None:
+        """Deletes the whole part. Servers that share the archive may do so at the same time."""
 
 
-def parts_of(archive: Path) -> list[ArchivePart]:
-    """Returns the parts of an archive, or the one that `archive` is, oldest first. Raises OSError and ValueError."""
-    if (archive / MANIFEST).exists():
-        return [ArchivePart.read(archive)]
-    parts = []
-    for path in sorted(glob.glob(f"*/{MANIFEST}", root_dir=archive)):
-        # A server may delete an old part meanwhile.
-        with contextlib.suppress(FileNotFoundError):
-            parts.append(ArchivePart.read((archive / path).parent))
-    return parts
+class Archive(Protocol):
+    """The place of the parts. Methods raise OSError and CopyError, and ValueError for a damaged manifest."""
+
+    address: str
+
+    def prepare(self, data_dir: Path) -> None:
+        """Makes sure that the server with this data directory can use the place."""
+
+    def parts(self) -> list[Part]:
+        """Returns all parts, those of each server oldest first."""
+
+    def read(self, name: str) -> Part | None:
+        """Returns a part; None if it does not exist."""
+
+    def create(self, manifest: Manifest, now_ms: int) -> Part:
+        """Begins a part."""
+
+    def has_lost(self, part: Part) -> bool:
+        """Returns whether a part was deleted."""
+
+
+def part_name(manifest: Manifest, now_ms: int) -> str:
+    """Returns the name of a new part."""
+    return f"server-{manifest.server}-{moment_name(now_ms)}"
 
 
 def segment_name(sequence: int) -> str:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import shutil
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
 from littlehorse.server import engine
-from littlehorse.server.data_files.archive_files import ArchivePart, StoresCopy, parts_of
+from littlehorse.server.backup.bucket import SCHEME
+from littlehorse.server.data_files.archive_files import Part, StoresCopy
+from littlehorse.server.data_files.archive_targets import open_archive
 from littlehorse.server.data_files.data_copy import (
     as_copy_errors,
-    copy_store,
     new_data_dir,
     require_space,
     size_of,
@@ -31,24 +33,24 @@ class _Source:
     Shards are positions in `DataDir.stores`.
     """
 
-    part: ArchivePart
+    part: Part
     copy: StoresCopy
     shards: frozenset[int]
 
 
-def restore_until(archive: Path, data_dir: Path, until_ms: int) -> int:
+def restore_until(archive: Path | str, data_dir: Path, until_ms: int) -> int:
     """Creates a data directory with everything that was acknowledged until a moment; returns its bytes.
 
     Raises CopyError, and leaves no files then.
     """
     with as_copy_errors():
         sources = _choose(archive, until_ms)
-        with new_data_dir(data_dir, archive) as unfinished:
+        with new_data_dir(data_dir, data_dir if str(archive).startswith(SCHEME) else Path(archive)) as unfinished:
             _restore(sources, unfinished, until_ms)
             return size_of(unfinished)
 
 
-def last_moment_ms(archive: Path) -> int:
+def last_moment_ms(archive: Path | str) -> int:
     """Returns the last moment that the archive has of all shards. Raises CopyError."""
     with as_copy_errors():
         manifests = [part.manifest for part, _ in _spans(archive)]
@@ -58,34 +60,46 @@ def last_moment_ms(archive: Path) -> int:
     return min(max(part[shard] for part in times) for shard in range(len(latest.shards_ms)))
 
 
-def _spans(archive: Path) -> list[tuple[ArchivePart, StoresCopy]]:
-    """Returns all copies of the stores. Raises CopyError if there is none."""
+def describe_moments(archive: Path | str) -> str:
+    """Returns the periods that an archive has, as "from … to …"; "" if there is none. Raises CopyError."""
+    return _describe(_all_spans(archive))
+
+
+def _describe(spans: list[tuple[Part, StoresCopy]]) -> str:
+    known = sorted({(min(it.first_ms for it in part.manifest.copies), part.manifest.last_ms) for part, _ in spans})
+    return ", and ".join(f"from {_text(first)} to {_text(last)}" for first, last in known if first <= last)
+
+
+def _all_spans(archive: Path | str) -> list[tuple[Part, StoresCopy]]:
     try:
-        parts = parts_of(archive)
+        parts = open_archive(archive).parts()
     except ValueError as error:
         raise CopyError(f"{archive} is damaged: {error}") from error
-    spans = [(part, copy) for part in parts for copy in part.manifest.copies]
+    return [(part, copy) for part in parts for copy in part.manifest.copies]
+
+
+def _spans(archive: Path | str) -> list[tuple[Part, StoresCopy]]:
+    """Returns all copies of the stores. Raises CopyError if there is none."""
+    spans = _all_spans(archive)
     if not spans:
         raise CopyError(f"{archive} is no archive of `lh backup --follow`, or its first copy is not complete yet.")
     return spans
 
 
-def _choose(archive: Path, until_ms: int) -> list[_Source]:
+def _choose(archive: Path | str, until_ms: int) -> list[_Source]:
     """Returns the latest stores of each shard from before the moment, with logs that reach it."""
     spans = _spans(archive)
     usable = [(part, copy) for part, copy in spans if copy.first_ms <= until_ms <= part.manifest.last_ms]
     if not usable:
-        known = sorted({(min(it.first_ms for it in part.manifest.copies), part.manifest.last_ms) for part, _ in spans})
-        text = ", and ".join(f"from {_text(first)} to {_text(last)}" for first, last in known)
-        raise CopyError(f"{archive} lacks {_text(until_ms)}. It has every moment {text}.")
+        known = f"It has every moment {text}." if (text := _describe(spans)) else "It has no moment yet."
+        raise CopyError(f"{archive} lacks {_text(until_ms)}. {known}")
     usable.sort(key=lambda span: (span[1].first_ms, span[0].manifest.last_ms), reverse=True)
     latest = usable[0][0].manifest
-    missing = set(range(len(DataDir(archive, latest.run_shards).stores)))
+    missing = set(range(len(DataDir(Path(), latest.run_shards).stores)))
     sources = []
     for part, copy in usable:
         if (part.manifest.cluster, part.manifest.run_shards) == (latest.cluster, latest.run_shards):
-            stores = DataDir(part.path / copy.name, latest.run_shards).own_stores
-            found = {shard for shard, path in enumerate(stores) if path is not None}
+            found = part.stored_shards(copy)
             if shards := missing & {shard for shard in found if part.reaches(copy, shard, until_ms)}:
                 sources.append(_Source(part, copy, frozenset(shards)))
                 missing -= shards
@@ -100,14 +114,12 @@ def _choose(archive: Path, until_ms: int) -> list[_Source]:
 def _restore(sources: list[_Source], target: Path, until_ms: int) -> None:
     manifest = sources[0].part.manifest
     new = DataDir(target, manifest.run_shards).stores
-    originals = {
-        shard: DataDir(source.part.path / source.copy.name, manifest.run_shards).stores[shard]
-        for source in sources
-        for shard in source.shards
-    }
-    require_space(target, sum(map(size_of, originals.values())))
-    for shard, original in originals.items():
-        copy_store(original, new[shard], lambda: None)
+    originals = {shard: source for source in sources for shard in source.shards}
+    require_space(target, sum(source.part.store_size(source.copy, shard) for shard, source in originals.items()))
+    for shard, source in originals.items():
+        source.part.fetch_store(source.copy, shard, new[shard])
+    downloads = target / "downloads"
+    downloads.mkdir()
     memory = StoreMemory.share(STORES_BYTES, len(new))
     with contextlib.ExitStack() as stack:
         stores = []
@@ -116,15 +128,16 @@ def _restore(sources: list[_Source], target: Path, until_ms: int) -> None:
             stack.callback(stores[-1].close)
         logs = [
             engine.ArchivedLog(
-                str(source.part.log),
+                str(source.part.local_log(source.copy.log_from, downloads / str(number))),
                 source.copy.log_from,
                 source.part.manifest.last,
                 source.part.manifest.end,
                 [store if shard in source.shards else None for shard, store in enumerate(stores)],
             )
-            for source in sources
+            for number, source in enumerate(sources)
         ]
         engine.restore_until(logs, str(target), cluster=bytes.fromhex(manifest.cluster), until_ms=until_ms)
+    shutil.rmtree(downloads)
 
 
 def _text(ms: int) -> str:

@@ -16,16 +16,22 @@ from __future__ import annotations
 
 import errno
 import logging
+import math
 import os
 import shutil
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 
+from littlehorse.server.backup.bucket import Bucket
+from littlehorse.server.backup.repository import Repository
 from littlehorse.server.cluster.groups import METADATA_SHARD, GroupStatus, parse_groups
+from littlehorse.server.data_files import bucket_copy
+from littlehorse.server.data_files.archive_files import CopyTarget
 from littlehorse.server.data_files.data_copy import (
     checkpoint_stores,
     copy_stores,
@@ -46,6 +52,8 @@ logger = logging.getLogger(__name__)
 NICENESS = 5
 # How soon a check ends when the server stops.
 POLL_SECONDS = 0.2
+# How long a server that stops still begins requests to a bucket, for the end of its log.
+UPLOAD_GRACE_SECONDS = 5.0
 # Memory for the checkpoints while the log is applied to them.
 REPLAY_BYTES = 32 << 20
 
@@ -67,33 +75,65 @@ class BackupRunner:
         self._stores = stores
         self._shards_in_use = shards_in_use
         self._checkpoint = directory.path / "checkpoint"
+        self._upload = directory.path / "upload.unfinished"
         self._lock = threading.Lock()
         self._request_lock = threading.Lock()
         self._stopping = threading.Event()
-        if self._checkpoint.exists():
-            shutil.rmtree(self._checkpoint)
+        self._uploads_end = math.inf
+        for leftover in (self._checkpoint, self._upload):
+            if leftover.exists():
+                shutil.rmtree(leftover)
 
-    def create(self, target: Path, stores: StoresForBackup | None = None) -> int:
-        """Writes a backup to the new directory `target`; returns its bytes. Raises CopyError, and leaves no files
+    def create(self, target: CopyTarget, stores: StoresForBackup | None = None) -> int:
+        """Writes a backup to a new directory or uploads it; returns its bytes. Raises CopyError, and leaves no files
         then. `stores` replaces those of all shards, for an archive, which has the later entries, too."""
-        if target.resolve().is_relative_to(self._directory.path.resolve()):
+        is_local = isinstance(target, Path)
+        if isinstance(target, Path) and target.resolve().is_relative_to(self._directory.path.resolve()):
             raise CopyError(f"{target} is inside the data directory and would be lost with it: choose another place.")
+        place = target if is_local else "a bucket"
         with self._turn(is_for_archive=stores is not None):
             try:
-                with staging_directory(target) as unfinished:
-                    self._write(unfinished, stores)
+                with staging_directory(target) if isinstance(target, Path) else self._staged(target) as unfinished:
+                    self._write(unfinished, stores, is_moved=not is_local)
                     self._check(unfinished)
                     size = size_of(unfinished)
             except (OSError, CopyError) as error:
                 failure = error if isinstance(error, CopyError) else CopyError(_describe_error(error))
-                logger.warning("the backup to %s failed: %s", target, failure)
+                logger.warning("the backup to %s failed: %s", place, failure)
                 raise failure from error
-        logger.info("saved a backup of %.1f MiB in %s", size / (1 << 20), target)
+        logger.info("saved a backup of %.1f MiB in %s", size / (1 << 20), place)
         return size
+
+    def upload(self, address: str, kept_until_ms: int) -> bucket_copy.UploadedBackup:
+        """Writes a backup to a bucket. Raises CopyError."""
+        repository = Repository(Bucket(address, self.check_upload_cancelled))
+        # Fails before the long check if the bucket cannot be used.
+        repository.names()
+        original, created_ms = self._directory.path, self._engine.wall_ms()
+        results = []
+        self.create(lambda it: results.append(bucket_copy.upload(it, original, repository, created_ms, kept_until_ms)))
+        return results[0]
 
     def stop(self) -> None:
         """Cancels a backup in progress."""
+        self._uploads_end = min(self._uploads_end, time.monotonic() + UPLOAD_GRACE_SECONDS)
         self._stopping.set()
+
+    def check_upload_cancelled(self) -> None:
+        """Raises CopyError if the server has been stopping for some seconds."""
+        if time.monotonic() > self._uploads_end:
+            self._check_cancelled()
+
+    @contextmanager
+    def _staged(self, upload: Callable[[Path], None]) -> Iterator[Path]:
+        """Yields a directory that is uploaded after the block. It is in the data directory, so that its tables can be
+        hard links, which need no space."""
+        try:
+            self._upload.mkdir(mode=0o700)
+            yield self._upload
+            upload(self._upload)
+        finally:
+            shutil.rmtree(self._upload, ignore_errors=True)
 
     @contextmanager
     def _turn(self, *, is_for_archive: bool) -> Iterator[None]:
@@ -109,7 +149,7 @@ class BackupRunner:
             stack.callback(self._lock.release)
             yield
 
-    def _write(self, target: Path, own_stores: StoresForBackup | None) -> None:
+    def _write(self, target: Path, own_stores: StoresForBackup | None, *, is_moved: bool) -> None:
         try:
             with (own_stores or self._stores)(self._check_cancelled) as stores:
                 if own_stores is None and (self._has_peers() or self._shards_in_use() < len(stores) - 1):
@@ -118,7 +158,11 @@ class BackupRunner:
                     checkpoint = DataDir(self._checkpoint, len(stores) - 1)
                     self._wait_for_commits()
                     checkpoint_stores(self._engine, stores, checkpoint, log_target=target)
-            copy_stores(checkpoint, DataDir(target, checkpoint.run_shards), self._check_cancelled)
+            copy = DataDir(target, checkpoint.run_shards)
+            if is_moved:
+                bucket_copy.move_stores(checkpoint, copy)
+            else:
+                copy_stores(checkpoint, copy, self._check_cancelled)
         finally:
             shutil.rmtree(self._checkpoint, ignore_errors=True)
 

@@ -8,8 +8,11 @@ from __future__ import annotations
 import json
 import os
 import threading
+from collections.abc import Collection
 from dataclasses import asdict, dataclass
 from pathlib import Path
+
+from littlehorse.server.backup.bucket import SCHEME
 
 FILE = "backups.json"
 
@@ -30,19 +33,20 @@ class BackupList:
         self._file = data_dir / FILE
         self._lock = threading.Lock()
 
-    def add(self, entry: BackupEntry) -> None:
-        """Adds a backup, and forgets those that were deleted. Raises OSError."""
+    def add(self, entry: BackupEntry, deleted: Collection[str] = ()) -> None:
+        """Adds a backup, and forgets missing directories and the `deleted` addresses in buckets. Raises OSError."""
         with self._lock:
-            others = [each for each in self.existing() if each.directory != entry.directory]
+            others = [each for each in self.existing() if each.directory not in (entry.directory, *deleted)]
             entries = [asdict(each) for each in (*others, entry)]
             unfinished = self._file.with_suffix(".unfinished")
             unfinished.write_text(json.dumps(entries), "utf-8")
             os.replace(unfinished, self._file)
 
     def existing(self) -> list[BackupEntry]:
-        """Returns the backups whose directories still exist, the oldest first. Raises OSError and ValueError."""
+        """Returns the backups in buckets and existing directories, the oldest first. Raises OSError and ValueError."""
         try:
             content = json.loads(self._file.read_text("utf-8"))
         except FileNotFoundError:
             return []
-        return [entry for each in content if Path((entry := BackupEntry(**each)).directory).exists()]
+        entries = [BackupEntry(**each) for each in content]
+        return [entry for entry in entries if entry.directory.startswith(SCHEME) or Path(entry.directory).exists()]

@@ -12,12 +12,9 @@ first one. When the disk gets short of space, they are deleted nevertheless, and
 
 from __future__ import annotations
 
-import contextlib
-import errno
+import functools
 import json
 import logging
-import os
-import shutil
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -28,19 +25,19 @@ from littlehorse.admin.admin_pb2 import ServerArchive
 from littlehorse.server.data_files.archive_files import (
     FULL_COPY,
     PARTIAL_COPY,
-    ArchivePart,
+    Archive,
+    CopyTarget,
     Manifest,
+    Part,
     StoresCopy,
     moment_name,
-    parts_of,
     segment_name,
 )
-from littlehorse.server.data_files.data_copy import CHUNK_BYTES, describe_error, size_of
-from littlehorse.server.data_files.data_dir import DataDir
+from littlehorse.server.data_files.archive_targets import open_archive
+from littlehorse.server.data_files.data_copy import describe_error
 from littlehorse.server.engine import Identity
 from littlehorse.server.errors import CopyError, RpcError
 from littlehorse.server.monitoring.metric_samples import MetricSamples, Sample
-from littlehorse.shard.durable import sync, sync_file
 
 logger = logging.getLogger(__name__)
 
@@ -61,8 +58,6 @@ LAG_MAX_MS = 60_000
 STATE_FILE = "archive.json"
 # Bytes that are compared to recognise a log.
 COMPARED_BYTES = 4096
-
-_ZEROS = bytes(CHUNK_BYTES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +80,7 @@ class ArchiveSettings:
 class _RunningCopy:
     """A copy of stores that is being written. `moment_ms` results in a moment after which it has nothing."""
 
-    part: ArchivePart
+    part: Part
     copy: StoresCopy
     shards: set[int]
     moment_ms: Future[int]
@@ -116,6 +111,10 @@ def _read_state(data_dir: Path) -> tuple[str, int] | None:
         return None
 
 
+def _is_in(archive: Archive, part_address: str) -> bool:
+    return part_address.rpartition("/")[0] == archive.address.rstrip("/")
+
+
 class LogArchiver:
     """Archives the log of one server. `step` is called by a thread of its own, all other methods by any."""
 
@@ -126,15 +125,16 @@ class LogArchiver:
         identity: Identity,
         *,
         settings: Callable[[], ArchiveSettings | None],
-        back_up: Callable[[Path, set[int]], int],
+        back_up: Callable[[CopyTarget, set[int]], int],
         clock_ms: Callable[[], int],
         has_everything: Callable[[], list[bool]],
         replicas: Callable[[], set[int]],
+        check_cancelled: Callable[[], None] = lambda: None,
     ) -> None:
         """`settings` returns those of the cluster. `back_up` copies the stores of some run shards and the metadata,
         and returns a moment after which the copy has nothing. `has_everything` returns for each shard whether this
         server gets all acknowledged entries. `replicas` returns the shards to archive. Shards are positions in
-        `DataDir.stores`."""
+        `DataDir.stores`. `check_cancelled` may raise CopyError before a request to a bucket."""
         self._data_dir = data_dir
         self._engine = engine
         self._identity = identity
@@ -143,7 +143,9 @@ class LogArchiver:
         self._clock_ms = clock_ms
         self._has_everything = has_everything
         self._replicas = replicas
-        self._part: ArchivePart | None = None
+        # Keeps the connections to a bucket between steps.
+        self._open = functools.lru_cache(maxsize=1)(lambda address: open_archive(address, check_cancelled))
+        self._part: Part | None = None
         self._copying: _RunningCopy | None = None
         self._copier = ThreadPoolExecutor(max_workers=1, thread_name_prefix="archive-stores")
         self._problem = ""
@@ -165,10 +167,11 @@ class LogArchiver:
             return None
         status = ServerArchive(server=self._identity.server, problem=self._problem)
         if part is not None:
-            copies, last_ms = part.manifest.copies, part.manifest.last_ms
+            written = part.written
+            copies, last_ms = written.copies, written.last_ms
             if copies and copies[0].first_ms <= last_ms:
                 status.first_ms, status.last_ms = copies[0].first_ms, last_ms
-            status.bytes = size_of(part.path)
+            status.bytes = part.size()
         return status
 
     def set_run_shards(self, run_shards: int) -> None:
@@ -208,30 +211,29 @@ class LogArchiver:
                 logger.warning("the end of the log is archived after the next start: %s", error)
 
     def _archive(self, settings: ArchiveSettings) -> None:
-        archive = Path(settings.directory)
+        archive = self._open(settings.directory)
         part = self._part
-        # A missing `archive` may be a disk that is not mounted, on which the part continues later.
-        if part is None or part.path.parent != archive or (archive.is_dir() and not part.path.exists()):
+        if part is None or not _is_in(archive, part.address) or archive.has_lost(part):
             part = self._part = self._continued_part(archive) or self._new_part(archive)
         if part is None:
             return
         self._copy_log(part, CLOCK_MARGIN_MS + ELECTION_MS)
         self._copy_stores(part, settings.copy_interval_ms)
         if settings.kept_seconds:
-            self._delete_old(part, self._clock_ms() - settings.kept_seconds * 1000)
+            self._delete_old(archive, part, self._clock_ms() - settings.kept_seconds * 1000)
 
-    def _continued_part(self, archive: Path) -> ArchivePart | None:
+    def _continued_part(self, archive: Archive) -> Part | None:
         """Returns the part that this server wrote before its restart, if its log continues that one."""
         state = _read_state(self._data_dir)
-        if state is None or Path(state[0]).parent != archive:
+        if state is None or not _is_in(archive, state[0]):
             return None
         extent = self._engine.retain_log(state[1])
         try:
-            part = ArchivePart.read(Path(state[0]))
-        except FileNotFoundError:
-            return None
+            part = archive.read(state[0].rpartition("/")[2])
         except ValueError as error:
             logger.warning("%s is damaged, so the archive begins a new part: %s", state[0], error)
+            return None
+        if part is None:
             return None
         manifest = part.manifest
         owner = (manifest.cluster, manifest.server, manifest.run_shards)
@@ -241,48 +243,45 @@ class LogArchiver:
         if not first <= manifest.last or end < [manifest.last, manifest.end]:
             return None
         name, length = segment_name(manifest.last), min(manifest.end, COMPARED_BYTES)
-        with (self._data_dir / "log" / name).open("rb") as log, (part.log / name).open("rb") as archived:
-            return part if log.read(length) == archived.read(length) else None
+        with (self._data_dir / "log" / name).open("rb") as log:
+            return part if log.read(length) == part.log_start(manifest.last, length) else None
 
-    def _new_part(self, archive: Path) -> ArchivePart | None:
+    def _new_part(self, archive: Archive) -> Part | None:
         """Begins a part with the oldest segment that a store may need; None while the log is empty."""
         extent = self._engine.retain_log(0)
         if extent is None:
             return None
-        if archive.resolve().is_relative_to(self._data_dir.resolve()):
-            raise CopyError(f"{archive} is inside the data directory and would be lost with it: choose another place.")
+        archive.prepare(self._data_dir)
         identity = self._identity
         manifest = Manifest(identity.cluster.hex(), identity.server, identity.run_shards, last=extent[0])
-        archive.mkdir(mode=0o700, parents=True, exist_ok=True)
-        part = ArchivePart.create(archive, manifest, self._clock_ms())
-        logger.info("the log is archived in %s", part.path)
+        part = archive.create(manifest, self._clock_ms())
+        logger.info("the log is archived in %s", part.address)
         self._write_state(part)
         return part
 
-    def _copy_log(self, part: ArchivePart, margin_ms: int) -> None:
+    def _copy_log(self, part: Part, margin_ms: int) -> None:
         """Copies what was appended. Entries of the last `margin_ms` may not have reached this server."""
         manifest = part.manifest
         now_ms, has_everything = self._clock_ms(), self._has_everything()
-        extent = self._engine.retain_log(manifest.last)
+        # After a failed write, a restart would continue from the stored manifest.
+        stored_last = part.written.last
+        extent = self._engine.retain_log(stored_last)
         if extent is None:
             return
         _, last, end = extent
         for sequence in range(manifest.last, last + 1):
             name = segment_name(sequence)
             start = manifest.end if sequence == manifest.last else 0
-            _copy_bytes(self._data_dir / "log" / name, part.log / name, start, end if sequence == last else None)
-        has_new_segment = last != manifest.last
-        if has_new_segment or not manifest.end:
-            sync(part.log)
+            part.append_log(self._data_dir / "log" / name, start, end if sequence == last else None)
         manifest.last, manifest.end = last, end
         self._update_times(part, now_ms - margin_ms, has_everything)
         part.write()
-        if has_new_segment:
+        if last != stored_last:
             self._write_state(part)
         if manifest.last_ms and now_ms - manifest.last_ms > LAG_MAX_MS:
             raise CopyError("this server does not get everything from the other servers")
 
-    def _update_times(self, part: ArchivePart, until_ms: int, has_everything: list[bool]) -> None:
+    def _update_times(self, part: Part, until_ms: int, has_everything: list[bool]) -> None:
         """Records until when the log has everything, by shard; and for shards that this server has no more, until when
         copies of the stores can be used."""
         manifest, replicas = part.manifest, self._replicas()
@@ -302,13 +301,13 @@ class LogArchiver:
         # Other servers delete a part by this time, so it never goes back.
         manifest.last_ms = max(manifest.last_ms, min(manifest.shards_ms[shard] for shard in archived))
 
-    def _write_state(self, part: ArchivePart) -> None:
+    def _write_state(self, part: Part) -> None:
         """Stores where the archive continues after a restart."""
         unfinished = self._data_dir / f"{STATE_FILE}.unfinished"
-        unfinished.write_text(json.dumps({"part": str(part.path), "last": part.manifest.last}), "utf-8")
+        unfinished.write_text(json.dumps({"part": part.address, "last": part.manifest.last}), "utf-8")
         unfinished.rename(self._data_dir / STATE_FILE)
 
-    def _copy_stores(self, part: ArchivePart, interval_ms: int) -> None:
+    def _copy_stores(self, part: Part, interval_ms: int) -> None:
         """Starts a copy of all stores if the latest one is old, or else of new replicas; adds one that is complete."""
         if self._copying is None:
             replicas, now_ms = self._replicas(), self._clock_ms()
@@ -320,27 +319,26 @@ class LogArchiver:
             finished, self._copying = self._copying, None
             copy = finished.copy
             copy.first_ms = finished.moment_ms.result() + CLOCK_MARGIN_MS
-            if finished.part.path != part.path:
+            if finished.part.address != part.address:
                 # The copy may have more shards than that part.
-                shutil.rmtree(finished.part.path / copy.name, ignore_errors=True)
-            elif (part.path / copy.name).exists():
+                finished.part.delete_copy(copy)
+            elif part.has_copy(copy):
                 part.manifest.copies.append(copy)
                 part.write()
 
-    def _start_copy(self, part: ArchivePart, kind: str, shards: set[int]) -> None:
-        _delete_unlisted(part)
+    def _start_copy(self, part: Part, kind: str, shards: set[int]) -> None:
+        part.delete_unlisted()
         extent = self._engine.retain_log(part.manifest.last)
         log_from = part.manifest.last if extent is None else extent[0]
         copy = StoresCopy(f"{kind}-{moment_name(self._clock_ms())}", 0, log_from)
-        moment_ms = self._copier.submit(self._back_up, part.path / copy.name, shards - {self.run_shards})
+        moment_ms = self._copier.submit(self._back_up, part.copy_target(copy), shards - {self.run_shards})
         self._copying = _RunningCopy(part, copy, shards, moment_ms)
 
-    def _shards_of(self, part: ArchivePart, copy: StoresCopy) -> set[int]:
+    def _shards_of(self, part: Part, copy: StoresCopy) -> set[int]:
         """Returns the shards of which a copy has a store that the log still continues."""
-        stores = DataDir(part.path / copy.name, self._identity.run_shards).own_stores
-        return {shard for shard, path in enumerate(stores) if path is not None and str(shard) not in copy.ends}
+        return {shard for shard in part.stored_shards(copy) if str(shard) not in copy.ends}
 
-    def _continued_shards(self, part: ArchivePart) -> set[int]:
+    def _continued_shards(self, part: Part) -> set[int]:
         """Returns the same of all copies since the last full one, which replaces the earlier ones."""
         shards: set[int] = set()
         for copy in reversed(part.manifest.copies):
@@ -349,29 +347,25 @@ class LogArchiver:
                 break
         return shards
 
-    def _delete_old(self, part: ArchivePart, before_ms: int) -> None:
+    def _delete_old(self, archive: Archive, part: Part, before_ms: int) -> None:
         """Deletes what only moments before `before_ms` need."""
         copies = part.manifest.copies
         while any(copy.is_full and copy.first_ms <= before_ms for copy in copies[1:]):
             old = copies.pop(0)
             part.write()
-            shutil.rmtree(part.path / old.name)
-            for path in part.log.iterdir():
-                if path.name < segment_name(copies[0].log_from):
-                    path.unlink()
+            part.delete_copy(old)
+            part.delete_log_before(copies[0].log_from)
         try:
-            others = [other for other in parts_of(part.path.parent) if other.path != part.path]
+            others = [other for other in archive.parts() if other.address != part.address]
         except ValueError as error:
-            raise CopyError(f"old parts of {part.path.parent} cannot be deleted: {error}") from error
+            raise CopyError(f"old parts of {archive.address} cannot be deleted: {error}") from error
         for other in others:
             # The directory may have parts of servers that have left the cluster. The new part of another server has no
             # moment yet.
             is_own = other.manifest.server == part.manifest.server
             is_old = other.manifest.last_ms < before_ms and (is_own or other.manifest.last_ms > 0)
             if is_old and other.manifest.cluster == part.manifest.cluster:
-                # Servers that share the directory delete the same part.
-                with contextlib.suppress(FileNotFoundError):
-                    shutil.rmtree(other.path)
+                other.delete()
 
     def _end(self) -> None:
         """Lets the engine delete its log files again."""
@@ -380,33 +374,3 @@ class LogArchiver:
             self._engine.retain_log(None)
             logger.info("the archive of the log has ended")
         self._part = None
-
-
-def _delete_unlisted(part: ArchivePart) -> None:
-    """Deletes copies of the stores whose writing or deletion a crash has interrupted."""
-    listed = {part.log.name, *(copy.name for copy in part.manifest.copies)}
-    for path in part.path.iterdir():
-        if path.is_dir() and path.name not in listed:
-            shutil.rmtree(path)
-
-
-def _copy_bytes(source: Path, target: Path, start: int, end: int | None) -> None:
-    """Copies a range of a file durably; `end` None = the end of the file. Unused parts get no disk space."""
-    with source.open("rb", buffering=0) as original, open(target, "r+b" if start else "wb", buffering=0) as copy:
-        original.seek(start)
-        copy.seek(start)
-        end = os.fstat(original.fileno()).st_size if end is None else end
-        while start < end:
-            chunk = original.read(min(CHUNK_BYTES, end - start))
-            if not chunk:
-                raise OSError(0, "the log file is shorter than expected", str(source))
-            if chunk == _ZEROS[: len(chunk)]:
-                copy.seek(len(chunk), os.SEEK_CUR)
-            else:
-                if copy.write(chunk) != len(chunk):
-                    raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(target))
-                sync_file(copy.fileno(), is_data_only=True)
-            start += len(chunk)
-        if os.fstat(copy.fileno()).st_size != end:
-            copy.truncate(end)
-            sync_file(copy.fileno(), is_data_only=True)

@@ -10,6 +10,7 @@ import json
 import logging
 import math
 import os
+import re
 import threading
 import time
 from collections.abc import Sequence
@@ -184,6 +185,9 @@ def _admin_fields(request: Struct) -> dict[str, Any]:
     fields: dict[str, Any] = {
         name: value for name, value in request.items() if name in AUDITED_ADMIN_FIELDS and _is_json_value(value)
     }
+    if re.match(r"\w{1,20}://[^@?]*[@?]", request.fields["directory"].string_value):
+        # The address of a bucket may contain credentials by mistake.
+        fields["directory"] = "(hidden)"
     if address := request.fields["url"].string_value:
         # Only the host: the path of a URL may be a secret.
         fields["host"] = urlsplit(address).hostname

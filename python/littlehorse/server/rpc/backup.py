@@ -15,6 +15,7 @@ from littlehorse.admin.admin_pb2 import (
     SetArchiveRequest,
     StoredBackup,
 )
+from littlehorse.server.backup.bucket import SCHEME
 from littlehorse.server.cluster.archive_service import ArchiveService
 from littlehorse.server.data_files.backup_list import BackupEntry
 from littlehorse.server.data_files.log_archiver import ArchiveSettings
@@ -23,10 +24,12 @@ from littlehorse.server.services import Call, Services
 
 
 def take(services: Services, _call: Call, request: BackupRequest) -> BackupResponse:
-    """Writes a backup to a directory of the server's machine; returns its size."""
+    """Writes a backup to a directory of the server's machine or to a bucket; returns its size."""
     directory = request.directory
+    if directory.startswith(SCHEME):
+        return _upload(services, request)
     if not Path(directory).is_absolute() or "\0" in directory:
-        raise invalid("'directory' must be an absolute path on the machine of the server.")
+        raise invalid("'directory' must be an absolute path on the machine of the server, or s3://BUCKET/PATH.")
     if services.back_up is None:
         raise RpcError(Code.UNIMPLEMENTED, "This server cannot make backups.")
     created_ms = services.clock_ms()
@@ -37,6 +40,19 @@ def take(services: Services, _call: Call, request: BackupRequest) -> BackupRespo
     if services.backup_list is not None:
         services.backup_list.add(BackupEntry(directory, created_ms, request.kept_until_ms))
     return BackupResponse(directory=directory, bytes=size)
+
+
+def _upload(services: Services, request: BackupRequest) -> BackupResponse:
+    if services.upload_backup is None:
+        raise RpcError(Code.UNIMPLEMENTED, "This server cannot make backups.")
+    created_ms = services.clock_ms()
+    try:
+        backup = services.upload_backup(request.directory, request.kept_until_ms)
+    except CopyError as error:
+        raise RpcError(Code.FAILED_PRECONDITION, str(error)) from error
+    if services.backup_list is not None:
+        services.backup_list.add(BackupEntry(backup.address, created_ms, request.kept_until_ms), backup.deleted)
+    return BackupResponse(directory=backup.address, bytes=backup.size)
 
 
 def list_all(services: Services, _call: Call, _request: ListBackupsRequest) -> ListBackupsResponse:
@@ -52,11 +68,11 @@ def list_all(services: Services, _call: Call, _request: ListBackupsRequest) -> L
 
 
 def set_archive(services: Services, _call: Call, request: SetArchiveRequest) -> ArchiveStatus:
-    """Has all servers archive their logs in a directory of their machine, or end that."""
+    """Has all servers archive their logs in a directory of their machine or a bucket, or end that."""
     archive = _archive(services)
     directory = request.directory
-    if (directory and not Path(directory).is_absolute()) or "\0" in directory:
-        raise invalid("'directory' must be an absolute path on the machine of each server.")
+    if (directory and not directory.startswith(("/", SCHEME))) or "\0" in directory:
+        raise invalid("'directory' must be an absolute path on the machine of each server, or s3://BUCKET/PATH.")
     if request.kept_seconds < 0:
         raise invalid("'kept_seconds' must not be negative.")
     before = archive.status(only_this=True)

@@ -11,6 +11,7 @@ from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.admin.client import AdminClient
 from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.data_files.buckets import is_address
 from littlehorse.cli.data_files.moments import compare_moments
 from littlehorse.cli.display.output import CommandResult, Sentences, short_text
 from littlehorse.cli.errors import CliError
@@ -36,7 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "other", metavar="OTHER", nargs="?", help="id of another one; without it, the latest good one of its workflow"
     )
-    parser.add_argument("--archive", type=Path, metavar="DIR", help="an archive of `lh backup --follow`")
+    parser.add_argument("--archive", metavar="DIR", help="an archive of `lh backup --follow`, or s3://BUCKET/PATH")
     parser.add_argument("--from", dest="first", type=latest, metavar="TIME", help="the first moment")
     parser.add_argument(
         "--until", dest="last", type=latest, metavar="TIME", help="the second moment (default: the end of the archive)"
@@ -49,7 +50,8 @@ def diff(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     if arguments.archive is not None:
         if arguments.first is None or arguments.one:
             raise CliError("Which moments? Write lh diff --archive DIR --from TIME [--until TIME]", exit_code=2)
-        return compare_moments(arguments.archive, arguments.first, arguments.last)
+        archive = arguments.archive if is_address(arguments.archive) else Path(arguments.archive)
+        return compare_moments(archive, arguments.first, arguments.last)
     if moments != (None, None) or not arguments.one:
         raise CliError("What to compare? lh diff WFRUN OTHER, or lh diff --archive DIR --from TIME --until TIME", 2)
     return _of_runs(connection, arguments.one, arguments.other)

@@ -1,0 +1,70 @@
+"""`lh backup` and `lh restore` with an address like `s3://bucket/path`."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from littlehorse.admin.admin_pb2 import ListBackupsResponse, StoredBackup
+from littlehorse.cli.data_files.archive import backup_table
+from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.errors import CliError
+
+
+def is_address(text: str | None) -> bool:
+    """Returns whether a text names a bucket and not a directory. Raises CliError for other URLs."""
+    if text is None or not re.match(r"[A-Za-z][A-Za-z0-9+.-]{0,20}://", text):
+        return False
+    # Checked before the call, so that a secret in the address never reaches the server and its audit log.
+    if not re.fullmatch(r"s3://[A-Za-z0-9._-]+(/[^?]*)?", text):
+        hint = "Write the address as s3://BUCKET/PATH. Credentials and the endpoint come from AWS settings."
+        raise CliError(hint, exit_code=2)
+    return True
+
+
+def show(address: str) -> CommandResult:
+    """Lists the complete backups below an address, and the moments of an archive there."""
+    from littlehorse.server.backup.bucket import Bucket
+    from littlehorse.server.backup.repository import Repository
+    from littlehorse.server.data_files.archive_restore import describe_moments
+    from littlehorse.server.errors import CopyError
+
+    backups, problems = [], []
+    with _as_cli_errors():
+        repository = Repository(Bucket(address))
+        names, moments = repository.names(), describe_moments(address)
+    for name in names:
+        try:
+            it = repository.read(name)
+        except CopyError as error:
+            problems.append(str(error))
+            continue
+        location = repository.address_of(name)
+        backups.append(StoredBackup(directory=location, created_ms=it.created_ms, kept_until_ms=it.kept_until_ms))
+    note = "\n".join([*problems, *([f"The parts of the archive reach {moments}."] if moments else [])])
+    if not names and not moments:
+        note = f"{address} has no complete backup."
+    blocks = [backup_table(backups)] if backups else []
+    return CommandResult(ListBackupsResponse(backups=backups), [*blocks], note, exit_code=1 if problems else 0)
+
+
+def back_up(data_dir: Path, address: str, kept_until_ms: int) -> tuple[str, int]:
+    """Uploads a backup of a stopped server; returns its address and bytes."""
+    from littlehorse.server.data_files import bucket_copy
+
+    with _as_cli_errors():
+        backup = bucket_copy.back_up(data_dir, address, time.time_ns() // 1_000_000, kept_until_ms)
+    return backup.address, backup.size
+
+
+@contextmanager
+def _as_cli_errors() -> Iterator[None]:
+    from littlehorse.server.errors import CopyError
+
+    try:
+        yield
+    except CopyError as error:
+        raise CliError(str(error)) from error

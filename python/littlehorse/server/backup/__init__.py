@@ -1,0 +1,1 @@
+"""Stores backups in S3 buckets: `bucket` reads and writes objects, `repository` defines the format."""

@@ -1,0 +1,123 @@
+"""The archive of the log in a bucket, with a fake log and clock."""
+
+import random
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from littlehorse.server.backup.bucket import Bucket
+from littlehorse.server.cluster.archive_service import require_support
+from littlehorse.server.data_files.archive_files import CopyTarget, Part
+from littlehorse.server.data_files.archive_targets import open_archive
+from littlehorse.server.data_files.log_archiver import ArchiveSettings
+from littlehorse.server.errors import CopyError
+from littlehorse.server.internal.cluster_pb2 import ServerEntry
+from tests.server.data_files.test_log_archiver import HOUR_MS, Fixture
+from tests.support.driver import eventually
+from tests.support.s3 import WAIT_SECONDS, FaultyProxy
+
+
+class BucketFixture(Fixture):
+    """A server whose archive of one hour is in a bucket."""
+
+    def __init__(self, folder: Path, address: str) -> None:
+        super().__init__(folder)
+        self.address = address
+        self.settings = ArchiveSettings(address, 3600)
+        self.table = b"first table"
+
+    def back_up(self, target: CopyTarget, shards: set[int]) -> int:
+        """Uploads a store that never changes, and one that has `table`."""
+        assert callable(target)
+        with tempfile.TemporaryDirectory() as folder:
+            for name, content in {"shards/0": b"constant", "meta": self.table}.items():
+                Path(folder, name).mkdir(parents=True)
+                Path(folder, name, "1.sst").write_bytes(content)
+            target(Path(folder))
+        return self.now_ms
+
+    def part(self) -> Part:
+        """Returns the only part."""
+        [part] = open_archive(self.address).parts()
+        return part
+
+    def archived(self) -> bytes:
+        """Downloads the log; returns it without the unused ends of segments."""
+        with tempfile.TemporaryDirectory() as folder:
+            log = self.part().local_log(1, Path(folder, "log"))
+            return b"".join(path.read_bytes().rstrip(b"\0") for path in sorted(log.iterdir()))
+
+    def await_copy(self) -> None:
+        """Archives until a copy of the present time is listed."""
+
+        def is_listed() -> bool:
+            self.archiver.step()
+            return any(copy.first_ms > self.now_ms for copy in self.part().manifest.copies)
+
+        eventually(is_listed, "the stores are copied", WAIT_SECONDS)
+
+
+@pytest.mark.slow
+def test_failed_uploads_and_restarts_leave_no_gap(tmp_path: Path, address: str, proxy: FaultyProxy) -> None:
+    """The status never names a moment that the bucket lacks. Missing and changed pieces are found."""
+    fixture, numbers, expected = BucketFixture(tmp_path, address), random.Random(3), b"first"
+    fixture.await_copy()
+    for place in ["/log/", "archive.json", "none"] * 2:
+        for _ in range(2):
+            text = b"%d," % numbers.getrandbits(150)
+            fixture.log.append(text)
+            expected += text
+        fixture.now_ms += 5000
+        proxy.fault = lambda method, path, place=place: "garble" if method == "PUT" and place in path else None
+        fixture.archiver.step()
+        fixture.log.compact()
+        status = fixture.archiver.status()
+        assert status is not None
+        assert bool(status.problem) == (place != "none")
+        assert status.last_ms <= fixture.part().manifest.last_ms
+        if numbers.random() < 0.5:
+            fixture.start()
+    assert fixture.archived() == expected
+
+    bucket = Bucket(fixture.part().address)
+    last = min(f"log/{name}" for name in bucket.sizes("log") if name.endswith("-last"))
+    bucket.put(last, (bucket.get(last) or b"")[:-5] + b"wrong")
+    with pytest.raises(CopyError, match="last is damaged"):
+        fixture.archived()
+    bucket.delete(last)
+    with pytest.raises(CopyError, match="a piece of it is missing"):
+        fixture.archived()
+
+
+def test_copies_share_tables_and_old_ones_are_deleted(tmp_path: Path, address: str, proxy: FaultyProxy) -> None:
+    """The table that the deleted copy shares with the kept one stays."""
+    fixture = BucketFixture(tmp_path, address)
+    fixture.await_copy()
+    fixture.table = b"second table"
+    fixture.log.append(b"x" * 99)
+    fixture.archiver.step()
+    fixture.archiver.step()
+    fixture.log.compact()
+    fixture.now_ms += HOUR_MS + 10_000
+    fixture.await_copy()
+    assert sum(method == "PUT" and "/chunks/" in path for method, path in proxy.requests) == 3
+    fixture.settings = ArchiveSettings(address, 1)
+    fixture.now_ms += 10_000
+    fixture.archiver.step()
+    part = fixture.part()
+    [copy], bucket = part.manifest.copies, Bucket(part.address)
+    assert (len(bucket.sizes("backups")), len(bucket.sizes("chunks"))) == (1, 2)
+    assert {name.partition("/")[0] for name in bucket.sizes("log")} == {"log-0000000000000002.seg"}
+    part.fetch_store(copy, 0, tmp_path / "store")
+    assert (tmp_path / "store" / "1.sst").read_bytes() == b"constant"
+    part.delete()
+    assert not bucket.sizes("")
+
+
+def test_a_cluster_with_an_older_server_is_refused() -> None:
+    """That server would write its part to a directory named `s3:`, and report success."""
+    servers = {1: ServerEntry(machine_version=9), 2: ServerEntry(machine_version=8)}
+    require_support("/backups/archive", servers, 1)
+    with pytest.raises(CopyError, match="Server 2 has an older release"):
+        require_support("s3://backups/a", servers, 1)
