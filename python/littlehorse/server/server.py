@@ -291,8 +291,11 @@ class Server:
     def _create_space_jobs(self) -> list[JobThread]:
         return [
             JobThread("reserve-space", lambda: reserve_space(self._engine, self._open_stores), lambda: True),
-            JobThread("reclaim-space", lambda: reclaim_space(self._engine, self._open_stores), lambda: True),
+            JobThread("reclaim-space", self._reclaim_space, lambda: True),
         ]
+
+    def _reclaim_space(self) -> float:
+        return reclaim_space(MetricSamples(self._engine.metrics()), self._open_stores)
 
     def _has_disk_space(self) -> bool:
         return self.lifecycle.status().samples.total("lh_disk_space") == 0

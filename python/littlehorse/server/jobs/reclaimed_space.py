@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Iterable
 from typing import Protocol
 
-from littlehorse.server.monitoring.metric_samples import MetricSamples, Sample
+from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.shard.store import Store
 
 logger = logging.getLogger(__name__)
@@ -23,8 +23,6 @@ REFUSING_LEVEL = 2
 
 class SpaceEngine(Protocol):
     """Methods of `littlehorse._core.Engine` that are used here."""
-
-    def metrics(self, /) -> list[Sample]: ...
 
     def reserve_for_compaction(self, size: int, /) -> None: ...
 
@@ -42,9 +40,9 @@ def reserve_space(engine: SpaceEngine, stores: Iterable[Store]) -> float:
     return INTERVAL_SECONDS if is_ample else SHORT_INTERVAL_SECONDS
 
 
-def reclaim_space(engine: SpaceEngine, stores: Iterable[Store]) -> float:
+def reclaim_space(samples: MetricSamples, stores: Iterable[Store]) -> float:
     """Lets the stores compact their deletions if the server refuses new runs; returns the seconds to pause."""
-    for store in stores if MetricSamples(engine.metrics()).total("lh_disk_space") >= REFUSING_LEVEL else ():
+    for store in stores if samples.total("lh_disk_space") >= REFUSING_LEVEL else ():
         try:
             store.reclaim_space()
         except OSError as error:
