@@ -115,6 +115,17 @@ def test_copies_share_tables_and_old_ones_are_deleted(tmp_path: Path, address: s
     assert not bucket.sizes("")
 
 
+def test_a_part_is_read_by_its_address_and_among_other_objects(tmp_path: Path, address: str) -> None:
+    """A console adds empty objects for folders, and an operator may add a copy of a piece."""
+    fixture = BucketFixture(tmp_path, address)
+    fixture.await_copy()
+    part = fixture.part()
+    for name in ("", "000000000000-000000000002.old", "notes"):
+        Bucket(part.address).put(f"log/log-0000000000000001.seg/{name}", b"")
+    assert fixture.archived() == b"first"
+    assert [found.address for found in open_archive(part.address).parts()] == [part.address]
+
+
 def test_a_cluster_with_an_older_server_is_refused() -> None:
     """That server would write its part to a directory named `s3:`, and report success."""
     servers = {1: ServerEntry(machine_version=9), 2: ServerEntry(machine_version=8)}

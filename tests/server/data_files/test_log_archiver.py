@@ -10,6 +10,7 @@ import pytest
 
 from littlehorse.server.data_files.archive_directory import ArchivePart, parts_of
 from littlehorse.server.data_files.archive_files import Manifest, segment_name
+from littlehorse.server.data_files.archive_restore import restore_until
 from littlehorse.server.data_files.log_archiver import (
     COPY_INTERVAL_MS,
     STATE_FILE,
@@ -78,9 +79,9 @@ class Fixture:
         self.settings: ArchiveSettings | None = ArchiveSettings(str(self.archive), 2 * 24 * 3600)
         self.start()
 
-    def start(self) -> None:
+    def start(self, cluster: bytes = b"c" * 16, copied_ms: int | None = None) -> None:
         """Starts the server, perhaps again."""
-        identity = Identity(False, 1, 0, b"c" * 16, 1, None)
+        identity = Identity(False, 1, 0, cluster, 1, None)
         self.archiver = LogArchiver(
             self.data_dir,
             self.log,
@@ -90,6 +91,7 @@ class Fixture:
             clock_ms=lambda: self.now_ms,
             has_everything=lambda: self.has_everything,
             replicas=lambda: set(self.replicas),
+            copied_ms=copied_ms,
         )
 
     def back_up(self, target: Path, shards: set[int]) -> int:
@@ -159,6 +161,27 @@ def test_another_log_gets_another_part(fixture: Fixture) -> None:
     fixture.archiver.step()
     assert [part.manifest.last for part in parts_of(fixture.archive)] == [1, 1]
     assert fixture.archived() == b"other"
+
+
+@pytest.mark.parametrize(("cluster", "copied_ms"), [(b"r" * 16, None), (b"c" * 16, 7)], ids=["restored", "copied"])
+def test_a_moment_of_two_histories_is_refused(
+    fixture: Fixture, tmp_path: Path, cluster: bytes, copied_ms: int | None
+) -> None:
+    """A restored or copied server writes a part of its own, also after a restart. A restore does not guess."""
+    fixture.await_copies(1)
+    other = Fixture(tmp_path / "other")
+    shutil.copy(fixture.data_dir / "archive.json", other.data_dir)
+    other.archive, other.settings = fixture.archive, fixture.settings
+    other.now_ms += 10_000
+    other.start(cluster, copied_ms)
+    other.await_copies(1)
+    other.start(cluster, copied_ms)
+    for server in (fixture, other):
+        server.now_ms += 60_000
+        server.archiver.step()
+    first, second = parts_of(fixture.archive)
+    with pytest.raises(CopyError, match=f"{first.name} .*{second.name} .*Use the address"):
+        restore_until(fixture.archive, tmp_path / "restored", fixture.now_ms - 20_000)
 
 
 def test_old_copies_are_deleted(fixture: Fixture) -> None:

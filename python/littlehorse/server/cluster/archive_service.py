@@ -73,6 +73,7 @@ class ArchiveService:
             has_everything=self._has_everything,
             replicas=self._archived_shards,
             check_cancelled=backups.check_upload_cancelled,
+            copied_ms=server_engine.copied_ms(str(data_dir)),
         )
         self.job = JobThread("archive", self._step, lambda: True)
         replicas.calls.offer(GetArchiveRequest, lambda _request: self._status([self._archiver.status()]))

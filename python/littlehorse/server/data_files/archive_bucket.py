@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import gzip
 import os
+import re
 import threading
 import zlib
 from collections.abc import Iterator
@@ -36,6 +37,8 @@ from littlehorse.server.errors import CopyError
 
 # Pieces that a restore downloads at a time: a busy server writes one every two seconds.
 DOWNLOADS = 8
+# Other programs may add objects, such as empty ones that stand for folders.
+_PIECE_NAME = re.compile(r"\d{12}-\d{12}(-last)?")
 
 # Held while a copy of the stores is uploaded: no manifest names its chunks yet, so none may be deleted.
 _uploading = threading.Lock()
@@ -55,13 +58,11 @@ class BucketArchive:
     def parts(self) -> list[Part]:
         """See `Archive`."""
         parts = [self.read(name) for name in self._bucket.folders() if name.startswith("server-")]
-        return [part for part in parts if part is not None]
+        return [part for part in parts or [_read_part(self._bucket)] if part is not None]
 
     def read(self, name: str) -> Part | None:
         """See `Archive`."""
-        bucket = self._bucket.below(name)
-        content = bucket.get(MANIFEST)
-        return None if content is None else BucketPart(bucket, Manifest.from_fields(unseal(content), bucket.address))
+        return _read_part(self._bucket.below(name))
 
     def create(self, manifest: Manifest, now_ms: int) -> Part:
         """See `Archive`."""
@@ -130,7 +131,7 @@ class BucketPart(Part):
     def _read_log(self, sequence: int, end: int | None) -> Iterator[bytes]:
         """Yields a segment up to `end`; None = up to its end."""
         folder = f"log/{segment_name(sequence)}"
-        names = sorted(self._bucket.sizes(folder))
+        names = sorted(filter(_PIECE_NAME.fullmatch, self._bucket.sizes(folder)))
         if end is None:
             end = next((_range_of(name)[1] for name in names if name.endswith("-last")), None)
         names = [name for name in names if end is not None and _range_of(name)[0] < end]
@@ -239,6 +240,11 @@ class _DamagedLog(CopyError):
 
 def _moment_of(copy: StoresCopy) -> str:
     return copy.name.partition("-")[2]
+
+
+def _read_part(bucket: Bucket) -> Part | None:
+    content = bucket.get(MANIFEST)
+    return None if content is None else BucketPart(bucket, Manifest.from_fields(unseal(content), bucket.address))
 
 
 def _range_of(piece: str) -> tuple[int, int]:

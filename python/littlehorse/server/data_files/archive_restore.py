@@ -93,6 +93,7 @@ def _choose(archive: Path | str, until_ms: int) -> list[_Source]:
     if not usable:
         known = f"It has every moment {text}." if (text := _describe(spans)) else "It has no moment yet."
         raise CopyError(f"{archive} lacks {_text(until_ms)}. {known}")
+    _require_one_history(archive, [part for part, _ in usable], until_ms)
     usable.sort(key=lambda span: (span[1].first_ms, span[0].manifest.last_ms), reverse=True)
     latest = usable[0][0].manifest
     missing = set(range(len(DataDir(Path(), latest.run_shards).stores)))
@@ -109,6 +110,20 @@ def _choose(archive: Path | str, until_ms: int) -> list[_Source]:
             "all servers to this directory."
         )
     return sources
+
+
+def _require_one_history(archive: Path | str, parts: list[Part], until_ms: int) -> None:
+    """Raises CopyError if the parts that have a moment may disagree about it.
+
+    The parts of one server follow each other, so two of them have the same moment only if one is that of a copy.
+    """
+    owners = {part.address: (part.manifest.cluster, part.manifest.server) for part in parts}
+    if len({cluster for cluster, _ in owners.values()}) > 1 or len(set(owners.values())) < len(owners):
+        listed = ", ".join(f"{address} (cluster {cluster[:8]})" for address, (cluster, _) in sorted(owners.items()))
+        raise CopyError(
+            f"{archive} has {_text(until_ms)} both of a server and of a copy, or of several clusters: {listed}. Use "
+            "the address of the part that you want, or move the others away. A part's name says when it was begun."
+        )
 
 
 def _restore(sources: list[_Source], target: Path, until_ms: int) -> None:

@@ -100,10 +100,11 @@ def retained_from(data_dir: Path) -> int | None:
     return None if state is None else state[1]
 
 
-def _read_state(data_dir: Path) -> tuple[str, int] | None:
+def _read_state(data_dir: Path) -> tuple[str, int, int | None] | None:
+    """Returns the address of the part, its last segment, and `copied_ms` of the directory that wrote it."""
     try:
         content = json.loads((data_dir / STATE_FILE).read_text("utf-8"))
-        return str(content["part"]), int(content["last"])
+        return str(content["part"]), int(content["last"]), content.get("copied_ms")
     except FileNotFoundError:
         return None
     except (OSError, ValueError, KeyError, TypeError) as error:
@@ -130,11 +131,14 @@ class LogArchiver:
         has_everything: Callable[[], list[bool]],
         replicas: Callable[[], set[int]],
         check_cancelled: Callable[[], None] = lambda: None,
+        copied_ms: int | None = None,
     ) -> None:
         """`settings` returns those of the cluster. `back_up` copies the stores of some run shards and the metadata,
         and returns a moment after which the copy has nothing. `has_everything` returns for each shard whether this
         server gets all acknowledged entries. `replicas` returns the shards to archive. Shards are positions in
-        `DataDir.stores`. `check_cancelled` may raise CopyError before a request to a bucket."""
+        `DataDir.stores`. `check_cancelled` may raise CopyError before a request to a bucket. `copied_ms` is when
+        `data_dir` was copied to its place, if it was."""
+        self._copied_ms = copied_ms
         self._data_dir = data_dir
         self._engine = engine
         self._identity = identity
@@ -223,9 +227,12 @@ class LogArchiver:
             self._delete_old(archive, part, self._clock_ms() - settings.kept_seconds * 1000)
 
     def _continued_part(self, archive: Archive) -> Part | None:
-        """Returns the part that this server wrote before its restart, if its log continues that one."""
+        """Returns the part that this server wrote before its restart, if its log continues that one.
+
+        A copy of the data directory leaves the part to the original, which may still be in use.
+        """
         state = _read_state(self._data_dir)
-        if state is None or not _is_in(archive, state[0]):
+        if state is None or not _is_in(archive, state[0]) or state[2] != self._copied_ms:
             return None
         extent = self._engine.retain_log(state[1])
         try:
@@ -304,7 +311,8 @@ class LogArchiver:
     def _write_state(self, part: Part) -> None:
         """Stores where the archive continues after a restart."""
         unfinished = self._data_dir / f"{STATE_FILE}.unfinished"
-        unfinished.write_text(json.dumps({"part": part.address, "last": part.manifest.last}), "utf-8")
+        state = {"part": part.address, "last": part.manifest.last, "copied_ms": self._copied_ms}
+        unfinished.write_text(json.dumps(state), "utf-8")
         unfinished.rename(self._data_dir / STATE_FILE)
 
     def _copy_stores(self, part: Part, interval_ms: int) -> None:
