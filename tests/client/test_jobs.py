@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Annotated, Any
+from unittest.mock import Mock
 
 import pytest
 from pydantic import BaseModel
@@ -69,6 +70,20 @@ def test_a_job_has_its_own_timeout(lh_server: Server) -> None:
             assert await long.wait(30) == "COMPLETED"
 
     asyncio.run(run())
+
+
+def test_a_name_is_found_while_tasks_are_registered(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Reading the function stands for another thread, which registers a task in the middle of the search."""
+    monkeypatch.setattr(task_definition, "_known_tasks", {})
+
+    class Registering:
+        @property
+        def function(self) -> object:
+            task_definition.remember_task("late", Mock(function=len))
+            return len
+
+    task_definition.remember_task("early", Registering())
+    assert task_definition.task_def_name(export) == "export"
 
 
 def test_concurrent_clients_share_one_workflow() -> None:

@@ -283,7 +283,8 @@ def task_def_name(function: Callable[..., Any], listed: Mapping[str, Any] | None
     if isinstance(function, DeclaredTask):
         return function.name
     plain = inspect.unwrap(function)  # the registered function may be a wrapper
-    names = [name for name, known in _known_tasks.items() if inspect.unwrap(known.function) == plain]
+    known_tasks = _known_tasks.copy()  # other threads may register tasks
+    names = [name for name, known in known_tasks.items() if inspect.unwrap(known.function) == plain]
     names = names or [name for name, each in (listed or {}).items() if inspect.unwrap(each) == plain]
     own = default_name(function)
     if len(names) == 1 or own in names:
