@@ -12,7 +12,7 @@ from bench.summary import MEDIANS, SAME_IN_ALL_ROUNDS, problems
 
 LENGTH = 4
 # Building the driver for the first time takes longer than the default timeout.
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +22,6 @@ def transport(driver: Path) -> Drive:
     return drive("transport", options, driver)
 
 
-@pytest.mark.slow
 def test_every_figure_that_cases_are_made_of_is_there(transport: Drive) -> None:
     """The summary reads these keys; all have a value, except the CPU metrics, which need /proc."""
     assert set(MEDIANS) | set(SAME_IN_ALL_ROUNDS) <= transport.keys()
