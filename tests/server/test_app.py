@@ -281,6 +281,9 @@ class FailingEngine:
     def metrics(self) -> list[Any]:
         return []
 
+    def reserve_for_compaction(self, size: int) -> None:
+        """The disk is never full."""
+
     def applied_erasures(self) -> int:
         return 0
 

@@ -22,6 +22,8 @@ def test_a_busy_server_is_listed_without_its_status() -> None:
         copy=CopyProgress(5, source=2, copied_bytes=1, total_bytes=4),
         problems=["a problem"],
         latest_plan=None,
+        copies=lambda: 3,
+        copies_warning=lambda: None,
     )
     cluster: Any = SimpleNamespace(
         this=SimpleNamespace(number=1, cluster=b"\x0a"),
@@ -43,7 +45,7 @@ def test_a_busy_server_is_listed_without_its_status() -> None:
     assert [(other.server, other.data_bytes) for other in status.others] == [(2, 5), (3, 0)]
     assert (status.data_bytes, status.free_bytes, status.disk_space, status.load) == (7, 9, 2, 0.375)
     assert (status.copy.shard, status.copy.source, status.copy.copied_bytes, status.copy.total_bytes) == ("5", 2, 1, 4)
-    assert list(status.replica_problems) == ["a problem"]
+    assert (status.copies, list(status.replica_problems)) == (3, ["a problem"])
     assert not cluster_status(cluster, with_others=False).others
     assert status.wanted_shards == 0, "only the leader of the metadata group knows that"
     cluster.leads_metadata = lambda: True

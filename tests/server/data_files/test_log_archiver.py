@@ -278,7 +278,7 @@ def test_a_stop_archives_the_rest(fixture: Fixture) -> None:
     """The archive of a single server reaches the moment of its stop."""
     fixture.await_copies(1)
     fixture.log.append(b",last")
-    fixture.archiver.stop(is_alone=True)
+    fixture.archiver.stop(lambda: 1, is_alone=True)
     assert (fixture.archived(), parts_of(fixture.archive)[0].manifest.last_ms) == (b"first,last", fixture.now_ms)
 
 

@@ -127,8 +127,7 @@ class ArchiveService:
     def stop(self) -> None:
         """Stops the archiver. The next start continues."""
         self.job.stop()
-        self._archiver.set_run_shards(self._shards_in_use())
-        self._archiver.stop(is_alone=not self._cluster.has_peers)
+        self._archiver.stop(self._shards_in_use, is_alone=not self._cluster.has_peers)
 
     def _step(self) -> float | None:
         with self._replicas.own_stores():

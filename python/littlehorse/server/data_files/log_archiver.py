@@ -204,15 +204,17 @@ class LogArchiver:
         self._problem = ""
         return INTERVAL_SECONDS
 
-    def stop(self, *, is_alone: bool) -> None:
+    def stop(self, run_shards: Callable[[], int], *, is_alone: bool) -> None:
         """Archives the rest of the log, after the last step. Waits for a copy of the stores in progress, which the
         caller has cancelled. `is_alone`: the log of this server has everything that was acknowledged until now."""
         self._copier.shutdown()
-        if self._part is not None and self._settings() is not None:
-            try:
+        if self._part is None:
+            return
+        try:
+            if run_shards() == self.run_shards and self._settings() is not None:
                 self._copy_log(self._part, 0 if is_alone else CLOCK_MARGIN_MS + ELECTION_MS)
-            except (OSError, CopyError, RpcError) as error:
-                logger.warning("the end of the log is archived after the next start: %s", error)
+        except (OSError, CopyError, RpcError) as error:
+            logger.warning("the end of the log is archived after the next start: %s", error)
 
     def _archive(self, settings: ArchiveSettings) -> None:
         archive = self._open(settings.directory)
