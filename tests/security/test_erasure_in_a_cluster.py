@@ -53,16 +53,17 @@ def lacks_a_shard(server: ServerProcess) -> bool:
 
 
 def test_a_server_without_run_shards_erases_after_its_return(tmp_path: Path) -> None:
-    """07/T-10: it was down during the erasure, and had been killed while it copied a shard."""
+    """07/T-10: it was down during the erasure, and had been killed while it copied a shard or deleted one."""
     with cluster(tmp_path, COPIES + 1, copies=COPIES) as servers:
         servers.start_first()
         values = start_runs(servers.servers[0], 1)
         servers.grow()
         spare = eventually(lambda: list(filter(lacks_a_shard, servers.servers)), "one has no shard", JOIN_SECONDS)[0]
         spare.kill()
-        partial_copy = spare.data_dir / "shards" / "0.copy"
-        partial_copy.mkdir(exist_ok=True)
-        (partial_copy / "000009.sst").write_bytes(values["run-0"])
+        for name in ("0.copy", "0"):
+            remains = spare.data_dir / "shards" / name
+            remains.mkdir(exist_ok=True)
+            (remains / "000099.sst").write_bytes(values["run-0"])
         erase(servers, next(server for server in servers.servers if server is not spare), list(values))
         spare.start()
         eventually(lambda: "erased data has left the files" in spare.log(), "it has compacted its log", JOIN_SECONDS)

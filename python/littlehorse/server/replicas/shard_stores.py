@@ -46,13 +46,17 @@ class ShardStores:
             return iter([self._stores[shard] for shard in sorted(self._stores)])
 
     def open_all(self) -> None:
-        """Opens the store of every shard that this server has, and deletes partial copies. Raises OSError."""
+        """Opens the store of every shard that this server has, and deletes partial copies and the remains of
+        deleted replicas, which no erasure would reach. Raises OSError."""
         for shard, path in self._paths().items():
             if path is not None:
                 self._stores[shard] = Store(path, self._memory)
         # Only now: the lock of the metadata store proves that no other server uses the directory.
         for shard in range(self.directory.run_shards):
-            shutil.rmtree(self.directory.stores[shard].with_name(f"{shard}.copy"), ignore_errors=True)
+            path = self.directory.stores[shard]
+            shutil.rmtree(path.with_name(f"{shard}.copy"), ignore_errors=True)
+            if self.directory.remote_marker(shard).exists():
+                shutil.rmtree(path, ignore_errors=True)
 
     def _paths(self) -> dict[int, Path | None]:
         numbers = [*range(self.directory.run_shards), METADATA_SHARD]
