@@ -16,7 +16,7 @@ FIRST_LEVEL_BYTES = 64 << 20
 TABLE_BYTES = 16 << 20
 # Input of a compaction below the first level at most: RocksDB's default of 25 tables.
 COMPACTION_BYTES_MAX = 25 * TABLE_BYTES
-# Size and number of RocksDB's own text logs. Without a limit they grow by some 0.1 to 0.7 GB a day.
+# Size and number of RocksDB's own text logs. Without a limit they grow by about 0.1 to 0.7 GB a day.
 TEXT_LOG_BYTES = 8 << 20
 TEXT_LOGS = 2
 # RocksDB compacts a table as soon as DELETIONS_MIN of WINDOW_ENTRIES entries in a row are deletions. Otherwise each

@@ -32,7 +32,7 @@ NONE = PlannedReplicas(frozenset())
 
 
 def is_spare(server: int, group: GroupStatus, plan: Mapping[int, PlannedReplicas]) -> bool:
-    """Returns whether a server has a replica that neither votes nor shall vote, such as one for a backup."""
+    """Returns whether a server has a replica that is neither a voter nor planned as one, as for a backup."""
     planned = plan.get(group.shard)
     return group.is_stored and planned is not None and server not in group.voters | planned.voters
 

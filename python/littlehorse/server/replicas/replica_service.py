@@ -118,7 +118,7 @@ class ReplicaService:
         return self._registry.known()
 
     def copies(self) -> int | None:
-        """Returns how many servers shall store each run shard; None if the cluster has stored no number."""
+        """Returns how many servers should store each run shard; None if the cluster has stored no number."""
         return self._copies.known()
 
     def set_copies(self, copies: int) -> None:
