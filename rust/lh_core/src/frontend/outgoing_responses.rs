@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use tokio::{
-    sync::Notify,
+    sync::{Notify, watch},
     time::{Instant, sleep},
 };
 use tonic::Status;
@@ -65,12 +65,30 @@ pub struct ResponseSender {
     outgoing: Arc<OutgoingResponses>,
     /// Closes the connection.
     disconnect: Arc<Notify>,
+    /// Has one receiver for each [`OwedResponse`].
+    owed: watch::Sender<()>,
+}
+
+/// Marks a response that is still being produced or sent. See [`ResponseSender::all_sent`].
+#[derive(Debug)]
+pub struct OwedResponse {
+    _receiver: watch::Receiver<()>,
 }
 
 impl ResponseSender {
     /// Creates the sender of a connection that closes when `disconnect` is notified.
     pub fn new(outgoing: Arc<OutgoingResponses>, disconnect: Arc<Notify>) -> Self {
-        Self { outgoing, disconnect }
+        Self { outgoing, disconnect, owed: watch::Sender::new(()) }
+    }
+
+    /// Notes that the client waits for a response, until the result is dropped.
+    pub fn owe(&self) -> OwedResponse {
+        OwedResponse { _receiver: self.owed.subscribe() }
+    }
+
+    /// Waits until no response is owed.
+    pub async fn all_sent(&self) {
+        self.owed.closed().await;
     }
 
     /// Returns the message as it must be sent, and tracks it if it is large. Errors: `RESOURCE_EXHAUSTED` if large
@@ -92,6 +110,7 @@ impl ResponseSender {
             number,
             outgoing: self.outgoing.clone(),
             _reservation: reservation,
+            _owed: self.owe(),
         }))
     }
 }
@@ -102,6 +121,7 @@ struct TrackedResponse {
     number: u64,
     outgoing: Arc<OutgoingResponses>,
     _reservation: MemoryReservation,
+    _owed: OwedResponse,
 }
 
 impl AsRef<[u8]> for TrackedResponse {

@@ -37,7 +37,7 @@ use crate::{
         cold_rpc,
         connection::{body::ResponseBody, frames::FrameReader, listener::ListenerContext},
         hot, limits,
-        outgoing_responses::ResponseSender,
+        outgoing_responses::{OwedResponse, ResponseSender},
         routes::{self, Handler, HotRpc, ROUTES, Route, RouteClass},
         status, test_clock,
     },
@@ -74,6 +74,8 @@ impl Pipeline {
         let metered_route = route.filter(|route| ROUTES[*route].handler != Handler::Poll);
         MeteredResponse {
             call: metered_route.map(|route| self.frontend.metrics.start_call(route)),
+            // Later calls do not count: a client that keeps calling must not delay the stop.
+            _owed: (!self.frontend.is_stopping()).then(|| self.response_sender.owe()),
             response: self.start(route, request),
         }
     }
@@ -159,6 +161,7 @@ impl Pipeline {
 pub struct MeteredResponse {
     response: ResponseFuture,
     call: Option<CallTimer>,
+    _owed: Option<OwedResponse>,
 }
 
 impl Future for MeteredResponse {

@@ -86,7 +86,7 @@ async fn update_health_from_disk_space(health: HealthReporter, space: SharedDisk
 
 impl RunningFrontend {
     /// Stops gracefully: refuses new RPCs, ends poll streams (04/TW-34i), waits for reports of outstanding tasks,
-    /// accepts no more connections, sends GOAWAY and waits for unary calls in flight. After `drain`, closes all
+    /// accepts no more connections, waits for unary calls in flight and sends GOAWAY. After `drain`, closes all
     /// connections (08/F-1).
     pub async fn stop(mut self, drain: Duration) {
         let deadline = Instant::now() + drain;

@@ -4,6 +4,7 @@
 mod bench;
 mod connections;
 mod events;
+mod frames;
 mod overload;
 mod polls;
 mod shutdown;

@@ -6,14 +6,11 @@ use h2::client::SendRequest;
 use http::Request;
 use lh_core::ports::ShardMessage;
 use lh_machine::pb;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::net::TcpStream;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
-use crate::bench::Bench;
+use crate::{bench::Bench, frames::Frames};
 
 const MEBIBYTE: usize = 1 << 20;
 const VERSION: &str = "/littlehorse.LittleHorse/GetServerVersion";
@@ -208,72 +205,4 @@ async fn rejections_do_not_close_the_connection() {
     frames.headers(10 * STREAMS * 2 + 1, VERSION).await;
     frames.end(10 * STREAMS * 2 + 1).await;
     frames.response().await;
-}
-
-/// HTTP/2 client that sends single frames and ignores most of what the server sends.
-struct Frames(TcpStream);
-
-impl Frames {
-    const DATA: u8 = 0;
-    const HEADERS: u8 = 1;
-    const SETTINGS: u8 = 4;
-    const GOAWAY: u8 = 7;
-    const END_STREAM: u8 = 1;
-    const END_HEADERS: u8 = 4;
-
-    async fn connect(bench: &Bench) -> Self {
-        let mut stream = TcpStream::connect(bench.address).await.unwrap();
-        stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
-        let mut frames = Self(stream);
-        frames.send(Self::SETTINGS, 0, 0, &[]).await;
-        frames
-    }
-
-    async fn send(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
-        let mut frame = (payload.len() as u32).to_be_bytes()[1..].to_vec();
-        frame.extend([kind, flags]);
-        frame.extend(stream.to_be_bytes());
-        frame.extend(payload);
-        self.0.write_all(&frame).await.unwrap();
-    }
-
-    /// Starts a call. Its fields are literals that are never indexed (RFC 7541, section 6.2.2).
-    async fn headers(&mut self, stream: u32, path: &str) {
-        let fields = [
-            (":method", "POST"),
-            (":scheme", "http"),
-            (":path", path),
-            (":authority", "engine"),
-            ("content-type", "application/grpc"),
-        ];
-        let mut block = Vec::new();
-        for (name, value) in fields {
-            block.push(0);
-            for text in [name, value] {
-                block.push(text.len() as u8);
-                block.extend(text.as_bytes());
-            }
-        }
-        self.send(Self::HEADERS, Self::END_HEADERS, stream, &block).await;
-    }
-
-    /// Sends an empty message and ends the request.
-    async fn end(&mut self, stream: u32) {
-        self.send(Self::DATA, Self::END_STREAM, stream, &[0; 5]).await;
-    }
-
-    /// Waits for the first HEADERS frame of a response.
-    async fn response(&mut self) {
-        loop {
-            let mut header = [0; 9];
-            self.0.read_exact(&mut header).await.unwrap();
-            let length = u32::from_be_bytes([0, header[0], header[1], header[2]]);
-            let mut payload = vec![0; length as usize];
-            self.0.read_exact(&mut payload).await.unwrap();
-            assert_ne!(header[3], Self::GOAWAY, "{}", String::from_utf8_lossy(&payload));
-            if header[3] == Self::HEADERS {
-                return;
-            }
-        }
-    }
 }

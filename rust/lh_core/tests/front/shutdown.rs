@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use lh_core::ports::{ReplySender, ShardMessage};
 use lh_machine::{Reply, pb};
+use tokio::net::TcpStream;
 use tonic::Code;
 use tonic_health::pb::health_check_response::ServingStatus;
 
-use crate::bench::Bench;
+use crate::{bench::Bench, frames::Frames};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -46,7 +47,7 @@ async fn poll_streams_are_closed() {
     assert_eq!(code, Code::Unavailable);
     assert!(message.contains("shutting down"), "{message}");
     stopped.await.unwrap();
-    assert!(tokio::net::TcpStream::connect(bench.address).await.is_err(), "the port is closed");
+    assert!(TcpStream::connect(bench.address).await.is_err(), "the port is closed");
 }
 
 /// F-1: calls in flight finish; new ones are rejected with a text that clients know.
@@ -70,6 +71,31 @@ async fn calls_in_flight_finish() {
     assert!(!stopped.is_finished());
     reply.send(Ok(Reply::Done)).unwrap();
     call.await.unwrap().unwrap();
+    stopped.await.unwrap();
+}
+
+/// F-1: a call in flight finishes although its client keeps starting others, of which one would cross the GOAWAY.
+#[tokio::test]
+async fn new_calls_do_not_break_calls_in_flight() {
+    const VERSION: &str = "/littlehorse.LittleHorse/GetServerVersion";
+    const REFUSED: &str = "/littlehorse.LittleHorse/MigrateWfSpec";
+    let mut bench = Bench::start().await;
+    let mut frames = Frames::connect(&bench).await;
+    frames.headers(1, VERSION).await;
+    frames.headers(3, REFUSED).await;
+    assert_eq!(frames.response().await, 3);
+    frames.end(3).await;
+    let stopped = bench.stop(TIMEOUT);
+    for stream in (5..200).step_by(2) {
+        frames.headers(stream, REFUSED).await;
+        frames.window_update(stream).await;
+        frames.end(stream).await;
+        assert_eq!(frames.response().await, stream);
+    }
+    assert!(TcpStream::connect(bench.address).await.is_err(), "the stop has closed the port");
+    frames.end(1).await;
+    assert_eq!(frames.response().await, 1);
+    drop(frames);
     stopped.await.unwrap();
 }
 

@@ -236,8 +236,12 @@ async fn serve_connection(
 ) {
     let disconnect = Arc::new(Notify::new());
     let response_sender = ResponseSender::new(shared.frontend.outgoing_responses.clone(), disconnect.clone());
-    let pipeline =
-        Pipeline::new(shared.frontend.clone(), shared.health.clone(), response_sender, Arc::new(connection_info));
+    let pipeline = Pipeline::new(
+        shared.frontend.clone(),
+        shared.health.clone(),
+        response_sender.clone(),
+        Arc::new(connection_info),
+    );
     let service = service_fn(move |request| pipeline.serve(request));
     let stream = YieldingStream::new(stream);
     let received = stream.bytes_received();
@@ -245,10 +249,7 @@ async fn serve_connection(
     // something.
     let mut connection = std::pin::pin!(http2_limits().serve_connection(TokioIo::new(stream), service));
     let (mut preface_timeout, mut has_preface) = (std::pin::pin!(sleep(limits::HANDSHAKE_TIMEOUT)), false);
-    let mut is_stopping = *stopping.borrow_and_update();
-    if is_stopping {
-        connection.as_mut().graceful_shutdown();
-    }
+    let mut is_stopping = false;
     loop {
         tokio::select! {
             // A connection that ends with an error was broken by its client, so there is nothing to report.
@@ -261,19 +262,27 @@ async fn serve_connection(
                     break;
                 }
             }
-            _ = stopping.changed(), if !is_stopping => {
+            () = wait_for_goaway(&mut stopping, &response_sender), if !is_stopping => {
                 is_stopping = true;
                 connection.as_mut().graceful_shutdown();
             }
         }
     }
     // All calls have ended. Closing the socket takes the system longer than everything else, hence the limit.
-    if !is_stopping {
-        tokio::select! {
-            () = shared.close_rate.acquire() => {}
-            _ = stopping.changed() => {}
-        }
+    tokio::select! {
+        biased;
+        _ = stopping.wait_for(|is_stopping| *is_stopping) => {}
+        () = shared.close_rate.acquire() => {}
     }
+}
+
+/// Waits until the server stops and the calls in flight have their responses. An earlier GOAWAY could break them: `h2`
+/// ends the connection with `PROTOCOL_ERROR` at a WINDOW_UPDATE of a call that has crossed the GOAWAY, and gRPC for
+/// Python sends one with every call.
+async fn wait_for_goaway(stopping: &mut watch::Receiver<bool>, responses: &ResponseSender) {
+    // A closed channel means that the frontend is gone.
+    let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
+    responses.all_sent().await;
 }
 
 fn http2_limits() -> http2::Builder<TokioExecutor> {
