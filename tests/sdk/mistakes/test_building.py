@@ -87,7 +87,10 @@ def numbered(text: Callable[[], str]) -> Callable[[WorkflowThread], None]:
         (numbered(lambda: str(uuid.uuid4())), "Step 2-notify-TASK of thread entrypoint"),
         (lambda thread: thread.declare_str("id", str(uuid.uuid4())) and None, "A variable of thread entrypoint"),
         (lambda thread: thread.wait_for_event(f"paid-{uuid.uuid4()}") and None, "Step 0-entrypoint-ENTRYPOINT"),
-        (lambda thread: thread.spawn_thread(numbered(lambda: "same"), str(uuid.uuid4())) and None, "Thread "),
+        (
+            lambda thread: thread.spawn_thread(numbered(lambda: "same"), f"child-{uuid.uuid4()}") and None,
+            "Thread child-",
+        ),
     ],
 )
 def test_values_that_differ_each_time_are_refused(body: Callable[[WorkflowThread], None], where: str) -> None:
