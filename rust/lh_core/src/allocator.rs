@@ -24,10 +24,22 @@ unsafe extern "C" {
 #[cfg(target_env = "gnu")]
 const MMAP_THRESHOLD_BYTES: c_int = 256 << 10;
 
-/// Configures the allocators for a server process: freed memory is retained for a while, except for large blocks of the
-/// store.
-pub fn configure_for_server() {
+/// Smallest memory limit that leaves space for transparent huge pages. mimalloc asks for them, so each thread takes
+/// at least 2 MiB, and the process about 45 MiB more.
+#[cfg(target_os = "linux")]
+const HUGE_PAGES_LIMIT_MIN: usize = 512 << 20;
+
+/// Configures the allocators for a server process with this memory limit (0 = none): freed memory is retained for a
+/// while, except for large blocks of the store.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux has transparent huge pages"))]
+pub fn configure_for_server(limit_bytes: usize) {
     mi_option_set(PURGE_DELAY, PURGE_DELAY_MS);
+    #[cfg(target_os = "linux")]
+    if (1..HUGE_PAGES_LIMIT_MIN).contains(&limit_bytes) {
+        let (on, unused): (libc::c_ulong, libc::c_ulong) = (1, 0);
+        // SAFETY: sets a flag of the process; no argument is a pointer. It fails only on kernels without huge pages.
+        unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, on, unused, unused, unused) };
+    }
     #[cfg(target_env = "gnu")]
     // SAFETY: sets an option of the allocator, which may be done at any time.
     unsafe {

@@ -19,8 +19,6 @@ PROCESS_BYTES = 100 << 20
 # Shares of the remaining memory: block caches and write buffers of the stores, cached runs, and calls in progress with
 # their messages. Together they make up the limit, since runs may take `RUNS_PEAK` times their share: twice before
 # commands wait for the store, and once more for the largest batch and for memory that the allocator retains.
-# progress with their messages. Together they are the limit, since runs may take `RUNS_PEAK` times their part: twice
-# before commands wait for the store, and once more for the largest batch and for what the allocator keeps.
 STORE_SHARE = 0.2
 RUNS_SHARE = 0.12
 RUNS_PEAK = 5

@@ -177,7 +177,7 @@ impl Engine {
         }
         let lock = self.directory_lock.lock().unwrap_or_else(PoisonError::into_inner).take();
         let lock = lock.map_or_else(|| DataDirectoryLock::acquire_exclusive(&self.settings.data_dir), Ok)?;
-        allocator::configure_for_server();
+        allocator::configure_for_server(self.settings.process_memory_bytes);
         let (start_sender, start_receiver) = mpsc::sync_channel(1);
         let ((stop, stopping), (additions, added)) = (oneshot::channel(), unbounded_channel());
         let requests = assembly::EngineRequests { additions: added, stopping };
