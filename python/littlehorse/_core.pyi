@@ -36,6 +36,8 @@ class Engine:
     ) -> Engine: ...
     def start(self, /) -> list[str]:
         """Recovers every shard, then listens. Returns the HOST:PORT of each listener."""
+    def prepare_stop(self, drain_ms: int, /) -> None:
+        """After this time, methods that wait for a slow reply raise RpcError with DEADLINE_EXCEEDED."""
     def stop(self, drain_ms: int, /) -> None:
         """Rejects new calls, ends polls with UNAVAILABLE, finishes proposed commands, flushes, stops all threads."""
     def wait_failed(self, timeout_ms: int, /) -> str | None:

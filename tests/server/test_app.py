@@ -29,6 +29,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.engine import stored_run_shards
 from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.jobs.job_thread import JobThread
 from littlehorse.server.monitoring.log_format import LineFormatter
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.server.monitoring.problem_log import ProblemLog
@@ -291,6 +292,9 @@ class FailingEngine:
         has_failed = self._fails == "while it runs" or self.stopped.wait(timeout_ms / 1000)
         return "fsync failed" if has_failed else None
 
+    def prepare_stop(self, drain_ms: int) -> None:
+        """No method waits for a reply."""
+
     def stop(self, drain_ms: int) -> None:
         self.stopped.set()
 
@@ -443,6 +447,30 @@ def test_a_stop_ends_searches(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     server.start()
     server.stop()
     assert failing.stopped.is_set()
+
+
+@pytest.mark.usefixtures("in_process")
+def test_jobs_that_wait_for_a_leader_do_not_hold_up_a_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without a majority each step waits for ten seconds or more, so the waits are shortened and do not add up."""
+    failing = FailingEngine("while it stops")
+    waits, is_shortened = threading.Event(), threading.Event()
+    seen: list[bool] = []
+
+    def wait_for_a_leader() -> float:
+        waits.set()
+        seen.extend([is_shortened.wait(DEADLINE_SECONDS), later._stopping.wait(DEADLINE_SECONDS)])
+        return 0.0
+
+    first, later = JobThread("first", wait_for_a_leader, lambda: True), JobThread("later", lambda: None, lambda: True)
+    monkeypatch.setattr(failing, "prepare_stop", lambda _drain_ms: is_shortened.set())
+    monkeypatch.setattr(composition, "create_jobs", lambda *_parts: [first, later])
+    monkeypatch.setattr(composition.engine, "create", lambda *_settings, **_parts: failing)
+    monkeypatch.setattr(composition.engine, "stored_identity", failing.stored_identity)
+    server = app.Server(from_arguments(flags(tmp_path), "lh"))
+    server.start()
+    assert waits.wait(DEADLINE_SECONDS)
+    server.stop()
+    assert seen[:2] == [True, True]
 
 
 def test_a_stop_does_not_wait_for_a_long_recovery(monkeypatch: pytest.MonkeyPatch) -> None:

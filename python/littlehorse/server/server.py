@@ -395,6 +395,11 @@ class Server:
         """
         self._stopping.set()
         self.lifecycle.set_state(State.STOPPING)
+        drain_seconds = self._config.drain_seconds
+        # Without a majority, each step of a job waits long. No job may begin one while the stop waits for another.
+        self._engine.prepare_stop(int(drain_seconds * 1000))
+        for job in self._jobs:
+            job.request_stop()
         self._backups.stop()
         self._replicas.stop()
         self._cluster.stop()
@@ -402,7 +407,6 @@ class Server:
         for job in self._jobs:
             job.stop()
         self._archive.stop()
-        drain_seconds = self._config.drain_seconds
         for store in self._open_stores:
             store.views_end = time.monotonic() + drain_seconds
         self._engine.stop(int(drain_seconds * 1000))

@@ -227,6 +227,11 @@ impl Engine {
     }
 
     #[pyo3(signature = (drain_ms, /))]
+    fn prepare_stop(&self, drain_ms: u64) {
+        self.engine.prepare_stop(Duration::from_millis(drain_ms));
+    }
+
+    #[pyo3(signature = (drain_ms, /))]
     fn stop(&self, py: Python<'_>, drain_ms: u64) {
         py.detach(|| self.engine.stop(Duration::from_millis(drain_ms)));
     }

@@ -98,7 +98,10 @@ class GroupController:
         is_running = any(thread.is_alive() for thread in self._threads)
         self._stopping.set()
         if is_running:
-            self.transfer_leadership()
+            try:
+                self.transfer_leadership()
+            except RpcError as error:  # a busy shard; the others elect a leader after the stop
+                logger.warning("the leadership of the shards was not transferred: %s", error)
 
     def _repeat(self, run_round: Callable[[], None], is_urgent: Callable[[], bool]) -> None:
         while not self._stopping.wait(LEAVING_SECONDS if is_urgent() else RECONCILE_SECONDS):

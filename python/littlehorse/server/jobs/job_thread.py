@@ -44,10 +44,14 @@ class JobThread:
         """Starts the thread, which continues the stored jobs."""
         self._thread.start()
 
-    def stop(self) -> None:
-        """Stops after the present step; the next start continues."""
+    def request_stop(self) -> None:
+        """Prevents further steps, without waiting for the present one."""
         self._stopping.set()
         self.wake_event.set()
+
+    def stop(self) -> None:
+        """Stops after the present step; the next start continues."""
+        self.request_stop()
         if self._thread.ident is not None:
             self._thread.join()
 

@@ -182,6 +182,8 @@ class ReplicaService:
     def stop(self) -> None:
         """Stops that."""
         for job in self._jobs:
+            job.request_stop()
+        for job in self._jobs:
             job.stop()
         if self._keeper is not None:
             self._keeper.stop()

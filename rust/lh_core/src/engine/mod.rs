@@ -25,6 +25,7 @@ pub mod metrics;
 mod replicas;
 mod running_shards;
 mod settings;
+mod stop_deadline;
 #[cfg(target_os = "linux")]
 mod writeback;
 
@@ -55,6 +56,7 @@ use crate::{
     effects::EffectServices,
     engine::{
         directory_lock::DataDirectoryLock, fatal_error::FatalError, metrics::Sample, running_shards::ShardAddition,
+        stop_deadline::StopDeadline,
     },
     environment,
     frontend::{call_metrics::CallMetrics, caller::audit::AuditQueue, cold_handler::ColdHandler},
@@ -101,6 +103,7 @@ pub struct Engine {
     stores: Vec<Option<Arc<dyn Store>>>,
     cold_pool: Arc<dyn ColdPool>,
     failure: Arc<FatalError>,
+    stop_deadline: Arc<StopDeadline>,
     metrics: Arc<ServerMetrics>,
     state: Mutex<Option<RunningEngine>>,
     /// The parts of a running engine that have metrics. They are not in `state`, whose lock `start` holds for long.
@@ -154,6 +157,7 @@ impl Engine {
             stores,
             cold_pool,
             failure: Arc::default(),
+            stop_deadline: Arc::default(),
             metrics,
             state: Mutex::default(),
             measured_parts: Mutex::default(),
@@ -216,6 +220,11 @@ impl Engine {
                 Err(error)
             }
         }
+    }
+
+    /// Announces a stop: after `drain`, present and later waits for slow replies end with [`EngineError::TimedOut`].
+    pub fn prepare_stop(&self, drain: Duration) {
+        self.stop_deadline.set(drain);
     }
 
     /// Stops the engine and waits until all threads have ended, except those that a fatal error blocks; `drain` limits
@@ -338,10 +347,12 @@ impl Engine {
             let running = self.lock();
             let running = running.as_ref().ok_or(EngineError::NotRunning)?;
             let (operation, failure) = (operation(running.effects.clone()), self.failure.clone());
+            let stop_deadline = self.stop_deadline.clone();
             running.runtime.spawn(async move {
                 let outcome = tokio::select! {
                     outcome = operation => Ok(outcome),
                     () = failure.wait_raised() => Err(EngineError::FatalError),
+                    () = stop_deadline.wait() => Err(EngineError::TimedOut),
                 };
                 // The caller may have stopped waiting.
                 let _ = sender.send(outcome);
