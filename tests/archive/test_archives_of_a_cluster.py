@@ -9,9 +9,10 @@ import grpc
 import pytest
 
 from littlehorse.model import LittleHorseStub, RunWfRequest, SearchWfRunRequest
-from littlehorse.server.data_files import archive_restore, data_copy
-from littlehorse.server.data_files.archive_directory import ArchivePart, parts_of
+from littlehorse.server.backup import archive_restore
+from littlehorse.server.backup.archive_directory import ArchivePart, parts_of
 from littlehorse.server.errors import CopyError
+from littlehorse.server.storage import data_copy
 from tests.cluster.servers import JOIN_SECONDS, cluster
 from tests.faults.soak import specs
 from tests.support.driver import ServerProcess, eventually

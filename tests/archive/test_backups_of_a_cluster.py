@@ -22,7 +22,7 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
 )
-from littlehorse.server.data_files import data_copy
+from littlehorse.server.storage import data_copy
 from littlehorse.workflow import WorkflowThread
 from tests.cluster.links import Links
 from tests.cluster.servers import cluster

@@ -17,7 +17,7 @@ import grpc
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.server.cluster.group_plan import METADATA_VOTERS
+from littlehorse.server.cluster.membership.group_plan import METADATA_VOTERS
 from tests.cluster.links import Links
 from tests.cluster.probe import ALONE
 from tests.faults.tracing import TracedServer

@@ -15,7 +15,7 @@ import pytest
 
 from littlehorse.model import LHStatus, RunWfRequest, VariableId, WfRunId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server.data_files import data_copy
+from littlehorse.server.storage import data_copy
 from tests import programs
 from tests.cluster.servers import cluster
 from tests.cluster.trial import Trial

@@ -13,7 +13,7 @@ import pytest
 from littlehorse.admin.admin_pb2 import JoinRequest
 from littlehorse.model import SearchWfRunRequest
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server.cluster import join
+from littlehorse.server.cluster.transfer import join
 from littlehorse.server.errors import StartError
 from tests.released.copies import archive, stored_formats, unpack
 from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess

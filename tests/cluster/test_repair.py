@@ -11,7 +11,7 @@ import pytest
 
 from littlehorse.model import LHStatus, RunWfRequest, SearchWfRunRequest, VariableValue, WfRunId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server.data_files import atomic_replace
+from littlehorse.server.storage import atomic_replace
 from tests.cluster.servers import Cluster, cluster, is_running
 from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS

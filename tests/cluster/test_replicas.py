@@ -28,7 +28,7 @@ from littlehorse.model import (
     WorkflowEventDefId,
 )
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server.data_files import data_copy
+from littlehorse.server.storage import data_copy
 from tests.cluster.servers import JOIN_SECONDS, Cluster, cluster, is_running
 from tests.cluster.test_changes import completed_runs, read
 from tests.cluster.worker import STEPS

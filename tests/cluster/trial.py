@@ -16,8 +16,8 @@ from pathlib import Path
 import grpc
 
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server.data_files.data_copy import open_stores
-from littlehorse.server.data_files.data_dir import DataDir
+from littlehorse.server.storage.data_copy import open_stores
+from littlehorse.server.storage.data_dir import DataDir
 from tests.cluster.fault_context import FaultContext
 from tests.cluster.faults import FAULTS, OF_NETWORK
 from tests.cluster.links import Links

@@ -17,7 +17,7 @@ from pathlib import Path
 from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.client import AsyncClient, Limit
 from littlehorse.config import LHConfig
-from littlehorse.server.data_files.archive_directory import parts_of
+from littlehorse.server.backup.archive_directory import parts_of
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
 from littlehorse.workflow import Workflow, WorkflowThread

@@ -15,7 +15,6 @@ from typing import NoReturn, TextIO
 from littlehorse import dashboard
 from littlehorse.server.cluster.bootstrap import configured_servers
 from littlehorse.server.cluster.resync import Resync
-from littlehorse.server.data_files import file_permissions
 from littlehorse.server.errors import EngineFailed, ServerExpelled, StartError
 from littlehorse.server.monitoring import health
 from littlehorse.server.monitoring.audit import AuditLog
@@ -25,6 +24,7 @@ from littlehorse.server.monitoring.server_status import ServerLifecycle, State
 from littlehorse.server.server import Server, describe_error, health_handlers
 from littlehorse.server.settings.config import ServerConfig, resolve_settings
 from littlehorse.server.settings.setting_sources import InvalidSetting
+from littlehorse.server.storage import file_permissions
 
 logger = logging.getLogger(__name__)
 

@@ -14,26 +14,28 @@ from dataclasses import replace
 from littlehorse import dashboard
 from littlehorse.dashboard.address import DEFAULT_ADDRESS, OFF
 from littlehorse.server import engine
-from littlehorse.server.cluster.archive_service import ArchiveService
+from littlehorse.server.backup.archive_service import ArchiveService
+from littlehorse.server.backup.backup_list import BackupList
+from littlehorse.server.backup.backup_runner import BackupRunner
 from littlehorse.server.cluster.bootstrap import configured_servers, find_or_begin_cluster
-from littlehorse.server.cluster.copy_provider import CopyProvider
-from littlehorse.server.cluster.expulsion import require_no_expulsion
-from littlehorse.server.cluster.member_registry import ServerDescription
-from littlehorse.server.cluster.membership import Membership
-from littlehorse.server.cluster.peer_address import PeerListenConfig
+from littlehorse.server.cluster.local_member import Membership
+from littlehorse.server.cluster.membership.expulsion import require_no_expulsion
+from littlehorse.server.cluster.membership.member_registry import ServerDescription
+from littlehorse.server.cluster.membership.peer_address import PeerListenConfig
+from littlehorse.server.cluster.placement.replica_service import ReplicaService
+from littlehorse.server.cluster.resharding import shard_growth
+from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
+from littlehorse.server.cluster.resharding.shard_opener import ShardOpener
+from littlehorse.server.cluster.resharding.slot_mover import SlotMover
 from littlehorse.server.cluster.resync import Resync
-from littlehorse.server.data_files import atomic_replace, data_copy, orphan_tables
-from littlehorse.server.data_files.backup import BackupRunner
-from littlehorse.server.data_files.backup_list import BackupList
-from littlehorse.server.data_files.data_dir import create, resolve_data_dir, unclean_holder
-from littlehorse.server.data_files.doctor import COPIED_IN_USE
+from littlehorse.server.cluster.transfer.copy_provider import CopyProvider
 from littlehorse.server.definitions import Definitions
+from littlehorse.server.engine_settings import engine_settings
 from littlehorse.server.errors import EngineFailed, RpcError, StartError
 from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest
+from littlehorse.server.job_thread import JobThread
 from littlehorse.server.jobs.erased_data import ErasedDataRemover
-from littlehorse.server.jobs.job_thread import JobThread
 from littlehorse.server.jobs.reclaimed_space import reclaim_space, reserve_space
-from littlehorse.server.jobs.server_jobs import create_jobs
 from littlehorse.server.jobs.webhooks import WebhookSender
 from littlehorse.server.monitoring import access_notice, open_files
 from littlehorse.server.monitoring.audit import AuditLog
@@ -46,18 +48,16 @@ from littlehorse.server.monitoring.problem_log import ProblemLog
 from littlehorse.server.monitoring.server_status import ServerLifecycle, State
 from littlehorse.server.notifications.notifier import Notifier
 from littlehorse.server.ports import IdentityProvider
-from littlehorse.server.replicas.replica_service import ReplicaService
-from littlehorse.server.replicas.shard_stores import ShardStores
 from littlehorse.server.rpc.identity import store_first_objects
 from littlehorse.server.rpc.table import ColdRpcs
+from littlehorse.server.server_jobs import create_jobs
 from littlehorse.server.services import Services
 from littlehorse.server.settings.config import ServerConfig, default_threads
-from littlehorse.server.settings.engine_settings import engine_settings
 from littlehorse.server.settings.listeners import Listener, listeners_of, unused_settings
-from littlehorse.server.slots import shard_growth
-from littlehorse.server.slots.cluster_shards import ClusterShards
-from littlehorse.server.slots.shard_opener import ShardOpener
-from littlehorse.server.slots.slot_mover import SlotMover
+from littlehorse.server.storage import atomic_replace, data_copy, orphan_tables
+from littlehorse.server.storage.data_dir import create, resolve_data_dir, unclean_holder
+from littlehorse.server.storage.doctor import COPIED_IN_USE
+from littlehorse.server.storage.shard_stores import ShardStores
 from littlehorse.shard.scrubber import StoreScrubber
 from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable
 

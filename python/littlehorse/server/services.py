@@ -12,10 +12,10 @@ from littlehorse.server.definitions import Definitions
 from littlehorse.server.engine_port import EnginePort, KeyLayout, RunStore
 
 if TYPE_CHECKING:
-    from littlehorse.server.cluster.archive_service import ArchiveService
-    from littlehorse.server.cluster.membership import Membership
-    from littlehorse.server.data_files.backup_list import BackupList
-    from littlehorse.server.data_files.bucket_copy import UploadedBackup
+    from littlehorse.server.backup.archive_service import ArchiveService
+    from littlehorse.server.backup.backup_list import BackupList
+    from littlehorse.server.backup.bucket_copy import UploadedBackup
+    from littlehorse.server.cluster.local_member import Membership
     from littlehorse.server.search.failure_counts import FailureCounts
 
 

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from littlehorse.server.backup.archive_files import CopyTarget, Part
+from littlehorse.server.backup.archive_service import require_support
+from littlehorse.server.backup.archive_targets import open_archive
 from littlehorse.server.backup.bucket import Bucket
-from littlehorse.server.cluster.archive_service import require_support
-from littlehorse.server.data_files.archive_files import CopyTarget, Part
-from littlehorse.server.data_files.archive_targets import open_archive
-from littlehorse.server.data_files.log_archiver import ArchiveSettings
+from littlehorse.server.backup.log_archiver import ArchiveSettings
 from littlehorse.server.errors import CopyError
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
-from tests.server.data_files.test_log_archiver import HOUR_MS, Fixture
+from tests.server.backup.test_log_archiver import HOUR_MS, Fixture
 from tests.support.driver import eventually
 from tests.support.s3 import WAIT_SECONDS, FaultyProxy
 

@@ -8,9 +8,9 @@ from typing import Any
 
 from littlehorse.admin.admin_pb2 import ClusterStatusResponse
 from littlehorse.server.cluster.cluster_status import cluster_status
+from littlehorse.server.cluster.placement.replica_keeper import CopyProgress
 from littlehorse.server.internal.server_calls_pb2 import ServerReport
 from littlehorse.server.monitoring.metric_samples import MetricSamples
-from littlehorse.server.replicas.replica_keeper import CopyProgress
 
 
 def test_a_busy_server_is_listed_without_its_status() -> None:

@@ -9,6 +9,7 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.model import ERROR, RUNNING, STARTING, Failure, LHStatus, NodeRun, NodeRunId, WfRun, WfRunId
+from littlehorse.server.cluster.placement.slot_plan import SLOTS
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.command_pb2 import Command
@@ -17,7 +18,6 @@ from littlehorse.server.jobs.repairs import RepairRunner
 from littlehorse.server.rpc import repair as rpc
 from littlehorse.server.rpc.identity import store_first_objects
 from littlehorse.server.rpc.table import ADMIN_TABLE
-from littlehorse.server.slots.slot_plan import SLOTS
 from littlehorse.shard.scan import FORMAT
 from tests.server.fakes import NOW_MS, TENANT, FakeServer
 

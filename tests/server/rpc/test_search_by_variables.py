@@ -28,8 +28,8 @@ from littlehorse.model import (
 )
 from littlehorse.run_ids import run_name
 from littlehorse.server.rpc.identity import store_first_objects
-from littlehorse.server.rpc.runs import search_wf_run
-from littlehorse.server.rpc.runs.search_wf_run import newest_first
+from littlehorse.server.search import wf_run_search as search_wf_run
+from littlehorse.server.search.wf_run_search import newest_first
 from littlehorse.server.services import Call
 from littlehorse.shard.scan import Position, decode_position
 from tests.server.fakes import TENANT, FakeServer

@@ -11,7 +11,7 @@ from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse.server.errors import RpcError
 from littlehorse.server.internal.record_pb2 import AppliedRecord, SlotMove, SlotTable, TreeMove
 from littlehorse.server.search.store_views import open_stores
-from littlehorse.server.slots.stored_state import KEY
+from littlehorse.server.storage.stored_state import KEY
 from littlehorse.shard.scan import FORMAT
 from tests.server.fakes import FakeServer
 

@@ -86,8 +86,8 @@ def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         return _result(*buckets.back_up(arguments.data_dir, directory, kept_until_ms), "")
     if arguments.data_dir is not None:
         # Imported here, because a machine with the command line only may lack the extension.
-        from littlehorse.server.data_files import data_copy
         from littlehorse.server.errors import CopyError
+        from littlehorse.server.storage import data_copy
 
         try:
             size = data_copy.back_up(arguments.data_dir, Path(directory))
@@ -103,8 +103,9 @@ def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 def restore(_connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Creates a data directory from a backup."""
-    from littlehorse.server.data_files import archive_restore, bucket_copy, data_copy
+    from littlehorse.server.backup import archive_restore, bucket_copy
     from littlehorse.server.errors import CopyError
+    from littlehorse.server.storage import data_copy
 
     is_bucket, origin = buckets.is_address(arguments.backup), ""
     try:

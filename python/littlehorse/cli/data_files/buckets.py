@@ -27,9 +27,9 @@ def is_address(text: str | None) -> bool:
 
 def show(address: str) -> CommandResult:
     """Lists the complete backups below an address, and the moments of an archive there."""
+    from littlehorse.server.backup.archive_restore import describe_moments
     from littlehorse.server.backup.bucket import Bucket
     from littlehorse.server.backup.repository import Repository
-    from littlehorse.server.data_files.archive_restore import describe_moments
     from littlehorse.server.errors import CopyError
 
     backups, problems = [], []
@@ -53,7 +53,7 @@ def show(address: str) -> CommandResult:
 
 def back_up(data_dir: Path, address: str, kept_until_ms: int) -> tuple[str, int]:
     """Uploads a backup of a stopped server; returns its address and bytes."""
-    from littlehorse.server.data_files import bucket_copy
+    from littlehorse.server.backup import bucket_copy
 
     with _as_cli_errors():
         backup = bucket_copy.back_up(data_dir, address, time.time_ns() // 1_000_000, kept_until_ms)

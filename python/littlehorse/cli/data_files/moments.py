@@ -20,8 +20,8 @@ from littlehorse.story.error_causes import node_title
 from littlehorse.story.generated_names import is_generated
 
 if TYPE_CHECKING:
-    from littlehorse.server.data_files.archive_diff import RunChange, RunState
-    from littlehorse.server.data_files.definition_diff import DefinitionChange
+    from littlehorse.server.backup.archive_diff import RunChange, RunState
+    from littlehorse.server.backup.definition_diff import DefinitionChange
 
 # WfRuns that are listed. The summary counts all.
 RUNS_MAX = 30
@@ -30,8 +30,8 @@ RUNS_MAX = 30
 def compare_moments(archive: Path | str, first: Timestamp, last: Timestamp | None) -> CommandResult:
     """Restores both moments to temporary directories, and compares them. `last` None = the end of the archive."""
     # Imported here, because a machine with the command line only may lack the extension.
-    from littlehorse.server.data_files.archive_diff import RunChange, changes_between
-    from littlehorse.server.data_files.archive_restore import last_moment_ms
+    from littlehorse.server.backup.archive_diff import RunChange, changes_between
+    from littlehorse.server.backup.archive_restore import last_moment_ms
     from littlehorse.server.errors import CopyError
 
     definitions: list[DefinitionChange] = []

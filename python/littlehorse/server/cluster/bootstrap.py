@@ -19,11 +19,18 @@ from collections.abc import Callable, Mapping, Sequence
 
 from littlehorse.admin.admin_pb2 import JoinRequest
 from littlehorse.server import engine
-from littlehorse.server.cluster.copy_client import CopyInterrupted
-from littlehorse.server.cluster.discovery import ANSWER_TIMEOUT, Answer, EmptyServer, Member, NoAnswer, ask_all
-from littlehorse.server.cluster.join import discard_unfinished, is_new, join
-from littlehorse.server.cluster.peer_address import local_host_towards, reachable
-from littlehorse.server.cluster.waiting_listener import WaitingListener
+from littlehorse.server.cluster.membership.discovery import (
+    ANSWER_TIMEOUT,
+    Answer,
+    EmptyServer,
+    Member,
+    NoAnswer,
+    ask_all,
+)
+from littlehorse.server.cluster.membership.peer_address import local_host_towards, reachable
+from littlehorse.server.cluster.membership.waiting_listener import WaitingListener
+from littlehorse.server.cluster.transfer.copy_client import CopyInterrupted
+from littlehorse.server.cluster.transfer.join import discard_unfinished, is_new, join
 from littlehorse.server.monitoring.health import installed_version
 from littlehorse.server.settings.config import ServerConfig
 from littlehorse.server.settings.listeners import Listener

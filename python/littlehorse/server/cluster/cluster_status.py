@@ -12,11 +12,11 @@ from littlehorse.admin.admin_pb2 import (
     ReplicaCopy,
     ShardStatus,
 )
-from littlehorse.server.cluster.groups import GroupStatus, shard_name
-from littlehorse.server.replicas.placement import NONE, PlannedReplicas
+from littlehorse.server.cluster.membership.groups import GroupStatus, shard_name
+from littlehorse.server.cluster.placement.placement_registry import NONE, PlannedReplicas
 
 if TYPE_CHECKING:
-    from littlehorse.server.cluster.membership import Membership
+    from littlehorse.server.cluster.local_member import Membership
 
 
 def cluster_status(cluster: Membership, *, with_others: bool) -> ClusterStatusResponse:

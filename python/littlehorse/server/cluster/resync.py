@@ -21,10 +21,10 @@ from pathlib import Path
 
 from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse, CopyForMemberRequest
 from littlehorse.server import engine
-from littlehorse.server.cluster.copy_client import CopySource, fetch
-from littlehorse.server.cluster.membership import Membership
-from littlehorse.server.data_files import atomic_replace
+from littlehorse.server.cluster.local_member import Membership
+from littlehorse.server.cluster.transfer.copy_client import CopySource, fetch
 from littlehorse.server.errors import StartError
+from littlehorse.server.storage import atomic_replace
 
 logger = logging.getLogger(__name__)
 

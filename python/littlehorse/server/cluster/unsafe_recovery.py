@@ -12,13 +12,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from littlehorse.server import engine
-from littlehorse.server.cluster.expulsion import require_no_expulsion
-from littlehorse.server.cluster.groups import shard_name
-from littlehorse.server.data_files import atomic_replace
-from littlehorse.server.data_files.data_copy import open_stores, set_owner_like
-from littlehorse.server.data_files.data_dir import DataDir
-from littlehorse.server.data_files.doctor import Finding, problems
+from littlehorse.server.cluster.membership.expulsion import require_no_expulsion
+from littlehorse.server.cluster.membership.groups import shard_name
 from littlehorse.server.errors import CopyError, StartError
+from littlehorse.server.storage import atomic_replace
+from littlehorse.server.storage.data_copy import open_stores, set_owner_like
+from littlehorse.server.storage.data_dir import DataDir
+from littlehorse.server.storage.doctor import Finding, problems
 from littlehorse.shard.durable import sync
 from littlehorse.shard.store import Store
 

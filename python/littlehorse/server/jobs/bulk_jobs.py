@@ -21,11 +21,11 @@ from littlehorse.model import (
 )
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.internal.command_pb2 import Command, ConditionalCommand
-from littlehorse.server.jobs.job_thread import JobRetries
+from littlehorse.server.job_thread import JobRetries
 from littlehorse.server.search.run_index import Index, RunIndex, decode, time_range
 from littlehorse.server.search.store_views import SEARCH_SECONDS
+from littlehorse.server.search.tree_lookup import count_shards_with_runs, receiving_shards
 from littlehorse.server.services import Services
-from littlehorse.server.slots.tree_lookup import count_shards_with_runs, receiving_shards
 
 # Runs that are deleted at once: this takes some milliseconds of a shard's time.
 RUNS_PER_STEP = 100

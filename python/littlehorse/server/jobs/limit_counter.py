@@ -17,10 +17,10 @@ from littlehorse.limit import has_numbers
 from littlehorse.model import HALTED, RUNNING, STARTING, TASK_RUNNING, TaskRunId, WfRunId
 from littlehorse.server.definitions import SCAN_CHUNK, Kind
 from littlehorse.server.internal.command_pb2 import Command, CountWork
-from littlehorse.server.jobs.job_thread import JobRetries
+from littlehorse.server.job_thread import JobRetries
 from littlehorse.server.search.run_index import Index, open_index, read
+from littlehorse.server.search.tree_lookup import count_shards_with_runs, slot_table
 from littlehorse.server.services import Services
-from littlehorse.server.slots.tree_lookup import count_shards_with_runs, slot_table
 from littlehorse.shard.scan import Position, TimeRange
 
 # Runs that are counted at once: this takes some milliseconds of a shard's time.

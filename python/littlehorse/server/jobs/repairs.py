@@ -32,8 +32,8 @@ from littlehorse.model import (
 from littlehorse.run_ids import run_id_of, run_name
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command, ConditionalCommand
+from littlehorse.server.job_thread import JobRetries
 from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, rescue_target
-from littlehorse.server.jobs.job_thread import JobRetries
 from littlehorse.server.jobs.migrations import MigrationRoute, refusal_of
 from littlehorse.server.jobs.repair_job import (
     ACTIVE,
@@ -55,10 +55,10 @@ from littlehorse.server.jobs.repair_job import (
 )
 from littlehorse.server.jobs.reruns import is_repetition, new_run_id, relatives_of, rerun_command, result_of_rerun
 from littlehorse.server.rpc.definitions.wf_spec import resolve
-from littlehorse.server.rpc.runs.search_wf_run import WfRunSearch
 from littlehorse.server.search.run_index import Index, RunIndex, decode, open_index
+from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
+from littlehorse.server.search.wf_run_search import WfRunSearch
 from littlehorse.server.services import Call, Services
-from littlehorse.server.slots.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.shard.scan import Position, TimeRange
 from littlehorse.story.generated_names import is_python, with_titles
 

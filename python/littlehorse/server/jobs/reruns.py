@@ -15,10 +15,10 @@ from typing import Any
 from google.protobuf.json_format import ParseDict
 
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, STARTING, LHStatus, VariableValue, WfRunId
+from littlehorse.server.cluster.placement.slot_plan import SLOTS
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.command_pb2 import Command, RerunWfRun
 from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failure_of
-from littlehorse.server.slots.slot_plan import SLOTS
 from littlehorse.story.error_causes import node_title
 
 

@@ -15,10 +15,10 @@ from littlehorse.admin.admin_pb2 import (
     SetArchiveRequest,
     StoredBackup,
 )
+from littlehorse.server.backup.archive_service import ArchiveService
+from littlehorse.server.backup.backup_list import BackupEntry
 from littlehorse.server.backup.bucket import SCHEME
-from littlehorse.server.cluster.archive_service import ArchiveService
-from littlehorse.server.data_files.backup_list import BackupEntry
-from littlehorse.server.data_files.log_archiver import ArchiveSettings
+from littlehorse.server.backup.log_archiver import ArchiveSettings
 from littlehorse.server.errors import Code, CopyError, RpcError, invalid
 from littlehorse.server.services import Call, Services
 

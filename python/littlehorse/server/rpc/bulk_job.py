@@ -23,10 +23,10 @@ from littlehorse.model import (
 )
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
-from littlehorse.server.rpc.definitions.paging import by_name, limit_of, start_of
+from littlehorse.server.search.paging import by_name, limit_of, start_of
 from littlehorse.server.search.run_index import time_range
+from littlehorse.server.search.tree_lookup import count_shards_with_runs
 from littlehorse.server.services import Call, Services
-from littlehorse.server.slots.tree_lookup import count_shards_with_runs
 from littlehorse.shard.scan import Position, encode_position
 
 

@@ -23,11 +23,11 @@ from littlehorse.admin.admin_pb2 import (
 from littlehorse.admin.cluster_advice import removal_obstacle
 from littlehorse.admin.cluster_view import ClusterView
 from littlehorse.server.cluster.cluster_status import cluster_status
-from littlehorse.server.cluster.copy_provider import CopyInProgress
-from littlehorse.server.cluster.membership import Membership
+from littlehorse.server.cluster.local_member import Membership
+from littlehorse.server.cluster.resharding import shard_requests
+from littlehorse.server.cluster.transfer.copy_provider import CopyInProgress
 from littlehorse.server.errors import Code, CopyError, RpcError
 from littlehorse.server.services import Call, Services
-from littlehorse.server.slots import shard_requests
 
 
 def join(services: Services, _call: Call, request: JoinRequest) -> JoinResponse:

@@ -18,8 +18,8 @@ from littlehorse.model import (
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange
 from littlehorse.server.errors import invalid
 from littlehorse.server.rpc import cluster_objects
-from littlehorse.server.rpc.definitions.paging import by_name
 from littlehorse.server.rpc.principal import ANONYMOUS, all_rights, expect_grant
+from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Call, Services
 
 DEFAULT_TENANT = "default"

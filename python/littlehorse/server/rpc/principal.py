@@ -29,7 +29,7 @@ from littlehorse.model import (
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.rpc import cluster_objects
-from littlehorse.server.rpc.definitions.paging import by_name
+from littlehorse.server.search.paging import by_name
 from littlehorse.server.search.run_index import time_range
 from littlehorse.server.services import Call, Services
 

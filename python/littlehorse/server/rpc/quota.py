@@ -16,8 +16,8 @@ from littlehorse.model import (
 )
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange
 from littlehorse.server.errors import RpcError, invalid, not_found
-from littlehorse.server.rpc.definitions.paging import by_name
 from littlehorse.server.rpc.principal import expect_grant
+from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Call, Services
 
 

@@ -42,9 +42,9 @@ from littlehorse.server.jobs.repair_job import (
 )
 from littlehorse.server.rpc.definitions import migration_plan
 from littlehorse.server.rpc.principal import expect_grant
-from littlehorse.server.rpc.runs.masked_variables import require_unmasked_access
-from littlehorse.server.rpc.runs.search_wf_run import require_legal
+from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.run_index import open_index
+from littlehorse.server.search.wf_run_search import require_legal
 from littlehorse.server.services import Call, Services
 from littlehorse.story.error_causes import cause_of
 from littlehorse.story.tracebacks import reason_of

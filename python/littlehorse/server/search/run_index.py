@@ -17,8 +17,8 @@ from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
 from littlehorse.server.search.store_views import open_stores
+from littlehorse.server.search.tree_lookup import shards_of_tree
 from littlehorse.server.services import Services
-from littlehorse.server.slots.tree_lookup import shards_of_tree
 from littlehorse.shard.scan import (
     FORMAT,
     PAGE_BYTES_MAX,

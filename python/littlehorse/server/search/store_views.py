@@ -12,7 +12,7 @@ from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.services import Services
-from littlehorse.server.slots.stored_state import moved_until
+from littlehorse.server.storage.stored_state import moved_until
 from littlehorse.shard.scan import View
 
 SEARCH_SECONDS = 60

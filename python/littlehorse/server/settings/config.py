@@ -17,10 +17,10 @@ from pathlib import Path
 from typing import Any
 
 from littlehorse.dashboard import parse_dashboard_address
-from littlehorse.server.cluster.settings import CLUSTER_SETTINGS, REPLACE_AFTER_SECONDS
 from littlehorse.server.monitoring import health
 from littlehorse.server.monitoring.log_format import parse_format
 from littlehorse.server.settings import legacy_variables
+from littlehorse.server.settings.cluster_settings import CLUSTER_SETTINGS, REPLACE_AFTER_SECONDS
 from littlehorse.server.settings.identity_settings import IDENTITY_SETTINGS
 from littlehorse.server.settings.listeners import with_one_listen_setting
 from littlehorse.server.settings.setting import (

@@ -14,8 +14,8 @@ from littlehorse.model import (
 )
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import not_found
-from littlehorse.server.rpc.definitions.paging import by_name
 from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs
+from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Call, Services
 
 

@@ -17,7 +17,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import RpcError, not_found
-from littlehorse.server.rpc.definitions.paging import by_name
+from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Call, Services
 
 

@@ -18,8 +18,8 @@ from littlehorse.model import (
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import RpcError, not_found
 from littlehorse.server.internal.check_pb2 import CheckedWfSpec
-from littlehorse.server.rpc.definitions.paging import by_name, limit_of, start_of
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
+from littlehorse.server.search.paging import by_name, limit_of, start_of
 from littlehorse.server.services import Call, Services
 from littlehorse.shard.scan import Position, encode_position
 from littlehorse.spec_extensions import has_extensions

@@ -11,8 +11,8 @@ from typing import TypeVar
 from littlehorse.admin.admin_pb2 import ListOldestTasksResponse, TaskRunRow
 from littlehorse.model import SearchTaskRunRequest, TaskRun, TaskRunId, TaskRunIdList, TaskStatus
 from littlehorse.server.internal.record_pb2 import IndexEntry
-from littlehorse.server.rpc.definitions.paging import limit_of, start_of
 from littlehorse.server.rpc.principal import has_grant
+from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of, time_range
 from littlehorse.server.services import Call, Services
 from littlehorse.shard.scan import FoundEntry

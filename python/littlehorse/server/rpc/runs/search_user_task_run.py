@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from littlehorse.model import SearchUserTaskRunRequest, UserTaskRunId, UserTaskRunIdList, UserTaskRunStatus
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
-from littlehorse.server.rpc.definitions.paging import limit_of, start_of
+from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of, time_range
 from littlehorse.server.services import Call, Services
 from littlehorse.shard.scan import FoundEntry

@@ -16,11 +16,11 @@ from littlehorse.model import (
 )
 from littlehorse.server.errors import RpcError, invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
-from littlehorse.server.rpc.definitions.paging import limit_of, start_of
 from littlehorse.server.rpc.definitions.wf_spec import resolve
-from littlehorse.server.rpc.runs.masked_variables import require_unmasked_access
-from littlehorse.server.rpc.runs.variable_filters import index_texts
+from littlehorse.server.search.masked_variables import require_unmasked_access
+from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of
+from littlehorse.server.search.variable_filters import index_texts
 from littlehorse.server.services import Call, Services
 from littlehorse.shard.scan import FoundEntry, TimeRange
 

@@ -20,9 +20,9 @@ from littlehorse.admin.admin_pb2 import (
 )
 from littlehorse.model import LHStatus, SearchWfRunRequest
 from littlehorse.server.rpc.acknowledgement import Acknowledgement, acknowledged
-from littlehorse.server.rpc.runs.search_wf_run import WfRunPage, newest_first, oldest_first
 from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals
 from littlehorse.server.search.run_counts import counts_of
+from littlehorse.server.search.wf_run_search import WfRunPage, newest_first, oldest_first
 from littlehorse.server.services import Call, Services
 from littlehorse.shard.scan import decode_position
 

@@ -8,7 +8,7 @@ from collections import defaultdict
 from littlehorse.admin.admin_pb2 import EraseWfRunsRequest, EraseWfRunsResponse
 from littlehorse.model import DeleteWfRunRequest, OutputTopicRecord, WfRunId
 from littlehorse.run_ids import run_name
-from littlehorse.server.cluster.groups import METADATA_SHARD
+from littlehorse.server.cluster.membership.groups import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError, invalid
 from littlehorse.server.internal.command_pb2 import Command, EraseChanges
 from littlehorse.server.internal.record_pb2 import Changes
@@ -17,8 +17,8 @@ from littlehorse.server.rpc.runs.erasure.feed_records import feed_records, runs_
 from littlehorse.server.rpc.runs.erasure.matching import Subject
 from littlehorse.server.search.run_index import open_index
 from littlehorse.server.search.store_views import SEARCH_SECONDS
+from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.server.services import Call, Services
-from littlehorse.server.slots.tree_lookup import count_shards_with_runs, shards_of_tree
 
 # Runs that one call may erase. All changes that the server retains are read for each call.
 ERASED_MAX = 5_000

@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 from littlehorse.model import Variable, VariableValue, VarNameAndVal
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import VariableBefore, VariableChange
-from littlehorse.server.rpc.runs.equal_scalars import equal_scalars
+from littlehorse.server.search.equal_scalars import equal_scalars
 
 MASK = "*****"
 # Text fields with names from definitions, or ids that the server generates.

@@ -28,8 +28,8 @@ from littlehorse.server.rpc.runs.erasure.feed_records import feed_records, runs_
 from littlehorse.server.rpc.runs.erasure.matching import Evidence, Subject
 from littlehorse.server.search.run_index import RunIndex, open_index, whole_record
 from littlehorse.server.search.store_views import SEARCH_SECONDS
+from littlehorse.server.search.tree_lookup import count_shards_with_runs
 from littlehorse.server.services import Call, Services
-from littlehorse.server.slots.tree_lookup import count_shards_with_runs
 from littlehorse.shard.scan import View
 
 # A page of the search ends after this time or this number of objects, at the end of a tree of runs.

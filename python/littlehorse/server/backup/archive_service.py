@@ -1,0 +1,176 @@
+"""Archives the logs of all servers: stores where, runs the archiver of this server, collects how far each one is."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict, replace
+from pathlib import Path
+
+from littlehorse.admin.admin_pb2 import ArchiveStatus, GetArchiveRequest, ServerArchive
+from littlehorse.server import engine as server_engine
+from littlehorse.server.backup.archive_files import CopyTarget
+from littlehorse.server.backup.archive_targets import open_archive
+from littlehorse.server.backup.backup_runner import BackupRunner
+from littlehorse.server.backup.bucket import SCHEME
+from littlehorse.server.backup.log_archiver import ArchiveSettings, LogArchiver
+from littlehorse.server.cluster.local_member import Membership
+from littlehorse.server.cluster.membership.groups import GroupStatus
+from littlehorse.server.cluster.membership.member_registry import LEAVING_STATES
+from littlehorse.server.cluster.placement.placement_registry import is_spare
+from littlehorse.server.cluster.placement.replica_service import ReplicaService
+from littlehorse.server.cluster.placement.server_report import responses_of
+from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind, MetadataChange
+from littlehorse.server.engine import Engine
+from littlehorse.server.errors import CopyError
+from littlehorse.server.internal.cluster_pb2 import ServerEntry
+from littlehorse.server.job_thread import JobThread
+from littlehorse.shard.store import Store
+
+# Servers with an earlier machine version would take the address of a bucket for a directory.
+BUCKET_VERSION_MIN = 9
+
+
+def require_support(address: str, servers: Mapping[int, ServerEntry], this: int) -> None:
+    """Raises CopyError if another server has a release that cannot archive to this address."""
+    for number, entry in servers.items():
+        is_older = number != this and entry.machine_version < BUCKET_VERSION_MIN
+        if is_older and address.startswith(SCHEME) and entry.state not in LEAVING_STATES:
+            raise CopyError(
+                f"Server {number} has an older release, which cannot archive to a bucket: upgrade it first."
+            )
+
+
+class ArchiveService:
+    """The archive of the cluster, for the RPCs and the monitoring of this server."""
+
+    def __init__(
+        self,
+        data_dir: Path,
+        engine: Engine,
+        definitions: Definitions,
+        replicas: ReplicaService,
+        cluster: Membership,
+        backups: BackupRunner,
+    ) -> None:
+        """The engine must run."""
+        identity = server_engine.stored_identity(str(data_dir))
+        assert identity is not None, "the engine has made one"
+        self._data_dir = data_dir
+        self._engine = engine
+        self._definitions = definitions
+        self._cluster = cluster
+        self._replicas = replicas
+        self._back_up = backups.create
+        self._archiver = LogArchiver(
+            data_dir,
+            engine,
+            identity,
+            settings=self.settings,
+            back_up=self._copy_stores,
+            clock_ms=engine.wall_ms,
+            has_everything=self._has_everything,
+            replicas=self._archived_shards,
+            check_cancelled=backups.check_upload_cancelled,
+            copied_ms=server_engine.copied_ms(str(data_dir)),
+        )
+        self.job = JobThread("archive", self._step, lambda: True)
+        replicas.calls.offer(GetArchiveRequest, lambda _request: self._status([self._archiver.status()]))
+
+    @property
+    def problems(self) -> list[str]:
+        """Problems that need attention, for `littlehorse.server.monitoring.server_status`."""
+        return self._archiver.problems
+
+    def settings(self) -> ArchiveSettings | None:
+        """Returns where the logs are archived; None if they are not."""
+        prefix = self._definitions.prefix(Kind.ARCHIVE, CLUSTER_SCOPE)
+        values = self._engine.known_metadata(prefix)
+        settings = ArchiveSettings(**json.loads(values[0])) if values else None
+        return settings if settings is not None and settings.cluster == self._cluster.this.cluster.hex() else None
+
+    def change(self, settings: ArchiveSettings | None) -> None:
+        """Has all servers archive their logs, or end that. Raises CopyError if this server cannot write there."""
+        if settings is not None:
+            require_support(settings.directory, self._cluster.known_servers(), self._cluster.this.number)
+            try:
+                open_archive(settings.directory).prepare(self._data_dir)
+            except OSError as error:
+                raise CopyError(f"The server cannot write to {settings.directory}: {error.strerror}.") from error
+
+        def evaluate() -> MetadataChange[None]:
+            stored = self._definitions.get(Kind.ARCHIVE, CLUSTER_SCOPE, "")
+            change: MetadataChange[None] = MetadataChange(None)
+            if settings is not None:
+                content = asdict(replace(settings, cluster=self._cluster.this.cluster.hex()))
+                change.put(self._definitions.key(Kind.ARCHIVE, CLUSTER_SCOPE, ""), json.dumps(content).encode(), stored)
+            elif stored is not None:
+                change.delete(stored)
+            return change
+
+        self._definitions.change(evaluate)
+        self.job.wake_event.set()
+
+    def status(self, *, only_this: bool = False) -> ArchiveStatus:
+        """Returns how far the archives of the servers are. That of a silent member has only a problem."""
+        archives = [self._archiver.status()]
+        if not only_this:
+            entries = self._cluster.known_servers()
+            others = entries.keys() - {self._cluster.this.number}
+            replies = responses_of(self._engine, others, GetArchiveRequest(only_this=True), ArchiveStatus)
+            archives += [archive for reply in replies.values() for archive in reply.servers]
+            silent = (server for server in others - replies.keys() if entries[server].state not in LEAVING_STATES)
+            archives += [ServerArchive(server=server, problem="the server does not answer") for server in silent]
+        return self._status(archives)
+
+    def stop(self) -> None:
+        """Stops the archiver. The next start continues."""
+        self.job.stop()
+        self._archiver.stop(self._shards_in_use, is_alone=not self._cluster.has_peers)
+
+    def _step(self) -> float | None:
+        with self._replicas.own_stores():
+            self._archiver.set_run_shards(self._shards_in_use())
+            return self._archiver.step()
+
+    def _shards_in_use(self) -> int:
+        """Returns the number of run shards, without those of a split that still waits for a server."""
+        return min(self._cluster.slot_table().shards, len(self._replicas.run_stores))
+
+    def _groups(self) -> list[GroupStatus]:
+        """Returns the groups of the shards that the archiver knows, in the order of `DataDir.stores`."""
+        *run_groups, metadata = self._cluster.groups()
+        return [*run_groups[: self._archiver.run_shards], metadata]
+
+    def _copy_stores(self, target: CopyTarget, shards: set[int]) -> int:
+        """Copies the stores of these run shards and the metadata; returns when their checkpoints were made. The copy
+        of the files may end much later."""
+        moments_ms = []
+
+        @contextmanager
+        def timed_stores(_check_cancelled: Callable[[], None]) -> Iterator[Sequence[Store | None]]:
+            with self._replicas.own_stores() as stores:
+                yield [*(store if shard in shards else None for shard, store in enumerate(stores[:-1])), stores[-1]]
+            moments_ms.append(self._engine.wall_ms())
+
+        self._back_up(target, timed_stores)
+        return moments_ms[0]
+
+    def _archived_shards(self) -> set[int]:
+        """Returns the positions of the replicas that this server has, except those that only serve a backup."""
+        this, plan = self._cluster.this.number, self._replicas.plan()
+        groups = enumerate(self._groups())
+        return {position for position, group in groups if group.is_stored and not is_spare(this, group, plan)}
+
+    def _has_everything(self) -> list[bool]:
+        """Returns for each shard whether this server gets all acknowledged entries."""
+        readiness = self._cluster.readiness if self._cluster.has_peers else None
+        return [readiness is None or readiness.has_everything(group) for group in self._groups()]
+
+    def _status(self, archives: Iterable[ServerArchive | None]) -> ArchiveStatus:
+        settings = self.settings()
+        if settings is None:
+            return ArchiveStatus()
+        servers = sorted((archive for archive in archives if archive is not None), key=lambda it: it.server)
+        return ArchiveStatus(directory=settings.directory, kept_seconds=settings.kept_seconds, servers=servers)

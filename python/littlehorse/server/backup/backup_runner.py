@@ -1,0 +1,251 @@
+"""Makes backups of a running server: a checkpoint of every store, then the log that follows, copied and checked.
+
+```text
+pin the log ──► checkpoint of each store (hard links) ──► copy of the log up to now ──► release the log
+            ──► copy of the files ──► check in a separate process ──► rename to the final name
+```
+
+The server keeps serving meanwhile. A start from the backup finds the state that it would find after a crash at the
+moment when the log was copied: everything acknowledged before the backup began, and nothing twice.
+
+In a cluster, one replica of a server may lag behind another one, so the end of its log may have a message between two
+shards as received but not as sent. There, the log is applied to the checkpoints up to entries that fit each other.
+"""
+
+from __future__ import annotations
+
+import errno
+import logging
+import math
+import os
+import shutil
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from pathlib import Path
+
+from littlehorse.server.backup import bucket_copy
+from littlehorse.server.backup.archive_files import CopyTarget
+from littlehorse.server.backup.bucket import Bucket
+from littlehorse.server.backup.repository import Repository
+from littlehorse.server.cluster.membership.groups import METADATA_SHARD, GroupStatus, parse_groups
+from littlehorse.server.engine import Engine
+from littlehorse.server.errors import CopyError, RpcError
+from littlehorse.server.storage.data_copy import (
+    checkpoint_stores,
+    copy_stores,
+    describe_error,
+    raise_if_damaged,
+    size_of,
+    staging_directory,
+)
+from littlehorse.server.storage.data_dir import DataDir
+from littlehorse.server.storage.doctor import PROBLEM
+from littlehorse.shard.store import Store, StoreMemory
+
+logger = logging.getLogger(__name__)
+
+# Added to the niceness of the check: on a busy processor it gets about a quarter of the time that both have.
+NICENESS = 5
+# How soon a check ends when the server stops.
+POLL_SECONDS = 0.2
+# How long a server that stops still begins requests to a bucket, for the end of its log.
+UPLOAD_GRACE_SECONDS = 5.0
+# Memory for the checkpoints while the log is applied to them.
+REPLAY_BYTES = 32 << 20
+
+
+StoresForBackup = Callable[[Callable[[], None]], AbstractContextManager[Sequence[Store | None]]]
+
+
+class BackupRunner:
+    """Makes backups of a running server, one at a time."""
+
+    def __init__(
+        self, directory: DataDir, engine: Engine, stores: StoresForBackup, shards_in_use: Callable[[], int]
+    ) -> None:
+        """`stores` provides those of all shards in the order of `directory.stores`; it gets a function that raises if
+        the server stops. `shards_in_use` returns the number of run shards in the slot table. Deletes the leftover
+        checkpoint of a killed server."""
+        self._directory = directory
+        self._engine = engine
+        self._stores = stores
+        self._shards_in_use = shards_in_use
+        self._checkpoint = directory.path / "checkpoint"
+        self._upload = directory.path / "upload.unfinished"
+        self._lock = threading.Lock()
+        self._request_lock = threading.Lock()
+        self._stopping = threading.Event()
+        self._uploads_end = math.inf
+        for leftover in (self._checkpoint, self._upload):
+            if leftover.exists():
+                shutil.rmtree(leftover)
+
+    def create(self, target: CopyTarget, stores: StoresForBackup | None = None) -> int:
+        """Writes a backup to a new directory or uploads it; returns its bytes. Raises CopyError, and leaves no files
+        then. `stores` replaces those of all shards, for an archive, which has the later entries, too."""
+        is_local = isinstance(target, Path)
+        if isinstance(target, Path) and target.resolve().is_relative_to(self._directory.path.resolve()):
+            raise CopyError(f"{target} is inside the data directory and would be lost with it: choose another place.")
+        place = target if is_local else "a bucket"
+        with self._turn(is_for_archive=stores is not None):
+            try:
+                with staging_directory(target) if isinstance(target, Path) else self._staged(target) as unfinished:
+                    self._write(unfinished, stores, is_moved=not is_local)
+                    self._check(unfinished)
+                    size = size_of(unfinished)
+            except (OSError, CopyError) as error:
+                failure = error if isinstance(error, CopyError) else CopyError(_describe_error(error))
+                logger.warning("the backup to %s failed: %s", place, failure)
+                raise failure from error
+        logger.info("saved a backup of %.1f MiB in %s", size / (1 << 20), place)
+        return size
+
+    def upload(self, address: str, kept_until_ms: int) -> bucket_copy.UploadedBackup:
+        """Writes a backup to a bucket. Raises CopyError."""
+        repository = Repository(Bucket(address, self.check_upload_cancelled))
+        # Fails before the long check if the bucket cannot be used.
+        repository.names()
+        original, created_ms = self._directory.path, self._engine.wall_ms()
+        results = []
+        self.create(lambda it: results.append(bucket_copy.upload(it, original, repository, created_ms, kept_until_ms)))
+        return results[0]
+
+    def stop(self) -> None:
+        """Cancels a backup in progress."""
+        self._uploads_end = min(self._uploads_end, time.monotonic() + UPLOAD_GRACE_SECONDS)
+        self._stopping.set()
+
+    def check_upload_cancelled(self) -> None:
+        """Raises CopyError if the server has been stopping for some seconds."""
+        if time.monotonic() > self._uploads_end:
+            self._check_cancelled()
+
+    @contextmanager
+    def _staged(self, upload: Callable[[Path], None]) -> Iterator[Path]:
+        """Yields a directory that is uploaded after the block. It is in the data directory, so that its tables can be
+        hard links, which need no space."""
+        try:
+            self._upload.mkdir(mode=0o700)
+            yield self._upload
+            upload(self._upload)
+        finally:
+            shutil.rmtree(self._upload, ignore_errors=True)
+
+    @contextmanager
+    def _turn(self, *, is_for_archive: bool) -> Iterator[None]:
+        """Excludes other copies during the block. A backup and a copy for the archive wait for each other, and a
+        second backup is refused. Raises CopyError."""
+        with ExitStack() as stack:
+            if not is_for_archive:
+                if not self._request_lock.acquire(blocking=False):
+                    raise CopyError("The server is already making a backup: wait until it is finished.")
+                stack.callback(self._request_lock.release)
+            while not self._lock.acquire(timeout=POLL_SECONDS):
+                self._check_cancelled()
+            stack.callback(self._lock.release)
+            yield
+
+    def _write(self, target: Path, own_stores: StoresForBackup | None, *, is_moved: bool) -> None:
+        try:
+            with (own_stores or self._stores)(self._check_cancelled) as stores:
+                if own_stores is None and (self._has_peers() or self._shards_in_use() < len(stores) - 1):
+                    checkpoint = self._checkpoint_shards_in_use(stores, target)
+                else:
+                    checkpoint = DataDir(self._checkpoint, len(stores) - 1)
+                    self._wait_for_commits()
+                    checkpoint_stores(self._engine, stores, checkpoint, log_target=target)
+            copy = DataDir(target, checkpoint.run_shards)
+            if is_moved:
+                bucket_copy.move_stores(checkpoint, copy)
+            else:
+                copy_stores(checkpoint, copy, self._check_cancelled)
+        finally:
+            shutil.rmtree(self._checkpoint, ignore_errors=True)
+
+    def _checkpoint_shards_in_use(self, stores: Sequence[Store | None], target: Path) -> DataDir:
+        """Leaves out the shards that a split has added but not put to use: they have neither runs nor definitions, and
+        a restored server adds them again. Begins again if the split puts them to use meanwhile."""
+        while True:
+            self._check_cancelled()
+            run_shards = self._shards_in_use()
+            checkpoint = DataDir(self._checkpoint, run_shards)
+            self._checkpoint_and_replay([*stores[:-1][:run_shards], stores[-1]], checkpoint, target)
+            self._wait_for_commits()
+            if self._shards_in_use() == run_shards:
+                return checkpoint
+            for path in (self._checkpoint, *target.iterdir()):
+                shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+    def _checkpoint_and_replay(self, stores: Sequence[Store | None], checkpoint: DataDir, target: Path) -> None:
+        """Makes checkpoints whose shards fit each other, and writes the identity and an empty log to `target`."""
+        with ExitStack() as stack:
+            log = self._engine.pin_log()
+            stack.callback(log.release)
+            checkpoint_stores(self._engine, stores, checkpoint, log_target=None)
+            # The first wait brings every entry that the checkpoints depend on, and the second one those that the
+            # entries up to these indexes depend on.
+            self._wait_for_commits()
+            indexes = {group.shard: group.applied_index for group in self._groups()}
+            self._wait_for_commits()
+            memory = StoreMemory.share(REPLAY_BYTES, len(stores))
+            checkpoints = []
+            for path in checkpoint.stores:
+                checkpoints.append(Store(path, memory))
+                stack.callback(checkpoints[-1].close)
+            log.replay(checkpoints, str(target), indexes)
+
+    def _groups(self) -> list[GroupStatus]:
+        return parse_groups(self._engine.group_statuses())
+
+    def _has_peers(self) -> bool:
+        return any(len(group.members) != 1 for group in self._groups())
+
+    def _wait_for_commits(self) -> None:
+        """Waits until this server has every entry that the cluster has acknowledged."""
+        if not self._has_peers():
+            return
+        try:
+            for group in self._groups():
+                if group.is_stored and group.shard != METADATA_SHARD:
+                    self._engine.flush(group.shard)
+            self._engine.meta_get(b"")
+        except RpcError as error:
+            raise CopyError(f"The server cannot find out whether it has all data: {error.message}") from error
+
+    def _check_cancelled(self) -> None:
+        if self._stopping.is_set():
+            raise CopyError("The server is shutting down.")
+
+    def _check(self, copy: Path) -> None:
+        """Runs the check in another process, because it needs memory and the GIL."""
+        command = [sys.executable, "-m", "littlehorse.server.data_files.doctor", str(copy)]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as doctor:
+            os.setpriority(os.PRIO_PROCESS, doctor.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
+            try:
+                while True:
+                    try:
+                        output, _ = doctor.communicate(timeout=POLL_SECONDS)
+                        break
+                    except subprocess.TimeoutExpired:
+                        self._check_cancelled()
+            finally:
+                doctor.kill()
+        if doctor.returncode != 0:
+            found = [line.removeprefix(PROBLEM).strip() for line in output.splitlines() if line.startswith(PROBLEM)]
+            raise_if_damaged(
+                found or output.splitlines()[-1:] or [f"the check ended with exit code {doctor.returncode}"]
+            )
+
+
+def _describe_error(error: OSError) -> str:
+    """Describes an error for operators, which may not expect that the server itself writes the backup."""
+    if error.errno not in (errno.EACCES, errno.EPERM, errno.EROFS):
+        return describe_error(error)
+    return (
+        f"{describe_error(error)} The server writes the backup, as user {os.geteuid()}. A service may need access to "
+        "the directory, through ReadWritePaths= of systemd or a volume of the container."
+    )

@@ -1,0 +1,386 @@
+"""Archives the log of this server continuously, and copies its stores once a day, so that any moment can be restored.
+
+```text
+every two seconds: copy what was appended to the log ──► sync ──► archive.json ──► the engine may delete these segments
+every day:         back up the stores and delete what is older than wanted
+a new replica:     back up its store
+```
+
+The engine retains all segments that the archive lacks, also during a restart: a file in the data directory names the
+first one. When the disk gets short of space, they are deleted nevertheless, and a new part of the archive begins.
+"""
+
+from __future__ import annotations
+
+import functools
+import json
+import logging
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Protocol
+
+from littlehorse.admin.admin_pb2 import ServerArchive
+from littlehorse.server.backup.archive_files import (
+    FULL_COPY,
+    PARTIAL_COPY,
+    Archive,
+    CopyTarget,
+    Manifest,
+    Part,
+    StoresCopy,
+    moment_name,
+    segment_name,
+)
+from littlehorse.server.backup.archive_targets import open_archive
+from littlehorse.server.engine import Identity
+from littlehorse.server.errors import CopyError, RpcError
+from littlehorse.server.monitoring.metric_samples import MetricSamples, Sample
+from littlehorse.server.storage.data_copy import describe_error
+
+logger = logging.getLogger(__name__)
+
+INTERVAL_SECONDS = 2.0
+# Delay after a failure: the directory may be on another machine that restarts.
+RETRY_SECONDS = 10.0
+# Interval between copies of the stores. A restore applies the log of this time at most.
+COPY_INTERVAL_MS = 24 * 3600 * 1000
+# An archive that is kept for less than a day gets its copies more often, but only this often.
+COPY_INTERVAL_MS_MIN = 60_000
+# Entries get their time before they are written, and the clocks of servers differ a little.
+CLOCK_MARGIN_MS = 1_000
+# A follower notices after two seconds that it gets nothing from its leader any more.
+ELECTION_MS = 2_000
+# Lag after which the archive is reported as a problem.
+LAG_MAX_MS = 60_000
+# File of the data directory with the part that this server continues.
+STATE_FILE = "archive.json"
+# Bytes that are compared to recognise a log.
+COMPARED_BYTES = 4096
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveSettings:
+    """Where the servers archive their logs, and for how long."""
+
+    directory: str
+    kept_seconds: int = 0
+    """0 = for ever."""
+    cluster: str = ""
+    """Identity of the cluster. The metadata of a restored server have those of the original, which it must ignore."""
+
+    @property
+    def copy_interval_ms(self) -> int:
+        """Interval between copies of the stores. Data are deleted by copy, so they stay for up to this much longer."""
+        return min(max(self.kept_seconds * 1000 or COPY_INTERVAL_MS, COPY_INTERVAL_MS_MIN), COPY_INTERVAL_MS)
+
+
+@dataclass(frozen=True, slots=True)
+class _RunningCopy:
+    """A copy of stores that is being written. `moment_ms` results in a moment after which it has nothing."""
+
+    part: Part
+    copy: StoresCopy
+    shards: set[int]
+    moment_ms: Future[int]
+
+
+class ArchivedEngine(Protocol):
+    """Methods of `littlehorse._core.Engine` that are used here."""
+
+    def retain_log(self, first: int | None, /) -> tuple[int, int, int] | None: ...
+
+    def metrics(self, /) -> list[Sample]: ...
+
+
+def retained_from(data_dir: Path) -> int | None:
+    """Returns the first log segment that the archive lacks; None if the log is not archived."""
+    state = _read_state(data_dir)
+    return None if state is None else state[1]
+
+
+def _read_state(data_dir: Path) -> tuple[str, int, int | None] | None:
+    """Returns the address of the part, its last segment, and `copied_ms` of the directory that wrote it."""
+    try:
+        content = json.loads((data_dir / STATE_FILE).read_text("utf-8"))
+        return str(content["part"]), int(content["last"]), content.get("copied_ms")
+    except FileNotFoundError:
+        return None
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        logger.warning("%s cannot be read, so the archive begins a new part: %s", data_dir / STATE_FILE, error)
+        return None
+
+
+def _is_in(archive: Archive, part_address: str) -> bool:
+    return part_address.rpartition("/")[0] == archive.address.rstrip("/")
+
+
+class LogArchiver:
+    """Archives the log of one server. `step` is called by a thread of its own, all other methods by any."""
+
+    def __init__(
+        self,
+        data_dir: Path,
+        engine: ArchivedEngine,
+        identity: Identity,
+        *,
+        settings: Callable[[], ArchiveSettings | None],
+        back_up: Callable[[CopyTarget, set[int]], int],
+        clock_ms: Callable[[], int],
+        has_everything: Callable[[], list[bool]],
+        replicas: Callable[[], set[int]],
+        check_cancelled: Callable[[], None] = lambda: None,
+        copied_ms: int | None = None,
+    ) -> None:
+        """`settings` returns those of the cluster. `back_up` copies the stores of some run shards and the metadata,
+        and returns a moment after which the copy has nothing. `has_everything` returns for each shard whether this
+        server gets all acknowledged entries. `replicas` returns the shards to archive. Shards are positions in
+        `DataDir.stores`. `check_cancelled` may raise CopyError before a request to a bucket. `copied_ms` is when
+        `data_dir` was copied to its place, if it was."""
+        self._copied_ms = copied_ms
+        self._data_dir = data_dir
+        self._engine = engine
+        self._identity = identity
+        self._settings = settings
+        self._back_up = back_up
+        self._clock_ms = clock_ms
+        self._has_everything = has_everything
+        self._replicas = replicas
+        # Keeps the connections to a bucket between steps.
+        self._open = functools.lru_cache(maxsize=1)(lambda address: open_archive(address, check_cancelled))
+        self._part: Part | None = None
+        self._copying: _RunningCopy | None = None
+        self._copier = ThreadPoolExecutor(max_workers=1, thread_name_prefix="archive-stores")
+        self._problem = ""
+
+    @property
+    def problems(self) -> list[str]:
+        """Problems that need attention."""
+        return [f"the log is not archived: {self._problem.rstrip('.')}"] if self._problem else []
+
+    @property
+    def run_shards(self) -> int:
+        """Number of the run shards that are archived."""
+        return self._identity.run_shards
+
+    def status(self) -> ServerArchive | None:
+        """Returns how far the archive of this server is; None if the log is not archived."""
+        part = self._part
+        if self._settings() is None:
+            return None
+        status = ServerArchive(server=self._identity.server, problem=self._problem)
+        if part is not None:
+            written = part.written
+            copies, last_ms = written.copies, written.last_ms
+            if copies and copies[0].first_ms <= last_ms:
+                status.first_ms, status.last_ms = copies[0].first_ms, last_ms
+            status.bytes = part.size()
+        return status
+
+    def set_run_shards(self, run_shards: int) -> None:
+        """Sets the number of run shards, between two steps. A part has one number, so another number begins a part."""
+        if run_shards != self._identity.run_shards:
+            self._identity, self._part = replace(self._identity, run_shards=run_shards), None
+
+    def step(self) -> float | None:
+        """Archives what is new; returns the seconds to pause, or None if the log is not archived."""
+        settings = self._settings()
+        if settings is None:
+            self._end()
+            return None
+        try:
+            self._archive(settings)
+        except (OSError, CopyError, RpcError) as error:
+            text = describe_error(error) if isinstance(error, OSError) else str(error)
+            if text != self._problem:
+                logger.warning("the log is not archived: %s", text)
+            self._problem = text
+            if MetricSamples(self._engine.metrics()).total("lh_disk_space") > 0:
+                self._end()
+            return RETRY_SECONDS
+        if self._problem:
+            logger.info("the log is archived again")
+        self._problem = ""
+        return INTERVAL_SECONDS
+
+    def stop(self, run_shards: Callable[[], int], *, is_alone: bool) -> None:
+        """Archives the rest of the log, after the last step. Waits for a copy of the stores in progress, which the
+        caller has cancelled. `is_alone`: the log of this server has everything that was acknowledged until now."""
+        self._copier.shutdown()
+        if self._part is None:
+            return
+        try:
+            if run_shards() == self.run_shards and self._settings() is not None:
+                self._copy_log(self._part, 0 if is_alone else CLOCK_MARGIN_MS + ELECTION_MS)
+        except (OSError, CopyError, RpcError) as error:
+            logger.warning("the end of the log is archived after the next start: %s", error)
+
+    def _archive(self, settings: ArchiveSettings) -> None:
+        archive = self._open(settings.directory)
+        part = self._part
+        if part is None or not _is_in(archive, part.address) or archive.has_lost(part):
+            part = self._part = self._continued_part(archive) or self._new_part(archive)
+        if part is None:
+            return
+        self._copy_log(part, CLOCK_MARGIN_MS + ELECTION_MS)
+        self._copy_stores(part, settings.copy_interval_ms)
+        if settings.kept_seconds:
+            self._delete_old(archive, part, self._clock_ms() - settings.kept_seconds * 1000)
+
+    def _continued_part(self, archive: Archive) -> Part | None:
+        """Returns the part that this server wrote before its restart, if its log continues that one.
+
+        A copy of the data directory leaves the part to the original, which may still be in use.
+        """
+        state = _read_state(self._data_dir)
+        if state is None or not _is_in(archive, state[0]) or state[2] != self._copied_ms:
+            return None
+        extent = self._engine.retain_log(state[1])
+        try:
+            part = archive.read(state[0].rpartition("/")[2])
+        except ValueError as error:
+            logger.warning("%s is damaged, so the archive begins a new part: %s", state[0], error)
+            return None
+        if part is None:
+            return None
+        manifest = part.manifest
+        owner = (manifest.cluster, manifest.server, manifest.run_shards)
+        if extent is None or owner != (self._identity.cluster.hex(), self._identity.server, self._identity.run_shards):
+            return None
+        first, *end = extent
+        if not first <= manifest.last or end < [manifest.last, manifest.end]:
+            return None
+        name, length = segment_name(manifest.last), min(manifest.end, COMPARED_BYTES)
+        with (self._data_dir / "log" / name).open("rb") as log:
+            return part if log.read(length) == part.log_start(manifest.last, length) else None
+
+    def _new_part(self, archive: Archive) -> Part | None:
+        """Begins a part with the oldest segment that a store may need; None while the log is empty."""
+        extent = self._engine.retain_log(0)
+        if extent is None:
+            return None
+        archive.prepare(self._data_dir)
+        identity = self._identity
+        manifest = Manifest(identity.cluster.hex(), identity.server, identity.run_shards, last=extent[0])
+        part = archive.create(manifest, self._clock_ms())
+        logger.info("the log is archived in %s", part.address)
+        self._write_state(part)
+        return part
+
+    def _copy_log(self, part: Part, margin_ms: int) -> None:
+        """Copies what was appended. Entries of the last `margin_ms` may not have reached this server."""
+        manifest = part.manifest
+        now_ms, has_everything = self._clock_ms(), self._has_everything()
+        # After a failed write, a restart would continue from the stored manifest.
+        stored_last = part.written.last
+        extent = self._engine.retain_log(stored_last)
+        if extent is None:
+            return
+        _, last, end = extent
+        for sequence in range(manifest.last, last + 1):
+            name = segment_name(sequence)
+            start = manifest.end if sequence == manifest.last else 0
+            part.append_log(self._data_dir / "log" / name, start, end if sequence == last else None)
+        manifest.last, manifest.end = last, end
+        self._update_times(part, now_ms - margin_ms, has_everything)
+        part.write()
+        if last != stored_last:
+            self._write_state(part)
+        if manifest.last_ms and now_ms - manifest.last_ms > LAG_MAX_MS:
+            raise CopyError("this server does not get everything from the other servers")
+
+    def _update_times(self, part: Part, until_ms: int, has_everything: list[bool]) -> None:
+        """Records until when the log has everything, by shard; and for shards that this server has no more, until when
+        copies of the stores can be used."""
+        manifest, replicas = part.manifest, self._replicas()
+        before = manifest.shards_ms or [0] * len(has_everything)
+        copies = [(copy, self._shards_of(part, copy)) for copy in manifest.copies]
+        if self._copying is not None and self._copying.part is part:
+            copies.append((self._copying.copy, self._copying.shards))
+        for copy, shards in copies:
+            for shard in shards - replicas:
+                copy.ends.setdefault(str(shard), before[shard])
+        # A new replica neither holds back the others nor has a moment before its store is copied.
+        archived = replicas & self._continued_shards(part) or replicas
+        manifest.shards_ms = [
+            max(ms, until_ms) if is_whole and shard in archived else ms
+            for shard, (ms, is_whole) in enumerate(zip(before, has_everything, strict=True))
+        ]
+        # Other servers delete a part by this time, so it never goes back.
+        manifest.last_ms = max(manifest.last_ms, min(manifest.shards_ms[shard] for shard in archived))
+
+    def _write_state(self, part: Part) -> None:
+        """Stores where the archive continues after a restart."""
+        unfinished = self._data_dir / f"{STATE_FILE}.unfinished"
+        state = {"part": part.address, "last": part.manifest.last, "copied_ms": self._copied_ms}
+        unfinished.write_text(json.dumps(state), "utf-8")
+        unfinished.rename(self._data_dir / STATE_FILE)
+
+    def _copy_stores(self, part: Part, interval_ms: int) -> None:
+        """Starts a copy of all stores if the latest one is old, or else of new replicas; adds one that is complete."""
+        if self._copying is None:
+            replicas, now_ms = self._replicas(), self._clock_ms()
+            if not any(copy.is_full and now_ms - copy.first_ms <= interval_ms for copy in part.manifest.copies):
+                self._start_copy(part, FULL_COPY, replicas)
+            elif new := replicas - self._continued_shards(part):
+                self._start_copy(part, PARTIAL_COPY, new)
+        elif self._copying.moment_ms.done():
+            finished, self._copying = self._copying, None
+            copy = finished.copy
+            copy.first_ms = finished.moment_ms.result() + CLOCK_MARGIN_MS
+            if finished.part.address != part.address:
+                # The copy may have more shards than that part.
+                finished.part.delete_copy(copy)
+            elif part.has_copy(copy):
+                part.manifest.copies.append(copy)
+                part.write()
+
+    def _start_copy(self, part: Part, kind: str, shards: set[int]) -> None:
+        part.delete_unlisted()
+        extent = self._engine.retain_log(part.manifest.last)
+        log_from = part.manifest.last if extent is None else extent[0]
+        copy = StoresCopy(f"{kind}-{moment_name(self._clock_ms())}", 0, log_from)
+        moment_ms = self._copier.submit(self._back_up, part.copy_target(copy), shards - {self.run_shards})
+        self._copying = _RunningCopy(part, copy, shards, moment_ms)
+
+    def _shards_of(self, part: Part, copy: StoresCopy) -> set[int]:
+        """Returns the shards of which a copy has a store that the log still continues."""
+        return {shard for shard in part.stored_shards(copy) if str(shard) not in copy.ends}
+
+    def _continued_shards(self, part: Part) -> set[int]:
+        """Returns the same of all copies since the last full one, which replaces the earlier ones."""
+        shards: set[int] = set()
+        for copy in reversed(part.manifest.copies):
+            shards |= self._shards_of(part, copy)
+            if copy.is_full:
+                break
+        return shards
+
+    def _delete_old(self, archive: Archive, part: Part, before_ms: int) -> None:
+        """Deletes what only moments before `before_ms` need."""
+        copies = part.manifest.copies
+        while any(copy.is_full and copy.first_ms <= before_ms for copy in copies[1:]):
+            old = copies.pop(0)
+            part.write()
+            part.delete_copy(old)
+            part.delete_log_before(copies[0].log_from)
+        try:
+            others = [other for other in archive.parts() if other.address != part.address]
+        except ValueError as error:
+            raise CopyError(f"old parts of {archive.address} cannot be deleted: {error}") from error
+        for other in others:
+            # The directory may have parts of servers that have left the cluster. The new part of another server has no
+            # moment yet.
+            is_own = other.manifest.server == part.manifest.server
+            is_old = other.manifest.last_ms < before_ms and (is_own or other.manifest.last_ms > 0)
+            if is_old and other.manifest.cluster == part.manifest.cluster:
+                other.delete()
+
+    def _end(self) -> None:
+        """Lets the engine delete its log files again."""
+        if self._part is not None or (self._data_dir / STATE_FILE).exists():
+            (self._data_dir / STATE_FILE).unlink(missing_ok=True)
+            self._engine.retain_log(None)
+            logger.info("the archive of the log has ended")
+        self._part = None

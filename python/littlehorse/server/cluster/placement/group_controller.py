@@ -1,0 +1,223 @@
+"""Reconciles the groups of the shards that this server leads with metadata, step by step; see group_plan.py."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
+
+from littlehorse.server.cluster.membership.group_plan import (
+    GroupStep,
+    MemberState,
+    best_successor,
+    leadership_to_move,
+    next_step,
+)
+from littlehorse.server.cluster.membership.groups import METADATA_SHARD, GroupEngine, GroupStatus, parse_groups
+from littlehorse.server.cluster.placement.placed_group import next_placed_step
+from littlehorse.server.cluster.placement.placement_registry import PlannedReplicas
+from littlehorse.server.errors import RpcError
+
+logger = logging.getLogger(__name__)
+
+RECONCILE_SECONDS = 0.5
+"""Interval between rounds: operators wait for the effect of their commands, and a round costs very little."""
+LEAVING_SECONDS = 0.1
+"""Interval of the monitor on a server that leaves: once it is removed, its callers wait until it notices and ends."""
+ROUNDS_BETWEEN_TRANSFERS = 4
+"""Rounds after a transfer of a leadership, in which the new leader becomes known."""
+ROUNDS_BEFORE_BALANCING = 120
+"""Rounds (a minute) for which leaders must be unevenly distributed before one moves. A server that has just started
+must first apply its log and could not serve a shard meanwhile."""
+PROBLEM_AFTER_SECONDS = 10.0
+"""Problems are reported after this time: an election, which resolves many of them, takes some seconds at most."""
+TRANSFER_TIMEOUT = 3.0
+"""How long a stopping server waits for the transfer of its shards: an election without it takes as long."""
+TRANSFER_POLL_SECONDS = 0.02
+
+
+class GroupController:
+    """Manages the groups that server `this` leads, from `start` to `stop`.
+
+    `monitor` has a thread of its own, because `reconcile` waits for metadata, which a server may only get by a resync.
+    """
+
+    def __init__(
+        self,
+        engine: GroupEngine,
+        servers: Callable[[], Mapping[int, MemberState]],
+        register: Callable[[], None],
+        this: int,
+        resync_if_needed: Callable[[bool], None] = lambda _lacks_entries: None,
+        zones: Callable[[], Mapping[int, str]] = dict,
+        plan: Callable[[], Mapping[int, PlannedReplicas]] = dict,
+        needed: Callable[[], Collection[int]] = tuple,
+    ) -> None:
+        """`servers` reads the members from metadata, and `register` writes the addresses of this server there; both
+        raise RpcError while metadata is unavailable.
+
+        `resync_if_needed` is called in every round with whether this server lacks entries that the others no longer
+        retain. `zones` returns the zones by server; a zone can fail as a whole. `plan` returns the servers that shall
+        store each run shard; without a plan, all of them do. `needed` returns the leaving servers that still have
+        replicas of run shards, and need the metadata for as long.
+        """
+        self._engine = engine
+        self._servers = servers
+        self._register = register
+        self._is_registered = False
+        self._resync_if_needed = resync_if_needed
+        self._zones = zones
+        self._plan = plan
+        self._needed = needed
+        self._this = this
+        self.is_leaving = False
+        """Whether this server is being removed from the cluster."""
+        self._known: Mapping[int, MemberState] = {}
+        self._uneven = 0
+        self._first_seen: dict[str, float] = {}
+        self._lasting: list[str] = []
+        self._has_failed = False
+        self._stopping = threading.Event()
+        self._threads = [
+            threading.Thread(target=self._repeat, args=(self.reconcile, lambda: False), name="cluster", daemon=True),
+            threading.Thread(
+                target=self._repeat, args=(self.monitor, lambda: self.is_leaving), name="group-monitor", daemon=True
+            ),
+        ]
+
+    @property
+    def problems(self) -> list[str]:
+        """Problems that need attention, for `littlehorse.server.monitoring.server_status`."""
+        failures = ["this server cannot manage the members of the shards: its log says why"] if self._has_failed else []
+        return self._lasting + failures
+
+    def start(self) -> None:
+        """Starts the threads unless they run already."""
+        for thread in self._threads:
+            if not thread.is_alive() and not self._stopping.is_set():
+                thread.start()
+
+    def stop(self) -> None:
+        """Stops reconciling and transfers the leadership of this server's shards."""
+        is_running = any(thread.is_alive() for thread in self._threads)
+        self._stopping.set()
+        if is_running:
+            try:
+                self.transfer_leadership()
+            except RpcError as error:  # a busy shard; the others elect a leader after the stop
+                logger.warning("the leadership of the shards was not transferred: %s", error)
+
+    def _repeat(self, run_round: Callable[[], None], is_urgent: Callable[[], bool]) -> None:
+        while not self._stopping.wait(LEAVING_SECONDS if is_urgent() else RECONCILE_SECONDS):
+            try:
+                run_round()
+            except (RpcError, RuntimeError) as error:
+                # There is no leader at present, or the engine is stopping. The next round tries again.
+                logger.debug("could not check the members of the shards: %s", error)
+            except Exception:
+                # A bug, which may only affect the present state.
+                self._has_failed = True
+                logger.exception("Managing the members of the shards failed; next try in %g s", PROBLEM_AFTER_SECONDS)
+                self._stopping.wait(PROBLEM_AFTER_SECONDS)
+                self._has_failed = False
+
+    def monitor(self) -> None:
+        """Updates the list of problems, and requests a resync if this server needs one. Never waits for a leader."""
+        groups = parse_groups(self._engine.group_statuses())
+        self._update_problems(groups, time.monotonic())
+        plan = self._plan()
+        # Replicas of planned shards are replaced one by one.
+        unplanned = (group for group in groups if group.shard not in plan)
+        self._resync_if_needed(any(_missing_log_problem(group) in self._lasting for group in unplanned))
+
+    def reconcile(self) -> None:
+        """Applies the next step of each group."""
+        if not self._is_registered:
+            self._register()
+            self._is_registered = True
+        groups, plan = parse_groups(self._engine.group_statuses()), self._plan()
+        if not any(group.leader == self._this for group in groups):
+            return
+        self._known = self._servers()
+        has_changed = False
+        leaders = {group.leader for group in groups}
+        for group in groups:
+            if group.shard in plan:
+                step = next_placed_step(group, self._this, self._known, plan[group.shard])
+            elif group.shard == METADATA_SHARD:
+                zones = self._zones() if plan else None
+                step = next_step(group, self._this, self._known, {*leaders, *self._needed()}, zones)
+            else:
+                # A new shard keeps its first voters until it is part of the plan.
+                step = None if plan else next_step(group, self._this, self._known, leaders)
+            if step:
+                has_changed = True
+                self._apply_step(group, step)
+        # With a plan, the leader of the metadata group distributes the leaders, too.
+        uneven = None if has_changed or plan else leadership_to_move(groups, self._this, self._known, self._zones())
+        self._uneven = self._uneven + 1 if uneven else 0
+        if uneven and self._uneven >= ROUNDS_BEFORE_BALANCING:
+            self._uneven -= ROUNDS_BETWEEN_TRANSFERS
+            self._apply_step(uneven[0], GroupStep(transfer_to=uneven[1]))
+
+    def _update_problems(self, groups: Sequence[GroupStatus], now: float) -> None:
+        """`now` is in seconds of a monotonic clock."""
+        found = [
+            f"shard {group.name} has no leader: too few of servers {', '.join(map(str, sorted(group.voters)))} answer"
+            if group.is_stored
+            else f"shard {group.name}, which only other servers store, has no leader"
+            for group in groups
+            if group.leader == 0
+        ]
+        found += [
+            f"server {server} lacks entries of shard {group.name} that the others no longer keep: it needs a new copy "
+            "of the data, and its own log says whether it is getting one"
+            for group in groups
+            for server, peer in group.progress.items()
+            if peer.is_active and peer.needs_data_copy
+        ]
+        found += [_missing_log_problem(group) for group in groups if group.needs_data_copy]
+        self._first_seen = {problem: self._first_seen.get(problem, now) for problem in found}
+        lasting = [
+            problem for problem, first_seen in self._first_seen.items() if now - first_seen >= PROBLEM_AFTER_SECONDS
+        ]
+        for problem in lasting:
+            if problem not in self._lasting:
+                logger.warning("%s", problem)
+        self._lasting = lasting
+
+    def _apply_step(self, group: GroupStatus, step: GroupStep) -> None:
+        if step.transfer_to:
+            logger.info("shard %s: server %d becomes the leader", group.name, step.transfer_to)
+            self._engine.transfer_leadership(group.shard, step.transfer_to)
+        if step.changes:
+            description = ", ".join(f"server {server} becomes {becomes}" for becomes, server in step.changes)
+            logger.info("shard %s: %s", group.name, description.replace("becomes removed", "is removed"))
+            self._engine.change_members(group.shard, list(step.changes))
+
+    def transfer_leadership(self) -> None:
+        """Transfers the leadership of this server's shards before a stop; returns when that is done or impossible."""
+        deadline = time.monotonic() + TRANSFER_TIMEOUT
+        successors: dict[int, int] = {}
+        while time.monotonic() < deadline:
+            led = [group for group in parse_groups(self._engine.group_statuses()) if group.leader == self._this]
+            transferable = [(group, successor) for group in led if (successor := best_successor(group, self._known))]
+            if not transferable:
+                return
+            for group, successor in transferable:
+                if group.shard not in successors:
+                    logger.info("shard %s: server %d becomes the leader", group.name, successor)
+                # The engine continues a transfer to the same server; another target would make it start again.
+                with contextlib.suppress(RpcError):  # this server has lost the leadership, which is the aim
+                    self._engine.transfer_leadership(group.shard, successors.setdefault(group.shard, successor))
+            time.sleep(TRANSFER_POLL_SECONDS)
+
+
+def _missing_log_problem(group: GroupStatus) -> str:
+    """Returns the problem of a server that was offline for too long."""
+    return (
+        f"this server lacks entries of shard {group.name} that the others no longer keep, and needs a new copy of the "
+        "data"
+    )

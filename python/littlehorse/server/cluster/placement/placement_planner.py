@@ -1,0 +1,238 @@
+"""Plans which servers store and lead each run shard, on the leader of the metadata group."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Mapping
+
+from littlehorse.server.cluster.membership.group_plan import CAUGHT_UP_ENTRIES
+from littlehorse.server.cluster.membership.groups import METADATA_SHARD
+from littlehorse.server.cluster.placement.copies import CopiesRegistry, agreed_copies, provisional_copies
+from littlehorse.server.cluster.placement.leader_plan import plan_leaders
+from littlehorse.server.cluster.placement.placement_delays import SILENT_STATES, PlannedRound
+from littlehorse.server.cluster.placement.placement_plan import plan_moves
+from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry
+from littlehorse.server.cluster.placement.server_loads import (
+    Move,
+    ServerCapacity,
+    ServerState,
+    ShardLoad,
+    planned_servers,
+)
+from littlehorse.server.internal.cluster_pb2 import (
+    SERVER_DRAINING,
+    SERVER_JOINING,
+    SERVER_LEAVING,
+    SERVER_MEMBER,
+    SERVER_REMOVED,
+    ServerEntry,
+)
+from littlehorse.server.internal.server_calls_pb2 import LedGroup, ServerReport
+
+logger = logging.getLogger(__name__)
+
+INTERVAL_SECONDS = 3.0
+GAP_SECONDS = 60.0
+"""After a longer pause between two steps, the planner does not know whether servers were silent."""
+ROUNDS_BEFORE_BALANCING = 20
+"""Rounds (a minute) for which leaders must be unevenly distributed before any moves. A server that has just started
+must first apply its log and could not serve a shard meanwhile."""
+IDLE_LOAD = 0.1
+"""Share of a thread up to which a shard counts as idle: no data move for the differences within an idle cluster."""
+HOT_LOAD = 0.2
+"""Shards with so much more load get different leaders, if possible."""
+
+
+class PlacementPlanner:
+    """Keeps the plan up to date: `step` is the work of a `JobThread`."""
+
+    def __init__(
+        self,
+        registry: PlacementRegistry,
+        copies: CopiesRegistry,
+        replace_after_seconds: float,
+        servers: Callable[[], Mapping[int, ServerEntry]],
+        reports: Callable[[], Mapping[int, ServerReport]],
+        transfer: Callable[[int, int, int], None],
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        """A server that is silent for `replace_after_seconds` is replaced. If it returns, it gets no replicas for the
+        same time: a server that fails again and again would otherwise make data move back and forth.
+
+        `transfer` makes a server transfer the leadership of a shard to another one; it raises RpcError.
+        """
+        self._registry = registry
+        self._copies = copies
+        self._lost_seconds = replace_after_seconds
+        self._servers = servers
+        self._reports = reports
+        self._transfer = transfer
+        self._clock = clock
+        self._last_response: dict[int, float] = {}
+        self._returned: dict[int, float] = {}
+        self._last_step = 0.0
+        self._uneven = 0
+        self.latest: PlannedRound | None = None
+        """The latest plan, which says what moves wait for; None if this server has not planned."""
+
+    def step(self) -> float | None:
+        """Plans the next moves; returns the seconds to pause, None if every server stores every shard."""
+        plan = {shard: planned.voters for shard, planned in self._registry.current().items()}
+        entries = {number: entry for number, entry in self._servers().items() if entry.state != SERVER_REMOVED}
+        reports = self._reports()
+        copies = self._number_of_copies(entries, reports, max(map(len, plan.values()), default=0))
+        if not copies:
+            return None
+        groups = {group.shard: (leader, group) for leader, it in reports.items() for group in it.groups}
+        groups.pop(METADATA_SHARD, None)
+        if not plan:
+            members = {number for number, entry in entries.items() if entry.state != SERVER_JOINING}
+            stored = {shard for report in reports.values() for shard in report.store_bytes}
+            is_settled = groups.keys() == stored and all(set(group.voters) == members for _, group in groups.values())
+            if len(members) > copies and is_settled:
+                self._registry.store_voters({shard: frozenset(members) for shard in groups})
+            return INTERVAL_SECONDS
+        if new := {shard: frozenset(group.voters) for shard, (_, group) in groups.items() if shard not in plan}:
+            self._registry.store_voters(new)
+            plan |= new
+        loads = {shard: ShardLoad(plan[shard], _size(shard, reports), _load(shard, reports)) for shard in plan}
+        moving = {shard: move for shard in plan if (move := _move_under_way(shard, plan[shard], groups.get(shard)))}
+        capacities = self._capacities(entries, reports)
+        moves = plan_moves(capacities, loads, copies, moving)
+        self.latest = PlannedRound(
+            capacities, loads, copies, moving | {move.shard: move for move in moves}, self._seconds_left(capacities)
+        )
+        if moves:
+            for move in moves:
+                logger.info("shard %d: planned %s", move.shard, _describe(move))
+            self._registry.store_voters({move.shard: planned_servers(plan[move.shard], move) for move in moves})
+        elif not moving:
+            self._balance_leaders(entries, groups, loads)
+        self._replace_leaving_leaders(entries, groups)
+        return INTERVAL_SECONDS
+
+    def _number_of_copies(
+        self, entries: Mapping[int, ServerEntry], reports: Mapping[int, ServerReport], planned: int
+    ) -> int | None:
+        """Returns the stored number of copies. If there is none, it stores the `--copies` that all servers have."""
+        if stored := self._copies.current():
+            return stored
+        known = {number: report.copies_flag for number, report in reports.items() if report.HasField("copies_flag")}
+        flags = [known.get(number) for number in entries.keys() | reports.keys()]
+        if agreed := agreed_copies(flags):
+            return self._copies.store(agreed, replaces=False)
+        return provisional_copies(flags, planned)
+
+    def _replace_leaving_leaders(
+        self, entries: Mapping[int, ServerEntry], groups: Mapping[int, tuple[int, LedGroup]]
+    ) -> None:
+        """Takes shards from leaders that leave the cluster. One that has left the metadata group cannot read the plan,
+        so it would neither continue the moves of its shards nor give them up."""
+        members = {number for number, entry in entries.items() if entry.state == SERVER_MEMBER}
+        for shard, (leader, group) in groups.items():
+            successors = _up_to_date(group) & set(group.voters) & members
+            if leader in entries and entries[leader].state == SERVER_LEAVING and successors:
+                logger.info("shard %d: server %d becomes the leader", shard, min(successors))
+                self._transfer(leader, shard, min(successors))
+
+    def _capacities(
+        self, entries: Mapping[int, ServerEntry], reports: Mapping[int, ServerReport]
+    ) -> dict[int, ServerCapacity]:
+        now = self._clock()
+        if now - self._last_step > GAP_SECONDS:
+            # Another server has planned in the meantime, so silence is measured from now on.
+            self._last_response.clear()
+            self._returned.clear()
+        self._last_step = now
+        capacities = {}
+        for number, entry in entries.items():
+            report = reports.get(number)
+            silence = now - self._last_response.setdefault(number, now)
+            if report is not None:
+                self._last_response[number] = now
+                if silence > self._lost_seconds:
+                    self._returned[number] = now
+            has_returned = now - self._returned.get(number, now - self._lost_seconds) < self._lost_seconds
+            if entry.state == SERVER_LEAVING:
+                if report is None:
+                    continue
+                state = ServerState.REMOVED
+            elif report is None:
+                state = ServerState.LOST if silence > self._lost_seconds else ServerState.SILENT
+            elif entry.state in (SERVER_JOINING, SERVER_DRAINING) or has_returned:
+                state = ServerState.CORDONED
+            else:
+                state = ServerState.OPEN
+            capacities[number] = ServerCapacity(entry.zone, state, report.free_bytes if report else 0)
+        return capacities
+
+    def _seconds_left(self, servers: Mapping[int, ServerCapacity]) -> dict[int, float]:
+        """Returns how long silent servers keep their replicas, and how long those that have returned get none."""
+        now = self._clock()
+        since = {
+            server: self._last_response[server] if capacity.state in SILENT_STATES else self._returned[server]
+            for server, capacity in servers.items()
+            if capacity.state in SILENT_STATES or server in self._returned
+        }
+        return {server: max(0.0, self._lost_seconds - (now - moment)) for server, moment in since.items()}
+
+    def _balance_leaders(
+        self,
+        entries: Mapping[int, ServerEntry],
+        groups: Mapping[int, tuple[int, LedGroup]],
+        shards: Mapping[int, ShardLoad],
+    ) -> None:
+        members = {number for number, entry in entries.items() if entry.state == SERVER_MEMBER}
+        candidates = {
+            shard: (_up_to_date(group) & set(group.voters) | {leader}) & members
+            for shard, (leader, group) in groups.items()
+        }
+        leaders = {shard: leader for shard, (leader, _) in groups.items()}
+        zones = {number: entry.zone for number, entry in entries.items()}
+        transfers = plan_leaders(
+            candidates, leaders, zones, {shard for shard in groups if shards[shard].load > HOT_LOAD}
+        )
+        self._uneven = self._uneven + 1 if transfers else 0
+        if self._uneven >= ROUNDS_BEFORE_BALANCING:
+            self._uneven = 0
+            for shard, server in transfers.items():
+                logger.info("shard %d: server %d becomes the leader", shard, server)
+                self._transfer(leaders[shard], shard, server)
+
+
+def _size(shard: int, reports: Mapping[int, ServerReport]) -> int:
+    return max((report.store_bytes.get(shard, 0) for report in reports.values()), default=0)
+
+
+def _load(shard: int, reports: Mapping[int, ServerReport]) -> float:
+    """Returns the load of the busiest replica, as far as it matters."""
+    return max(0.0, max((report.loads.get(shard, 0.0) for report in reports.values()), default=0.0) - IDLE_LOAD)
+
+
+def _up_to_date(group: LedGroup) -> set[int]:
+    """Returns the other members that could lead."""
+    return {
+        peer.server
+        for peer in group.peers
+        if peer.is_active and not peer.needs_data_copy and group.last_index - peer.matched <= CAUGHT_UP_ENTRIES
+    }
+
+
+def _move_under_way(shard: int, planned: frozenset[int], led: tuple[int, LedGroup] | None) -> Move | None:
+    """Returns the move that a shard has not finished; one without servers if the state of its group is unknown."""
+    if led is None:
+        return Move(shard, None, None)
+    group = led[1]
+    # A learner that is up to date may wait for a second one, because an even number of voters has no use.
+    coming = sorted(planned - set(group.voters) - _up_to_date(group))
+    going = sorted(set(group.voters) - planned)
+    if not coming and not going:
+        return None
+    return Move(shard, coming[0] if coming else None, going[0] if going else None)
+
+
+def _describe(move: Move) -> str:
+    if move.to is None:
+        return f"to leave server {move.replaces}"
+    return f"for server {move.to}" + (f" instead of server {move.replaces}" if move.replaces else "")

@@ -1,0 +1,104 @@
+"""Reads and stores which servers shall store each run shard."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+
+from littlehorse.server.cluster.membership.groups import GroupStatus
+from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind, MetadataChange
+from littlehorse.server.engine_port import EnginePort
+from littlehorse.server.internal.server_calls_pb2 import Placement
+from littlehorse.server.services import wall_clock_ms
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedReplicas:
+    """The servers that shall store a shard."""
+
+    voters: frozenset[int]
+    learners: frozenset[int] = frozenset()
+    """Servers that store it in addition, without a vote, while they make a backup."""
+    planned_ms: int = 0
+    """When `voters` was planned, in ms since the epoch; 0 = unknown."""
+
+    @property
+    def servers(self) -> frozenset[int]:
+        """All servers that shall store the shard."""
+        return self.voters | self.learners
+
+
+NONE = PlannedReplicas(frozenset())
+
+
+def is_spare(server: int, group: GroupStatus, plan: Mapping[int, PlannedReplicas]) -> bool:
+    """Returns whether a server has a replica that is neither a voter nor planned as one, as for a backup."""
+    planned = plan.get(group.shard)
+    return group.is_stored and planned is not None and server not in group.voters | planned.voters
+
+
+class PlacementRegistry:
+    """The servers of each run shard in metadata. Without entries, every server stores every shard."""
+
+    def __init__(self, engine: EnginePort, definitions: Definitions) -> None:
+        self.cluster = b""
+        """Identity of the cluster, once it is known."""
+        self._engine = engine
+        self._definitions = definitions
+        self._prefix = definitions.prefix(Kind.PLACEMENT, CLUSTER_SCOPE)
+
+    def known(self) -> dict[int, PlannedReplicas]:
+        """Returns the plan as far as this server has applied it, which needs no leader."""
+        return self._by_shard(self._engine.known_metadata(self._prefix))
+
+    def current(self) -> dict[int, PlannedReplicas]:
+        """Returns the plan including every acknowledged change. Raises RpcError."""
+        return self._by_shard(stored.value for stored in self._definitions.all(Kind.PLACEMENT, CLUSTER_SCOPE))
+
+    def store_voters(self, voters: Mapping[int, frozenset[int]]) -> None:
+        """Stores the servers of some shards. Raises RpcError."""
+        now = wall_clock_ms()
+
+        def change(plan: Mapping[int, PlannedReplicas]) -> dict[int, PlannedReplicas]:
+            # A backup in progress needs a new shard, too.
+            return {shard: PlannedReplicas(voters[shard], plan.get(0, NONE).learners, now) for shard in voters}
+
+        self._change(change)
+
+    def store_learner(self, server: int, *, is_learner: bool) -> None:
+        """Stores whether a server shall have a replica of every shard, even if only without a vote. Raises RpcError."""
+
+        def change(plan: Mapping[int, PlannedReplicas]) -> dict[int, PlannedReplicas]:
+            changed = {}
+            for shard, planned in plan.items():
+                learners = planned.learners - {server} | ({server} if is_learner else frozenset())
+                if learners != planned.learners:
+                    changed[shard] = replace(planned, learners=learners)
+            return changed
+
+        self._change(change)
+
+    def _change(self, change: Callable[[Mapping[int, PlannedReplicas]], Mapping[int, PlannedReplicas]]) -> None:
+        def evaluate() -> MetadataChange[None]:
+            stored = {entry.name: entry for entry in self._definitions.all(Kind.PLACEMENT, CLUSTER_SCOPE)}
+            result: MetadataChange[None] = MetadataChange(None)
+            for shard, planned in change(self._by_shard(entry.value for entry in stored.values())).items():
+                entry = Placement(
+                    shard=shard,
+                    servers=sorted(planned.voters),
+                    learners=sorted(planned.learners),
+                    planned_ms=planned.planned_ms,
+                    cluster=self.cluster,
+                )
+                key = self._definitions.key(Kind.PLACEMENT, CLUSTER_SCOPE, str(shard))
+                result.put(key, entry.SerializeToString(), stored.get(str(shard)))
+            return result
+
+        self._definitions.change(evaluate)
+
+    def _by_shard(self, values: Iterable[bytes]) -> dict[int, PlannedReplicas]:
+        return {
+            entry.shard: PlannedReplicas(frozenset(entry.servers), frozenset(entry.learners), entry.planned_ms)
+            for entry in map(Placement.FromString, values)
+            if entry.cluster in (b"", self.cluster)
+        }

@@ -1,0 +1,295 @@
+"""Connects the parts that give a server its share of the replicas."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+
+from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
+from littlehorse.server.cluster.membership.groups import GroupStatus, parse_groups
+from littlehorse.server.cluster.membership.server_calls import ServerCalls, call
+from littlehorse.server.cluster.placement.copies import CopiesRegistry
+from littlehorse.server.cluster.placement.load_meter import LoadMeter
+from littlehorse.server.cluster.placement.placement_delays import PlannedRound
+from littlehorse.server.cluster.placement.placement_planner import PlacementPlanner
+from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry, PlannedReplicas
+from littlehorse.server.cluster.placement.replica_keeper import CopyProgress, ReplicaKeeper
+from littlehorse.server.cluster.placement.server_report import (
+    all_groups,
+    own_report,
+    reports_of,
+    responses_of,
+    run_groups,
+)
+from littlehorse.server.cluster.transfer.remote_views import ShardStore, ViewProvider
+from littlehorse.server.cluster.transfer.replica_source import ReplicaSource
+from littlehorse.server.definitions import Definitions
+from littlehorse.server.engine import Engine
+from littlehorse.server.errors import Code, CopyError, RpcError, invalid
+from littlehorse.server.internal.cluster_pb2 import ServerEntry
+from littlehorse.server.internal.server_calls_pb2 import (
+    AwaitDeliveryRequest,
+    AwaitDeliveryResponse,
+    CloseViewRequest,
+    FinishReplicaRequest,
+    GroupMembersRequest,
+    OpenViewRequest,
+    PrepareReplicaRequest,
+    ReadReplicaRequest,
+    ReadViewRequest,
+    ServerReport,
+    ServerReportRequest,
+    SlotLoadRequest,
+    SlotLoadResponse,
+    TransferLeadershipRequest,
+    TransferLeadershipResponse,
+)
+from littlehorse.server.job_thread import JobThread
+from littlehorse.server.monitoring.metric_samples import MetricSamples
+from littlehorse.server.settings.cluster_settings import COPIES_ALLOWED
+from littlehorse.server.storage.shard_stores import ShardStores
+from littlehorse.shard.store import Store
+
+logger = logging.getLogger(__name__)
+
+POLL_SECONDS = 0.2
+PROBLEM_SECONDS = 30.0
+"""How long a backup waits although this server cannot get a replica."""
+
+
+class ReplicaService:
+    """The replicas of this server, for the other parts of the server and for other servers."""
+
+    def __init__(
+        self, stores: ShardStores, engine: Engine, definitions: Definitions, threads: int, copies_flag: int | None
+    ) -> None:
+        """The engine need not run yet; it has this number of threads. `copies_flag` is this server's `--copies`."""
+        self.calls = ServerCalls()
+        self.run_stores = [ShardStore(shard, stores, engine) for shard in range(stores.directory.run_shards)]
+        self._stores = stores
+        self._threads = threads
+        self._meter = LoadMeter()
+        self._engine = engine
+        self._registry = PlacementRegistry(engine, definitions)
+        self._copies = CopiesRegistry(engine, definitions)
+        self._copies_flag = copies_flag
+        self._logged_warning: str | None = None
+        self._views = ViewProvider(stores, engine)
+        self._source = ReplicaSource(stores, engine)
+        self._servers: Callable[[], Mapping[int, ServerEntry]] = dict
+        self._keeper: ReplicaKeeper | None = None
+        self._planner: PlacementPlanner | None = None
+        self._jobs: list[JobThread] = []
+        self._backup_lock = threading.Lock()
+        self.calls.offer(OpenViewRequest, self._views.open)
+        self.calls.offer(ReadViewRequest, self._views.read)
+        self.calls.offer(CloseViewRequest, self._views.close)
+        self.calls.offer(PrepareReplicaRequest, self._source.prepare)
+        self.calls.offer(ReadReplicaRequest, self._source.read)
+        self.calls.offer(FinishReplicaRequest, self._source.finish)
+        self.calls.offer(GroupMembersRequest, self._source.members)
+        self.calls.offer(TransferLeadershipRequest, self._transfer)
+        self.calls.offer(SlotLoadRequest, self._slot_load)
+        self.calls.offer(AwaitDeliveryRequest, self._await_delivery)
+
+    @property
+    def problems(self) -> list[str]:
+        """Problems that need attention, for `littlehorse.server.monitoring.server_status`."""
+        return self._keeper.problems if self._keeper else []
+
+    @property
+    def copy(self) -> CopyProgress | None:
+        """The replica that this server is getting."""
+        return self._keeper.copy if self._keeper else None
+
+    @property
+    def latest_plan(self) -> PlannedRound | None:
+        """The latest round of planning on this server, which may have been long ago."""
+        return self._planner.latest if self._planner else None
+
+    def add_run_store(self) -> None:
+        """Lets readers use the next run shard, which the engine has opened."""
+        self.run_stores.append(ShardStore(len(self.run_stores), self._stores, self._engine))
+
+    def set_cluster(self, cluster: bytes) -> None:
+        """Sets the identity of the cluster, before the plan is read."""
+        self._registry.cluster = self._copies.cluster = cluster
+
+    def plan(self) -> dict[int, PlannedReplicas]:
+        """Returns the servers that shall store each run shard; empty = all servers store all shards."""
+        return self._registry.known()
+
+    def copies(self) -> int | None:
+        """Returns how many servers should store each run shard; None if the cluster has stored no number."""
+        return self._copies.known()
+
+    def set_copies(self, copies: int) -> None:
+        """Changes that number. Raises RpcError."""
+        if copies not in COPIES_ALLOWED:
+            raise invalid(f"A shard can have 3 or 5 copies, not {copies}.")
+        if older := [server for server, report in self.reports().items() if not report.HasField("copies_flag")]:
+            raise RpcError(
+                Code.FAILED_PRECONDITION,
+                f"Server {min(older)} has an older release, which follows its own --copies: upgrade it first.",
+            )
+        self._copies.store(copies, replaces=True)
+
+    def copies_warning(self) -> str | None:
+        """Returns a sentence without its full stop if this server's `--copies` has no effect."""
+        flag, stored = self._copies_flag, self.copies()
+        if flag is None or flag == stored:
+            return None
+        if stored:
+            reason, remedy = f"the cluster keeps {stored} copies", "correct the setting"
+        elif len(self._servers()) > 1:
+            reason, remedy = "not all servers are known to have it", "give it to all of them"
+        else:
+            return None
+        return f"--copies {flag} is not applied, because {reason}: {remedy}, or run `lh cluster set copies {flag}`"
+
+    def _may_limit_copies(self) -> bool:
+        """Returns whether there can be anything to plan. Other clusters are spared the reports of all servers."""
+        return bool(self._copies_flag or self.copies() or self.plan())
+
+    def _log_copies_warning(self) -> None:
+        warning = self.copies_warning()
+        if warning and warning != self._logged_warning:
+            logger.warning("%s", warning)
+        self._logged_warning = warning
+
+    def start(
+        self,
+        this: int,
+        replace_after_seconds: float,
+        servers: Callable[[], Mapping[int, ServerEntry]],
+        leads_metadata: Callable[[], bool],
+    ) -> None:
+        """Starts to manage the replicas of server `this`. The engine must run."""
+        self.calls.offer(ServerReportRequest, lambda _request: self.own_report())
+        self._source.this, self._servers = this, servers
+        self._keeper = ReplicaKeeper(this, self._stores, self._engine, self.plan)
+        self._keeper.start()
+        self._planner = PlacementPlanner(
+            self._registry, self._copies, replace_after_seconds, servers, self.reports, self._request_transfer
+        )
+        self._jobs = [
+            JobThread("idle-copies", self._source.delete_idle, lambda: True),
+            JobThread("placement", self._planner.step, lambda: leads_metadata() and self._may_limit_copies()),
+            JobThread("copies-flag", self._log_copies_warning, lambda: True),
+            JobThread("backup-replicas", self._release_backup_replicas, lambda: True),
+        ]
+        for job in self._jobs:
+            job.start()
+
+    def stop(self) -> None:
+        """Stops that."""
+        for job in self._jobs:
+            job.request_stop()
+        for job in self._jobs:
+            job.stop()
+        if self._keeper is not None:
+            self._keeper.stop()
+
+    def _release_backup_replicas(self) -> None:
+        """Gives up the replicas of a backup that a restart or a failure has ended."""
+        this = self._source.this
+        if any(this in planned.learners for planned in self.plan().values()) and self._backup_lock.acquire(False):
+            try:
+                self._registry.store_learner(this, is_learner=False)
+            finally:
+                self._backup_lock.release()
+
+    def own_stores(self) -> AbstractContextManager[Sequence[Store | None]]:
+        """Provides the stores that this server has now, run shards in order, then metadata. No shard is added during
+        the block."""
+        return self._stores.keep_shards()
+
+    @contextlib.contextmanager
+    def all_stores(self, check_cancelled: Callable[[], None]) -> Iterator[Sequence[Store | None]]:
+        """Yields the stores of all shards, run shards in order, then metadata, for a backup.
+
+        In a cluster whose servers store only some shards, this one gets a replica of each first, without a vote, and
+        deletes them after the block. `check_cancelled` may raise. Raises CopyError if it does not get them, for
+        example for lack of space.
+        """
+        if not self.plan():
+            with self.own_stores() as stores:
+                yield stores
+            return
+        this = self._source.this
+        with self._backup_lock, self.own_stores(), contextlib.ExitStack() as stack:
+            self._registry.store_learner(this, is_learner=True)
+            stack.callback(self._registry.store_learner, this, is_learner=False)
+            healthy_at = time.monotonic()
+            while self._lacks_replicas(this):
+                check_cancelled()
+                if not self.problems:
+                    healthy_at = time.monotonic()
+                elif time.monotonic() - healthy_at > PROBLEM_SECONDS:
+                    raise CopyError(f"This server cannot get the shards that it lacks: {'; '.join(self.problems)}")
+                time.sleep(POLL_SECONDS)
+            yield self._stores.in_order()
+
+    def _lacks_replicas(self, this: int) -> bool:
+        groups = run_groups(parse_groups(self._engine.group_statuses()))
+        return None in self._stores.in_order() or any(this not in group.members for group in groups)
+
+    def _request_transfer(self, leader: int, shard: int, server: int) -> None:
+        request = TransferLeadershipRequest(shard=shard, server=server)
+        if leader == self._source.this:
+            self._transfer(request)
+        else:
+            call(self._engine, leader, request, TransferLeadershipResponse)
+
+    def _transfer(self, request: TransferLeadershipRequest) -> TransferLeadershipResponse:
+        self._engine.transfer_leadership(request.shard, request.server)
+        return TransferLeadershipResponse()
+
+    def own_report(self) -> ServerReport:
+        """Returns the groups that this server leads, its storage and its load."""
+        report = own_report(self._engine, self._stores, self._source.this)
+        samples = MetricSamples(self._engine.metrics()).by_name("lh_shard_busy_seconds_total")
+        busy = {int(labels["shard"]): seconds for labels, seconds in samples if labels["shard"].isdigit()}
+        report.loads.update(self._meter.loads(busy, time.monotonic()))
+        report.threads = self._threads
+        report.copies_flag = self._copies_flag or 0
+        return report
+
+    def slot_load(self, shard: int) -> dict[int, int]:
+        """Returns the recent load of the hash slots of a shard, as its leader has sampled it. Raises RpcError."""
+        request, leader = SlotLoadRequest(shard=shard), self._engine.leader(shard)
+        if leader is None or leader == self._source.this:
+            return dict(self._slot_load(request).commands)
+        return dict(call(self._engine, leader, request, SlotLoadResponse).commands)
+
+    def _slot_load(self, request: SlotLoadRequest) -> SlotLoadResponse:
+        return SlotLoadResponse(commands=dict(self._engine.slot_load(request.shard)))
+
+    def await_delivery(self, shard: int, timeout_ms: int) -> None:
+        """Waits until other shards have applied all messages that a shard has sent so far. Raises RpcError."""
+        request, leader = AwaitDeliveryRequest(shard=shard, timeout_ms=timeout_ms), self._engine.leader(shard)
+        if self._stores.get(shard) is not None or leader is None or leader == self._source.this:
+            self._await_delivery(request)
+        else:
+            call(self._engine, leader, request, AwaitDeliveryResponse, timeout_ms)
+
+    def _await_delivery(self, request: AwaitDeliveryRequest) -> AwaitDeliveryResponse:
+        self._engine.await_delivery(request.shard, request.timeout_ms)
+        return AwaitDeliveryResponse()
+
+    def reports(self) -> dict[int, ServerReport]:
+        """Returns the same of all servers that respond."""
+        this = self._source.this
+        return {this: self.own_report()} | reports_of(self._engine, self._servers().keys() - {this})
+
+    def statuses_of(self, servers: Iterable[int]) -> dict[int, ClusterStatusResponse]:
+        """Returns the status of those servers that respond."""
+        return responses_of(self._engine, servers, ClusterStatusRequest(), ClusterStatusResponse)
+
+    def all_groups(self) -> list[GroupStatus]:
+        """Returns the groups of all shards, also of those that this server does not store."""
+        return all_groups(self._engine, lambda servers: reports_of(self._engine, servers))

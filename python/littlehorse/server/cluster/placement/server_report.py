@@ -1,0 +1,111 @@
+"""Collects the state of all groups and the storage of all servers: each server knows only what it has itself."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+
+from google.protobuf.message import Message
+
+from littlehorse.server.cluster.membership.groups import (
+    METADATA_SHARD,
+    GroupEngine,
+    GroupStatus,
+    PeerProgress,
+    parse_groups,
+)
+from littlehorse.server.cluster.membership.server_calls import CallingEngine, Response, call
+from littlehorse.server.errors import RpcError
+from littlehorse.server.internal.server_calls_pb2 import LedGroup, ServerReport, ServerReportRequest
+from littlehorse.server.storage.data_copy import size_of
+from littlehorse.server.storage.shard_stores import ShardStores
+
+REPORT_TIMEOUT_MS = 4_000
+"""A server at full load may need seconds. Without its report, no replica moves."""
+CALLS_AT_ONCE = 16
+
+
+def own_report(engine: GroupEngine, stores: ShardStores, this: int) -> ServerReport:
+    """Returns the groups that this server leads, and its storage."""
+    directory = stores.directory
+    report = ServerReport(free_bytes=shutil.disk_usage(directory.path).free)
+    for shard, path in enumerate(directory.own_stores[:-1]):
+        if path is not None:
+            report.store_bytes[shard] = size_of(path)
+    for group in parse_groups(engine.group_statuses()):
+        if group.leader == this:
+            report.groups.append(_encode(group))
+    return report
+
+
+def reports_of(engine: CallingEngine, servers: Iterable[int]) -> dict[int, ServerReport]:
+    """Returns the reports of those servers that respond."""
+    return responses_of(engine, servers, ServerReportRequest(), ServerReport)
+
+
+def responses_of(
+    engine: CallingEngine, servers: Iterable[int], request: Message, response: type[Response]
+) -> dict[int, Response]:
+    """Calls a procedure of several servers at once; returns the responses of those that respond."""
+
+    def ask(server: int) -> tuple[int, Response | None]:
+        try:
+            return server, call(engine, server, request, response, REPORT_TIMEOUT_MS)
+        except RpcError:
+            return server, None
+
+    wanted = list(servers)
+    if not wanted:
+        return {}
+    with ThreadPoolExecutor(min(CALLS_AT_ONCE, len(wanted)), "report") as threads:
+        return {server: found for server, found in threads.map(ask, wanted) if found is not None}
+
+
+def all_groups(engine: GroupEngine, ask: Callable[[set[int]], dict[int, ServerReport]]) -> list[GroupStatus]:
+    """Returns the groups of all shards; those that this server does not store as their leaders have reported them."""
+    groups = parse_groups(engine.group_statuses())
+    remote = {group.shard: group.leader for group in groups if not group.members}
+    reports = ask({leader for leader in remote.values() if leader})
+    led = {group.shard: _decode(server, group) for server, report in reports.items() for group in report.groups}
+    return [led.get(group.shard, group) if group.shard in remote else group for group in groups]
+
+
+def led_groups(reports: Mapping[int, ServerReport]) -> list[GroupStatus]:
+    """Returns the groups of these servers, each as its leader sees it."""
+    return [_decode(server, group) for server, report in reports.items() for group in report.groups]
+
+
+def _encode(group: GroupStatus) -> LedGroup:
+    return LedGroup(
+        shard=group.shard,
+        term=group.term,
+        voters=sorted(group.voters),
+        learners=sorted(group.learners),
+        is_changing=group.is_changing,
+        applied_index=group.applied_index,
+        last_index=group.last_index,
+        peers=[
+            LedGroup.Peer(server=server, matched=it.matched, is_active=it.is_active, needs_data_copy=it.needs_data_copy)
+            for server, it in sorted(group.progress.items())
+        ],
+    )
+
+
+def _decode(leader: int, group: LedGroup) -> GroupStatus:
+    return GroupStatus(
+        shard=group.shard,
+        leader=leader,
+        term=group.term,
+        voters=frozenset(group.voters),
+        learners=frozenset(group.learners),
+        is_changing=group.is_changing,
+        applied_index=group.applied_index,
+        last_index=group.last_index,
+        progress={it.server: PeerProgress(it.matched, it.is_active, it.needs_data_copy) for it in group.peers},
+    )
+
+
+def run_groups(groups: Iterable[GroupStatus]) -> list[GroupStatus]:
+    """Returns the groups of the run shards."""
+    return [group for group in groups if group.shard != METADATA_SHARD]

@@ -1,0 +1,104 @@
+"""Decides when servers get more shards by themselves: for more threads, for a large shard, or for a busy one."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
+from littlehorse.server.cluster.placement.slot_plan import half_of_load, owners_of
+from littlehorse.server.internal.record_pb2 import SlotTable
+from littlehorse.server.settings.setting import SHARDS_MAX
+
+STORE_BYTES_MAX = 20 << 30
+"""A shard with a larger store gives half of its runs to a new one: copies of it would take too long."""
+STABLE_SECONDS = 1800.0
+"""How long the servers must have needed more shards for their threads or data before they get them."""
+EMPTY_SERVER_SECONDS = 180.0
+"""The same if there are too few replicas for each server to have one. It lets several new servers cause one change."""
+BUSY_LOAD = 0.6
+"""Share of a thread from which a shard keeps it busy: the connections of that thread need the rest."""
+BUSY_SECONDS = 300.0
+"""How long a shard must have been busy before it splits. Its load is a mean over five minutes, so this makes ten."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicaLoad:
+    """The load of the busiest replica of a shard."""
+
+    load: float
+    """Share of a thread, 0 to 1."""
+    threads: int
+    """Number of engine threads of its server."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterSize:
+    """What determines the number of shards."""
+
+    threads: int
+    """Number of engine threads of all servers; 0 = unknown, or the operator has chosen the number of shards."""
+    store_bytes: Mapping[int, int]
+    """Size of the largest copy of each run shard."""
+    loads: Mapping[int, ReplicaLoad] = field(default_factory=dict)
+    responding_threads: int = 0
+    """Number of engine threads of the servers that respond."""
+    shards_min: int = 0
+    """Number of shards with which each server can have a replica."""
+
+
+class GrowthPolicy:
+    """Remembers for how long the servers have needed more shards."""
+
+    def __init__(self, slot_load: Callable[[int], Mapping[int, int]] = lambda _shard: {}) -> None:
+        """`slot_load` returns the recent load of the hash slots of a shard, in any unit; it raises RpcError."""
+        self._slot_load = slot_load
+        self._wanted: tuple[int, int | None] | None = None
+        self._since = 0.0
+        self._busy_since: dict[int, float] = {}
+
+    def reset(self) -> None:
+        """Forgets the past, because runs have moved, or another server has decided in the meantime."""
+        self._wanted, self._busy_since = None, {}
+
+    def wanted(self, table: SlotTable, size: ClusterSize, now: float | None = None) -> SlotTable | None:
+        """Returns the table with the shards that the servers have needed for long; None if they need no more."""
+        now = time.monotonic() if now is None else now
+        wanted = _needed(table, size)
+        if wanted != self._wanted:
+            self._wanted, self._since = wanted, now
+        delay = EMPTY_SERVER_SECONDS if size.shards_min > table.shards else STABLE_SECONDS
+        if wanted is not None and now - self._since >= delay:
+            return SlotTable(shards=table.shards, owners=table.owners, wanted_shards=wanted[0], split_shard=wanted[1])
+        return self._split_busy(table, size, now)
+
+    def _split_busy(self, table: SlotTable, size: ClusterSize, now: float) -> SlotTable | None:
+        busy = [shard for shard, replica in size.loads.items() if replica.load >= BUSY_LOAD]
+        self._busy_since = {shard: self._busy_since.get(shard, now) for shard in busy}
+        if len(busy) >= size.responding_threads:
+            # No thread could take over any work.
+            return None
+        for shard in sorted(busy, key=lambda shard: (-size.loads[shard].load, shard)):
+            # A server spreads its shards over its threads by number. Both halves on one thread would gain nothing.
+            threads = size.loads[shard].threads
+            shards = table.shards + 1 + (threads > 1 and (table.shards - shard) % threads == 0)
+            if now - self._busy_since[shard] < BUSY_SECONDS or shards > SHARDS_MAX:
+                continue
+            own = [slot for slot, owner in enumerate(owners_of(table)) if owner == shard]
+            if slots := half_of_load(own, self._slot_load(shard)):
+                return SlotTable(
+                    shards=table.shards, owners=table.owners, wanted_shards=shards, split_shard=shard, split_slots=slots
+                )
+        return None
+
+
+def _needed(table: SlotTable, size: ClusterSize) -> tuple[int, int | None] | None:
+    """Returns the number of shards that servers, threads and data need, and the shard to split; None = no more."""
+    if (shards := min(max(size.threads, size.shards_min), SHARDS_MAX)) > table.shards:
+        return shards, None
+    slots = Counter(owners_of(table))
+    large = {
+        shard: bytes_ for shard, bytes_ in size.store_bytes.items() if bytes_ > STORE_BYTES_MAX and slots[shard] > 1
+    }
+    return (table.shards + 1, max(large, key=large.__getitem__)) if large and table.shards < SHARDS_MAX else None

@@ -1,0 +1,260 @@
+"""Tests changes of a shard's group: it always keeps a majority, and reaches the state that metadata describes."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from littlehorse.server.cluster.membership.group_plan import (
+    CAUGHT_UP_ENTRIES,
+    METADATA_VOTERS,
+    VOTERS_MIN,
+    GroupStep,
+    MemberState,
+    draining_full_servers,
+    leadership_to_move,
+    next_step,
+)
+from littlehorse.server.cluster.membership.groups import GroupStatus, PeerProgress, parse_groups
+
+MEMBER, JOINING, DRAINING = MemberState.MEMBER, MemberState.JOINING, MemberState.DRAINING
+LAST = 10 * CAUGHT_UP_ENTRIES
+UP_TO_DATE = PeerProgress(LAST)
+
+
+def group(leader: int, voters: set[int], learners: set[int] = frozenset(), **others: PeerProgress) -> GroupStatus:  # type: ignore[assignment]
+    """Returns a group in which all replicas are up to date except `others`, named `s` and their number."""
+    progress = {server: others.get(f"s{server}", UP_TO_DATE) for server in (voters | learners) - {leader}}
+    return GroupStatus(0, leader, 1, frozenset(voters), frozenset(learners), False, LAST, LAST, progress)
+
+
+def members(*numbers: int) -> dict[int, MemberState]:
+    """Returns servers that are members."""
+    return dict.fromkeys(numbers, MEMBER)
+
+
+@pytest.mark.parametrize(
+    ("now", "servers", "step"),
+    [
+        (group(1, {1}), members(1), None),
+        (group(1, {1}), members(1) | {2: JOINING}, GroupStep((("learner", 2),))),
+        (group(1, {1}, {2}), members(1, 2), None),
+        (group(1, {1}, {2, 3}), members(1, 2, 3), GroupStep((("voter", 2), ("voter", 3)))),
+        (group(1, {1}, {2, 3}), members(1, 2) | {3: JOINING}, None),
+        (group(1, {1}, {2, 3}, s3=PeerProgress(LAST - 2 * CAUGHT_UP_ENTRIES)), members(1, 2, 3), None),
+        (group(1, {1}, {2, 3}, s3=PeerProgress(LAST, is_active=False)), members(1, 2, 3), None),
+        (group(1, {1, 2, 3}), members(1, 2), GroupStep((("removed", 3),))),
+        (group(1, {1, 2}, {4}), members(1, 2, 4), GroupStep((("voter", 4),))),
+        (group(1, {1, 2, 3}), members(2, 3), GroupStep(transfer_to=2)),
+        (group(1, {1, 2, 3}), members(2, 3) | {1: DRAINING}, GroupStep(transfer_to=2)),
+        (group(1, {1, 2, 3}), members(3) | {1: DRAINING, 2: DRAINING}, GroupStep(transfer_to=3)),
+        (group(1, {1}, {2}), members(2), GroupStep((("voter", 2),))),
+        # Without server 3 there would be no majority, as 4 and 5 do not respond.
+        (
+            group(1, {1, 2, 3, 4, 5}, s4=PeerProgress(0, is_active=False), s5=PeerProgress(0, is_active=False)),
+            members(1, 2, 4, 5),
+            None,
+        ),
+        # Server 2 cannot acknowledge entries before it has a new copy of the data.
+        (group(1, {1, 2, 3}, s2=PeerProgress(0, needs_data_copy=True)), members(1, 2), None),
+        (group(2, {1, 2, 3}), members(1, 2), None),
+    ],
+)
+def test_next_step(now: GroupStatus, servers: dict[int, MemberState], step: GroupStep | None) -> None:
+    """Checks the next step of server 1."""
+    assert next_step(now, 1, servers) == step
+
+
+def test_a_leader_of_any_shard_keeps_all_shards() -> None:
+    """Server 2 may lack entries of a shard that only server 3 has: it needs a copy of all shards from there."""
+    now = group(1, {1, 2, 3})
+    assert next_step(now, 1, members(1, 2), leaders={1, 3}) is None
+    assert next_step(now, 1, members(1, 2), leaders={1, 2}) == GroupStep((("removed", 3),))
+
+
+FIVE = {1, 2, 3, 4, 5}
+SILENT = PeerProgress(LAST, is_active=False)
+SWAP = GroupStep((("learner", 5), ("voter", 6)))
+
+
+@pytest.mark.parametrize(
+    ("now", "zones", "step"),
+    [
+        (group(1, FIVE, {6}), {}, None),
+        (group(1, {1, 2, 3, 4}, {5, 6}), {}, GroupStep((("voter", 5),))),
+        (group(1, FIVE | {6}), {}, GroupStep((("learner", 6),))),
+        (group(6, FIVE | {6}), {}, GroupStep((("learner", 5),))),
+        (group(1, FIVE, {6}, s5=SILENT), {}, SWAP),
+        (group(1, FIVE, {6}, s5=SILENT, s6=SILENT), {}, None),
+        (group(1, FIVE, {6}), dict(enumerate("aabbbc", 1)), SWAP),
+        (group(1, FIVE, {6}), dict(enumerate("aabbcc", 1)), None),
+    ],
+)
+def test_five_of_six_servers_vote(now: GroupStatus, zones: dict[int, str], step: GroupStep | None) -> None:
+    """A learner replaces a silent voter, and one whose zone has too many votes."""
+    assert next_step(now, now.leader, members(*FIVE, 6), zones=zones) == step
+
+
+def test_a_leaving_server_with_replicas_keeps_the_metadata() -> None:
+    """Also while it restarts: it could not delete its replicas afterwards. It only loses its vote then."""
+    servers, needed = members(1, 2, 3), {4}
+    assert next_step(group(1, {1, 2, 3, 4}), 1, servers, needed, zones={}) is None
+    assert next_step(group(1, {1, 2, 3, 4}, s4=SILENT), 1, servers, needed, zones={}) == GroupStep((("learner", 4),))
+    assert next_step(group(1, {1, 2, 3}, {4}, s4=SILENT), 1, servers, needed, zones={}) is None
+
+
+def test_a_server_with_a_full_disk_leads_nothing() -> None:
+    """Fault 7: unless all disks are full."""
+    three = group(1, {1, 2, 3})
+    assert next_step(three, 1, draining_full_servers(members(1, 2, 3), {1, 2})) == GroupStep(transfer_to=3)
+    assert next_step(three, 1, draining_full_servers(members(1, 2, 3), {2, 3})) is None
+    assert next_step(three, 1, draining_full_servers(members(1, 2, 3), {1, 2, 3})) is None
+    assert next_step(three, 1, draining_full_servers(members(1, 2) | {3: JOINING}, {1, 2})) is None
+
+
+class Cluster:
+    """Simulates a group and servers that join, leave, lag and stop responding at random."""
+
+    def __init__(self, chance: random.Random, zones: dict[int, str] | None) -> None:
+        self.chance = chance
+        self.zones = zones
+        self.voters, self.learners, self.leader = {1}, set[int](), 1
+        self.servers = members(1)
+        self.silent, self.lagging = set[int](), set[int]()
+        self.next = 2
+
+    def change_at_random(self) -> None:
+        """Changes the state of a server at random; a majority of voters always responds."""
+        server = self.chance.choice([*self.servers])
+        match self.chance.randrange(6):
+            case 0:
+                self.servers[self.next] = JOINING
+                self.lagging.add(self.next)
+                self.next += 1
+            case 1 if server in self.learners and self.servers[server] is JOINING:
+                self.servers[server] = MEMBER
+            case 2 if len(self.servers) > 1:
+                del self.servers[server]
+            case 3 if server != self.leader and self.decides(self.silent | {server}):
+                self.silent.add(server)
+            case 4 if self.servers[server] is MEMBER:
+                self.servers[server] = DRAINING
+            case _:
+                self.recover(server)
+
+    def recover(self, server: int) -> None:
+        """Makes a server respond and have the whole log."""
+        self.silent.discard(server)
+        self.lagging.discard(server)
+        if self.servers.get(server) is DRAINING or (server in self.learners and server in self.servers):
+            self.servers[server] = MEMBER
+
+    def decides(self, silent: set[int]) -> bool:
+        """Returns whether a majority of voters responds."""
+        return 2 * len(self.voters - silent) > len(self.voters)
+
+    def status(self) -> GroupStatus:
+        """Returns the state of the group as its leader sees it."""
+        progress = {
+            server: PeerProgress(0 if server in self.lagging else LAST, server not in self.silent)
+            for server in (self.voters | self.learners) - {self.leader}
+        }
+        voters, learners = frozenset(self.voters), frozenset(self.learners)
+        return GroupStatus(0, self.leader, 1, voters, learners, False, LAST, LAST, progress)
+
+    def step(self) -> bool:
+        """Applies the next step of the plan; returns False if there is none."""
+        step = next_step(self.status(), self.leader, self.servers, zones=self.zones)
+        if step is None:
+            return False
+        if step.transfer_to:
+            assert step.transfer_to in self.voters - self.silent - self.lagging
+            self.leader = step.transfer_to
+            return True
+        for becomes, server in step.changes:
+            assert server != self.leader, "a leader never changes itself"
+            self.voters.discard(server)
+            self.learners.discard(server)
+            if becomes == "voter":
+                assert server not in self.silent | self.lagging, "a server without the log does not vote"
+                self.voters.add(server)
+            elif becomes == "learner":
+                self.learners.add(server)
+        return True
+
+
+@pytest.mark.parametrize("has_zones", [False, True])
+@pytest.mark.parametrize("seed", range(200))
+def test_a_group_keeps_its_majority_and_matches_metadata(seed: int, has_zones: bool) -> None:
+    """Servers join, leave, lag and stop responding at any moment. Once they have recovered, all members have the
+    shard."""
+    cluster = Cluster(random.Random(seed), {server: str(server % 3) for server in range(200)} if has_zones else None)
+    for _ in range(100):
+        cluster.change_at_random()
+        if cluster.chance.random() < 0.7:
+            cluster.step()
+        assert cluster.decides(cluster.silent), (seed, cluster.voters, cluster.silent)
+    for server in [*cluster.servers, *cluster.voters]:
+        cluster.recover(server)
+        if server in cluster.servers:
+            cluster.servers[server] = MEMBER
+    steps = 0
+    while cluster.step():
+        steps += 1
+        # New servers have caught up by the next round.
+        cluster.lagging.clear()
+        assert steps < 10, "it comes to rest"
+    assert cluster.voters | cluster.learners == set(cluster.servers)
+    voters = min(len(cluster.servers), METADATA_VOTERS) if has_zones else len(cluster.servers)
+    assert len(cluster.voters) == voters or len(cluster.servers) < VOTERS_MIN
+
+
+def shards(*leaders: int) -> list[GroupStatus]:
+    """Returns shards on three servers with these leaders."""
+    return [group(leader, {1, 2, 3}) for leader in leaders]
+
+
+def test_leaders_are_balanced() -> None:
+    """The server with most shards transfers them until the difference is at most one; a draining server gets none."""
+    servers = members(1, 2, 3)
+    leaders = [1, 1, 1, 1, 2]
+    while found := next(
+        filter(None, (leadership_to_move(shards(*leaders), this, servers, {}) for this in servers)), None
+    ):
+        groups = shards(*leaders)
+        index = next(index for index, candidate in enumerate(groups) if candidate == found[0])
+        leaders[index] = found[1]
+    assert sorted(leaders.count(server) for server in servers) == [1, 2, 2]
+    assert leadership_to_move(shards(1, 1), 1, members(1) | {2: DRAINING, 3: JOINING}, {}) is None
+    assert leadership_to_move(shards(2, 2), 1, servers, {}) is None
+
+
+@pytest.mark.parametrize("seed", range(50))
+def test_leaders_are_balanced_over_zones(seed: int) -> None:
+    """Zones are balanced as far as the servers stay balanced. The plan terminates from any initial distribution."""
+    chance = random.Random(seed)
+    servers = members(1, 2, 3)
+    zones = {server: chance.choice("ab") for server in servers}
+    leaders = [chance.choice([1, 2, 3]) for _ in range(chance.randrange(1, 9))]
+    for _ in range(20):
+        found = next(
+            filter(None, (leadership_to_move(shards(*leaders), this, servers, zones) for this in servers)), None
+        )
+        if found is None:
+            break
+        leaders[next(index for index, candidate in enumerate(shards(*leaders)) if candidate == found[0])] = found[1]
+    else:
+        pytest.fail(f"it goes on for ever: {leaders}")
+    leads = [leaders.count(server) for server in servers]
+    assert max(leads) - min(leads) <= 1
+    if len(leaders) == 2 and len(set(zones.values())) == 2:
+        assert {zones[leader] for leader in leaders} == {"a", "b"}
+
+
+def test_rows_of_the_extension() -> None:
+    """The fields must be in the order in which `Engine.group_statuses` returns them."""
+    found = parse_groups([(2**32 - 1, 1, 7, [1], [2], True, 8, 9, [(2, 5, True, False)], True)])[0]
+    assert (found.name, found.leader, found.term, found.applied_index, found.last_index) == ("metadata", 1, 7, 8, 9)
+    assert (found.members, found.is_changing, found.progress) == ({1, 2}, True, {2: PeerProgress(5, True, False)})
+    assert found.needs_data_copy

@@ -1,0 +1,57 @@
+"""Members that do not respond are found at new addresses, or reported."""
+
+from __future__ import annotations
+
+from littlehorse.admin.admin_pb2 import ClusterStatusRequest
+from littlehorse.server.cluster.membership.discovery import Answer, Member, NoAnswer
+from littlehorse.server.cluster.membership.peer_finder import PROBLEM_AFTER_SECONDS, PeerFinder
+from littlehorse.server.internal.cluster_pb2 import ServerEntry
+
+CLUSTER = b"c" * 16
+OWN = CLUSTER.hex()
+
+
+class Servers:
+    """Servers at addresses for clients, and what this server found out and asked."""
+
+    def __init__(self, answers: dict[str, Answer], *, has_majority: bool = True) -> None:
+        self.found: dict[int, str] = {}
+        self.expected: dict[str, int] = {}
+        self._answers = answers
+        silent = {2: ServerEntry(number=2, addresses=["two:1"]), 3: ServerEntry(number=3, addresses=["three:1"])}
+        self.finder = PeerFinder(
+            CLUSTER, 1, ["one:1", "new:1"], lambda: silent, lambda: has_majority, self.found.__setitem__, self._ask
+        )
+
+    def _ask(self, address: str, request: ClusterStatusRequest) -> Answer:
+        if request.expected_cluster:
+            assert request.expected_cluster == OWN
+            self.expected[address] = request.expected_server
+        return self._answers.get(address, NoAnswer("refused"))
+
+
+def test_members_are_found_by_their_numbers() -> None:
+    """At their addresses for clients, or at those of the settings, whichever server is there now."""
+    servers = Servers({"one:1": Member(OWN, 1, "a:9"), "two:1": Member(OWN, 2, "b:9"), "new:1": Member(OWN, 3, "c:9")})
+    servers.finder.find(0)
+    assert servers.found == {2: "b:9", 3: "c:9"}
+    assert servers.finder.problems == [], "they have just become silent"
+
+
+def test_silent_members_are_problems() -> None:
+    """After some seconds, with what to do about each."""
+    servers = Servers({"two:1": Member("other", 1, "b:9")})
+    servers.finder.find(0)
+    servers.finder.find(PROBLEM_AFTER_SECONDS)
+    two, three = servers.finder.problems
+    assert "server 2 (two:1) was started without its data and has begun another cluster" in two
+    assert "server 3 (three:1) does not respond" in three
+    assert servers.found == {}
+
+
+def test_only_a_working_cluster_expels_others() -> None:
+    """A member that returns alone must not stop the server that continues after `lh cluster recover`."""
+    for has_majority, expected in ((True, {"two:1": 2, "three:1": 3}), (False, {})):
+        servers = Servers({}, has_majority=has_majority)
+        servers.finder.find(0)
+        assert servers.expected == expected

@@ -1,0 +1,152 @@
+"""Tests how the group controller changes the groups that its server leads, and which problems it reports."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from collections.abc import Mapping
+
+import pytest
+
+from littlehorse.server.cluster.membership.group_plan import MemberState
+from littlehorse.server.cluster.membership.groups import METADATA_SHARD, Row
+from littlehorse.server.cluster.placement.group_controller import (
+    PROBLEM_AFTER_SECONDS,
+    ROUNDS_BEFORE_BALANCING,
+    GroupController,
+    parse_groups,
+)
+from littlehorse.server.cluster.placement.placement_registry import PlannedReplicas
+from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.monitoring.metric_samples import Sample
+from tests.support.driver import DEADLINE_SECONDS
+
+
+class FakeEngine:
+    """Returns the given groups and records the requested changes."""
+
+    def __init__(self, *rows: Row) -> None:
+        self.rows = list(rows)
+        self.requests: list[tuple[object, ...]] = []
+
+    def group_statuses(self, /) -> list[Row]:
+        return self.rows
+
+    def change_members(self, shard: int, changes: list[tuple[str, int]], /) -> None:
+        self.requests.append((shard, *changes))
+
+    def transfer_leadership(self, shard: int, server: int, /) -> None:
+        """Makes the other server the leader at once, so that a repeated request fails."""
+        self.requests.append((shard, server))
+        self.rows = [(row[0], server if row[0] == shard else row[1], *row[2:]) for row in self.rows]
+        raise RpcError(Code.UNAVAILABLE, "this server does not lead the shard")
+
+    def known_metadata(self, prefix: bytes, /) -> list[bytes]:
+        return []
+
+    def metrics(self, /) -> list[Sample]:
+        return []
+
+    def listen_for_peers(self, address: str, advertised: str | None = None, /) -> str:
+        return address
+
+
+SERVERS = {1: MemberState.MEMBER, 2: MemberState.MEMBER, 3: MemberState.MEMBER}
+
+
+def row(shard: int, leader: int, *, lacks: bool = False) -> Row:
+    """Returns the group of a shard on three servers, as server 1 sees it."""
+    progress = [(2, 9, True, False), (3, 9, True, lacks)] if leader == 1 else []
+    return shard, leader, 1, [1, 2, 3], [], False, 9, 9, progress, leader != 1 and lacks
+
+
+def controller(engine: FakeEngine, servers: Mapping[int, MemberState] = SERVERS) -> GroupController:
+    """Returns the controller of server 1."""
+    return GroupController(engine, lambda: servers, lambda: None, 1)
+
+
+def test_only_led_groups_are_changed() -> None:
+    """It leaves the groups of other leaders alone."""
+    engine = FakeEngine(row(0, 1), row(1, 2))
+    controller(engine, SERVERS | {4: MemberState.JOINING}).reconcile()
+    assert engine.requests == [(0, ("learner", 4))]
+
+
+def test_a_stopping_server_transfers_its_shards() -> None:
+    """A shard may have its new leader before the transfer is requested again."""
+    engine = FakeEngine(row(0, 1), row(1, 1), row(2, 3))
+    group_controller = controller(engine)
+    group_controller.reconcile()
+    group_controller.transfer_leadership()
+    assert engine.requests == [(0, 2), (1, 2)]
+
+
+def test_lasting_problems_are_reported() -> None:
+    """An election is no problem, but a lasting lack of a leader is, and so is a server that cannot catch up."""
+    group_controller = controller(FakeEngine())
+    groups = parse_groups([row(0, 0), row(1, 1, lacks=True)])
+    group_controller._update_problems(groups, 100.0)
+    assert group_controller.problems == []
+    group_controller._update_problems(groups, 100.0 + PROBLEM_AFTER_SECONDS)
+    assert [problem.partition(":")[0] for problem in group_controller.problems] == [
+        "shard 0 has no leader",
+        "server 3 lacks entries of shard 1 that the others no longer keep",
+    ]
+    group_controller._update_problems(parse_groups([row(0, 2), row(1, 1)]), 200.0)
+    assert group_controller.problems == []
+
+
+def test_a_server_that_lacks_entries_requests_a_resync(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only if the lack of entries lasts, because it can be reported wrongly for a moment."""
+    engine, now, resyncs = FakeEngine(row(0, 2, lacks=True)), [100.0], []
+    monkeypatch.setattr(time, "monotonic", lambda: now[0])
+    group_controller = GroupController(engine, lambda: SERVERS, lambda: None, 1, resyncs.append)
+    for moment in (0.0, 1.0, PROBLEM_AFTER_SECONDS):
+        now[0] = 100.0 + moment
+        group_controller.monitor()
+    engine.rows = [row(0, 2)]
+    group_controller.monitor()
+    assert resyncs == [False, False, True, False]
+
+
+def test_a_resync_does_not_wait_for_metadata() -> None:
+    """A read of the metadata blocks as long as this server lacks its entries."""
+    has_metadata, is_blocked, is_monitored = threading.Event(), threading.Event(), threading.Event()
+
+    def register() -> None:
+        is_blocked.set()
+        has_metadata.wait()
+
+    group_controller = GroupController(
+        FakeEngine(row(METADATA_SHARD, 2, lacks=True)), lambda: SERVERS, register, 1, lambda _: is_monitored.set()
+    )
+    group_controller.start()
+    try:
+        assert is_blocked.wait(DEADLINE_SECONDS)
+        is_monitored.clear()
+        assert is_monitored.wait(DEADLINE_SECONDS)
+    finally:
+        has_metadata.set()
+        group_controller.stop()
+
+
+def test_a_new_shard_waits_for_the_plan() -> None:
+    """Otherwise all servers would store it. A leaving server keeps the metadata as long as it has replicas."""
+    engine, plan = FakeEngine(row(1, 1), row(METADATA_SHARD, 1)), {0: PlannedReplicas(frozenset({1, 2, 3}))}
+    servers = dict.fromkeys((1, 2, 4), MemberState.MEMBER)
+    GroupController(engine, lambda: servers, lambda: None, 1, plan=lambda: plan, needed=lambda: {3}).reconcile()
+    assert engine.requests == [(METADATA_SHARD, ("learner", 4))]
+
+
+def test_leaders_are_spread_soon_after_the_first_transfer() -> None:
+    """The first transfer waits for servers that have just started. The others need not wait as long again."""
+    engine = FakeEngine(*(row(shard, 1) for shard in range(6)))
+    group_controller = controller(engine)
+    for _ in range(ROUNDS_BEFORE_BALANCING - 1):
+        group_controller.reconcile()
+    assert engine.requests == []
+    for _ in range(ROUNDS_BEFORE_BALANCING // 4):
+        with contextlib.suppress(RpcError):
+            group_controller.reconcile()
+    assert sorted(leader for _, leader, *_ in engine.rows) == [1, 1, 2, 2, 3, 3]
