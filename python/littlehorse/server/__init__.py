@@ -1,1 +1,18 @@
-"""The server process: composition root (`app`), settings (`config`), metadata, cold RPCs (`rpc/table` lists them)."""
+"""The server process. Each row imports only from those below it, also for types and inside functions.
+
+```text
+app.py, server.py       assemble the parts
+rpc/                    handlers of cold RPCs
+notifications/, jobs/   work of the leader of the metadata group
+delivery/               sends the messages of webhooks and notification channels
+services.py             what handlers and jobs work with
+backup/                 backups, archive, restore
+search/                 reads of all shards
+cluster/                resharding/ → local_member.py → placement/ → transfer/ → membership/
+monitoring/             logs, metrics, probes; server.py registers the problems of the other parts
+storage/                data directory, open stores, doctor, salvage
+settings/, data_services.py, definitions.py, engine.py, ports.py
+```
+
+Code below `services.py` gets `DataServices`: the metadata and the stores, without cluster and backups.
+"""

@@ -16,8 +16,8 @@ from littlehorse import dashboard
 from littlehorse.server.cluster.bootstrap import configured_servers
 from littlehorse.server.cluster.resync import Resync
 from littlehorse.server.errors import EngineFailed, ServerExpelled, StartError
-from littlehorse.server.monitoring import health
 from littlehorse.server.monitoring.audit import AuditLog
+from littlehorse.server.monitoring.health_port import default_address, serving
 from littlehorse.server.monitoring.log import Log
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.server.monitoring.server_status import ServerLifecycle, State
@@ -89,7 +89,7 @@ def _run_once(config: ServerConfig, log: Log, resync: Resync) -> tuple[str | Non
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda received, _frame: _end_start(received))
     # Probes are served first: a new server may have to wait for the others, and to copy their data.
-    with health.serving(config.health or health.default_address(config.listen), health_handlers(config, lifecycle)):
+    with serving(config.health or default_address(config.listen), health_handlers(config, lifecycle)):
         server = Server(config, resync, lifecycle)
         signal.signal(signal.SIGHUP, lambda _signal, _frame: _on_sighup(log, server.audit))
 

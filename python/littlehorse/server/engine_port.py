@@ -7,6 +7,9 @@ from typing import Protocol
 
 from littlehorse.shard.scan import View
 
+METADATA_SHARD = 2**32 - 1
+"""Number of the metadata group among the shards."""
+
 
 class EnginePort(Protocol):
     """Methods of `littlehorse._core.Engine` that handlers use; the stub documents parameters and errors."""

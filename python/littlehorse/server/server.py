@@ -12,12 +12,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from littlehorse import dashboard
+from littlehorse.admin.admin_pb2 import ClusterStatusRequest
 from littlehorse.dashboard.address import DEFAULT_ADDRESS, OFF
 from littlehorse.server import engine
 from littlehorse.server.backup.archive_service import ArchiveService
 from littlehorse.server.backup.backup_list import BackupList
 from littlehorse.server.backup.backup_runner import BackupRunner
 from littlehorse.server.cluster.bootstrap import configured_servers, find_or_begin_cluster
+from littlehorse.server.cluster.cluster_status import own_status
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.expulsion import require_no_expulsion
 from littlehorse.server.cluster.membership.member_registry import ServerDescription
@@ -334,6 +336,7 @@ class Server:
             self._replicas,
             self._threads,
         )
+        self._replicas.calls.offer(ClusterStatusRequest, lambda _request: own_status(member))
         member.start()
         self._replicas.start(identity.server, self._config.replace_after, member.known_servers, member.leads_metadata)
         if self._config.join and not member.has_peers:

@@ -1,5 +1,5 @@
 //! Adds servers to a cluster and removes others while it works. It chooses the next step of a group as real leaders do
-//! (`python/littlehorse/server/cluster/group_plan.py`): each leader handles its own group.
+//! (`python/littlehorse/server/cluster/membership/group_plan.py`): each leader handles its own group.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

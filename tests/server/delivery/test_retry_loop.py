@@ -14,6 +14,7 @@ import pytest
 from standardwebhooks import Webhook as Verifier
 
 from littlehorse.admin.admin_pb2 import PutNotificationChannelRequest, PutWebhookRequest
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse.server.delivery.retry_loop import DELAY_MS_MAX
 from littlehorse.server.errors import Code, RpcError
@@ -21,7 +22,6 @@ from littlehorse.server.jobs import webhooks
 from littlehorse.server.notifications import notifier
 from littlehorse.server.rpc import changes, notification_channel
 from littlehorse.server.search import change_feed
-from littlehorse.server.services import Call
 from tests.server.fakes import TENANT, FakeServer
 from tests.server.notifications.receiver import Endpoint, endpoint
 from tests.server.search.test_change_feed import store_changes

@@ -13,7 +13,7 @@ import grpc
 import pytest
 
 from littlehorse.model import LittleHorseStub, PutTaskDefRequest, TaskDefId
-from littlehorse.server.monitoring import health, health_server
+from littlehorse.server.monitoring import health_port, health_server
 from littlehorse.server.monitoring.health import Health
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.server.monitoring.metrics import METRICS, Exposition, markdown
@@ -45,7 +45,7 @@ def lifecycle() -> ServerLifecycle:
 def url(lifecycle: ServerLifecycle, tmp_path: Path) -> Iterator[str]:
     """URL of its probes."""
     metrics = Exposition(lifecycle.status, lambda: [("default", "greet", 2), ("default", "greet", 3)], tmp_path, "shop")
-    with health.serving("127.0.0.1:0", Health(lifecycle.status, metrics, tmp_path)) as opening:
+    with health_port.serving("127.0.0.1:0", Health(lifecycle.status, metrics, tmp_path)) as opening:
         http = opening.result()
         assert http is not None
         yield http.url
@@ -137,7 +137,7 @@ def test_the_server_starts_if_the_port_is_in_use(
     metrics = Exposition(lifecycle.status, list, tmp_path, "shop")
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
-        with health.serving(address, Health(lifecycle.status, metrics, tmp_path)) as opening:
+        with health_port.serving(address, Health(lifecycle.status, metrics, tmp_path)) as opening:
             assert opening.result() is None
     assert f"cannot listen on {address}" in caplog.text
 
@@ -151,7 +151,7 @@ def test_broken_probes_do_not_affect_the_server(
         raise AttributeError("a mistake of ours")
 
     monkeypatch.setattr(health_server, "serve", fail)
-    with health.serving(
+    with health_port.serving(
         "127.0.0.1:0", Health(lifecycle.status, Exposition(lifecycle.status, list, tmp_path, "a"), tmp_path)
     ):
         pass
@@ -160,8 +160,8 @@ def test_broken_probes_do_not_affect_the_server(
 
 def test_the_default_address() -> None:
     """08/I-2: port 1822 on the host of the gRPC listener."""
-    assert health.default_address("0.0.0.0:2023") == "0.0.0.0:1822"
-    assert health.default_address("[::1]:0") == "[::1]:0"
+    assert health_port.default_address("0.0.0.0:2023") == "0.0.0.0:1822"
+    assert health_port.default_address("[::1]:0") == "[::1]:0"
 
 
 def samples(text: str) -> dict[tuple[str, frozenset[tuple[str, str]]], float]:

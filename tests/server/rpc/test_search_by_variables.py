@@ -27,10 +27,10 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.run_ids import run_name
+from littlehorse.server.data_services import Call
 from littlehorse.server.rpc.identity import store_first_objects
-from littlehorse.server.search import wf_run_search as search_wf_run
+from littlehorse.server.search import wf_run_search
 from littlehorse.server.search.wf_run_search import newest_first
-from littlehorse.server.services import Call
 from littlehorse.shard.scan import Position, decode_position
 from tests.server.fakes import TENANT, FakeServer
 
@@ -257,7 +257,7 @@ def record_of(server: FakeServer, id: WfRunId) -> bytes | None:
 
 def test_a_page_examines_a_limited_number_of_runs(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without an index, only the newest runs are examined; the next page continues after them."""
-    monkeypatch.setattr(search_wf_run, "SCANNED_MAX", 10)
+    monkeypatch.setattr(wf_run_search, "SCANNED_MAX", 10)
     put_indexed(server, searchable=False)
     ids = add_runs(server, 35)
     request = SearchWfRunRequest(wf_spec_name=SPEC, limit=5)

@@ -22,11 +22,11 @@ from littlehorse.model import (
     VariableDef,
     VariableValue,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.cluster_pb2 import SERVER_REMOVED, ServerEntry
 from littlehorse.server.rpc.definitions import task_def
-from littlehorse.server.services import Call
 from tests.server.fakes import NOW_MS, TENANT, FakeServer
 
 

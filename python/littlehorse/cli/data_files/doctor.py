@@ -8,6 +8,6 @@ from collections.abc import Sequence
 def main(arguments: Sequence[str]) -> int:
     """Checks a data directory; returns 0 if it is sound, 1 if not."""
     # Imported here, because a machine with the command line only may lack the extension.
-    from littlehorse.server.storage.doctor import main as examine
+    from littlehorse.server.storage.doctor_command import main as examine
 
     return examine(arguments, "lh doctor")

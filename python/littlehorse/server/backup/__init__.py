@@ -1,1 +1,12 @@
-"""Stores backups in S3 buckets: `bucket` reads and writes objects, `repository` defines the format."""
+"""Makes backups and the continuous archive, in directories and S3 buckets, and restores them.
+
+```text
+backup_runner.py      backs up a running server          backup_list.py      the backups that it has made
+bucket.py             objects in a bucket                repository.py       format of backups in a bucket
+bucket_copy.py        uploads and downloads backups      archive_service.py  the archive of a cluster
+log_archiver.py       archives the log of this server    archive_files.py    format of an archive
+archive_directory.py  an archive in a directory          archive_bucket.py   an archive in a bucket
+archive_targets.py    opens either by its address        archive_restore.py  restores a moment
+archive_diff.py       compares two moments               definition_diff.py  compares their definitions
+```
+"""

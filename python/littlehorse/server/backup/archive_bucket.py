@@ -4,7 +4,7 @@
 PART/
     archive.json                   how far the part is; written after everything that it names
     log/log-….seg/START-END        a range of a segment, with gzip and its checksum; `-last` marks the segment's end
-    backups/, chunks/              the copies of the stores, as a repository of `littlehorse.server.backup`
+    backups/, chunks/              the copies of the stores, in the format of `repository.py`
 ```
 """
 

@@ -31,8 +31,9 @@ from littlehorse.server.backup import bucket_copy
 from littlehorse.server.backup.archive_files import CopyTarget
 from littlehorse.server.backup.bucket import Bucket
 from littlehorse.server.backup.repository import Repository
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD, GroupStatus, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupStatus, parse_groups
 from littlehorse.server.engine import Engine
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import CopyError, RpcError
 from littlehorse.server.storage.data_copy import (
     checkpoint_stores,
@@ -222,7 +223,7 @@ class BackupRunner:
 
     def _check(self, copy: Path) -> None:
         """Runs the check in another process, because it needs memory and the GIL."""
-        command = [sys.executable, "-m", "littlehorse.server.data_files.doctor", str(copy)]
+        command = [sys.executable, "-m", "littlehorse.server.storage.doctor_command", str(copy)]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as doctor:
             os.setpriority(os.PRIO_PROCESS, doctor.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
             try:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
 
 from littlehorse.admin.admin_pb2 import (
     ClusterServer,
@@ -12,11 +11,9 @@ from littlehorse.admin.admin_pb2 import (
     ReplicaCopy,
     ShardStatus,
 )
+from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.groups import GroupStatus, shard_name
 from littlehorse.server.cluster.placement.placement_registry import NONE, PlannedReplicas
-
-if TYPE_CHECKING:
-    from littlehorse.server.cluster.local_member import Membership
 
 
 def cluster_status(cluster: Membership, *, with_others: bool) -> ClusterStatusResponse:
@@ -34,6 +31,11 @@ def cluster_status(cluster: Membership, *, with_others: bool) -> ClusterStatusRe
         # A server that is busy, or has an older release, has no status, but is not silent.
         status.others.extend(found.get(server, ClusterStatusResponse(server=server)) for server in sorted(responding))
     return status
+
+
+def own_status(cluster: Membership) -> ClusterStatusResponse:
+    """Describes this server and its shards for another server."""
+    return server_status(cluster, (group for group in cluster.groups() if group.is_stored))
 
 
 def server_status(cluster: Membership, groups: Iterable[GroupStatus]) -> ClusterStatusResponse:

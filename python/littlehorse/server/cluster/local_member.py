@@ -10,8 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse, JoinRequest, RunMove
-from littlehorse.server.cluster.cluster_status import server_status
+from littlehorse.admin.admin_pb2 import JoinRequest, RunMove
 from littlehorse.server.cluster.membership.expulsion import record_expulsion
 from littlehorse.server.cluster.membership.group_plan import (
     MemberState,
@@ -19,7 +18,7 @@ from littlehorse.server.cluster.membership.group_plan import (
     draining_full_servers,
     is_eligible,
 )
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD, GroupEngine, GroupStatus, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, parse_groups
 from littlehorse.server.cluster.membership.member_registry import (
     LEAVING_STATES,
     MemberRegistry,
@@ -35,7 +34,9 @@ from littlehorse.server.cluster.placement.replica_service import ReplicaService
 from littlehorse.server.cluster.placement.server_report import led_groups
 from littlehorse.server.cluster.placement.slot_plan import owners_of
 from littlehorse.server.cluster.transfer.copy_provider import CopyProvider
+from littlehorse.server.data_services import wall_clock_ms
 from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError, StartError, invalid
 from littlehorse.server.internal.cluster_pb2 import (
     SERVER_DRAINING,
@@ -47,7 +48,6 @@ from littlehorse.server.internal.cluster_pb2 import (
 )
 from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.monitoring.metric_samples import MetricSamples
-from littlehorse.server.services import wall_clock_ms
 
 logger = logging.getLogger(__name__)
 
@@ -114,8 +114,6 @@ class Membership:
         self._peers = peers
         self._prefix = definitions.prefix(Kind.SERVER, CLUSTER_SCOPE)
         self._join_lock = threading.Lock()
-        if replicas is not None:
-            replicas.calls.offer(ClusterStatusRequest, self._on_status_request)
 
     @property
     def problems(self) -> list[str]:
@@ -183,10 +181,6 @@ class Membership:
     def leads_metadata(self) -> bool:
         """Returns whether this server leads the metadata group, whose leader also runs the durable jobs."""
         return self._engine.leader(METADATA_SHARD) == self.this.number
-
-    def _on_status_request(self, _request: ClusterStatusRequest) -> ClusterStatusResponse:
-        """Describes this server and its shards for another server."""
-        return server_status(self, (group for group in self.groups() if group.is_stored))
 
     def known_servers(self) -> dict[int, ServerEntry]:
         """Returns the servers by number from this server's own copy of the metadata, which needs no leader."""

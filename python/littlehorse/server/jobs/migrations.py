@@ -17,13 +17,12 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
     WorkflowMigrationPlan,
-    WorkflowMigrationPlanId,
 )
-from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.data_services import Call
+from littlehorse.server.definitions import Kind
 from littlehorse.server.jobs.failures import RunWithNodes, is_stopped
-from littlehorse.server.rpc.definitions import migration_plan
-from littlehorse.server.rpc.definitions.wf_spec import resolve
-from littlehorse.server.services import Call, Services
+from littlehorse.server.search.definition_lookup import resolve
+from littlehorse.server.services import Services
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.step_order import next_steps, reachable, steps_of
 
@@ -41,13 +40,10 @@ class MigrationRoute:
     @classmethod
     def load(cls, services: Services, tenant: str, name: str) -> MigrationRoute | None:
         """Returns None if the plan or a version has been deleted."""
-        call = Call(tenant, "")
-        try:
-            plan = migration_plan.get(services, call, WorkflowMigrationPlanId(name=name))
-        except RpcError as error:
-            if error.code != Code.NOT_FOUND:
-                raise
+        stored = services.definitions.get(Kind.MIGRATION_PLAN, tenant, name)
+        if stored is None:
             return None
+        call, plan = Call(tenant, ""), WorkflowMigrationPlan.FromString(stored.value)
         id = plan.old_wfSpec
         old = resolve(services, call, id.name, id.major_version, id.revision)
         new = resolve(services, call, id.name, plan.major_version, plan.revision)

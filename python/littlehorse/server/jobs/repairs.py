@@ -30,6 +30,7 @@ from littlehorse.model import (
     WorkflowMigrationPlanId,
 )
 from littlehorse.run_ids import run_id_of, run_name
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command, ConditionalCommand
 from littlehorse.server.job_thread import JobRetries
@@ -54,11 +55,11 @@ from littlehorse.server.jobs.repair_job import (
     shorten,
 )
 from littlehorse.server.jobs.reruns import is_repetition, new_run_id, relatives_of, rerun_command, result_of_rerun
-from littlehorse.server.rpc.definitions.wf_spec import resolve
+from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.run_index import Index, RunIndex, decode, open_index
 from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.server.search.wf_run_search import WfRunSearch
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 from littlehorse.shard.scan import Position, TimeRange
 from littlehorse.story.generated_names import is_python, with_titles
 

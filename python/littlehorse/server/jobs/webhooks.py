@@ -23,7 +23,6 @@ from littlehorse.server.delivery.http_post import post, redacted_url
 from littlehorse.server.delivery.retry_loop import Backoff, Key, Receiver, RetryLoop
 from littlehorse.server.delivery.signature import message_id, signed_headers
 from littlehorse.server.search import change_feed
-from littlehorse.server.search.store_views import unreadable_shards
 from littlehorse.server.services import Services
 
 logger = logging.getLogger(__name__)
@@ -96,7 +95,7 @@ class WebhookSender:
         if not hooks:
             self._missing_shards = []
         elif time.monotonic() >= self._next_shard_check:
-            self._missing_shards = unreadable_shards(self._services)
+            self._missing_shards = self._services.unreadable_shards()
             self._next_shard_check = time.monotonic() + SHARD_CHECK_SECONDS
         for key in self._loop.due():
             self._send_next(key, hooks[key])

@@ -6,16 +6,16 @@ import logging
 from collections.abc import Sequence
 
 from littlehorse.model import Principal
+from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse.server.errors import RpcError
-from littlehorse.server.rpc.principal import ANONYMOUS, is_admin
-from littlehorse.server.services import Services
+from littlehorse.server.permissions import ANONYMOUS, is_admin
 from littlehorse.server.settings.listeners import NONE, Listener
 
 logger = logging.getLogger(__name__)
 
 
-def log_access(listeners: Sequence[Listener], services: Services) -> None:
+def log_access(listeners: Sequence[Listener], services: DataServices) -> None:
     """Logs the access rules of these listeners, which must have their actual addresses."""
     if len(listeners) > 1 or not listeners[0].is_plain:
         logger.info("listening on %s", ", ".join(map(str, listeners)))
@@ -43,7 +43,7 @@ def log_access(listeners: Sequence[Listener], services: Services) -> None:
             )
 
 
-def _anonymous_is_admin(services: Services) -> bool:
+def _anonymous_is_admin(services: DataServices) -> bool:
     # From this server's own copy of the metadata: a member of a cluster also starts while there is no leader.
     stored = services.engine.known_metadata(services.definitions.key(Kind.PRINCIPAL, CLUSTER_SCOPE, ANONYMOUS))
     return any(is_admin(Principal.FromString(value)) for value in stored)

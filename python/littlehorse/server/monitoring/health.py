@@ -1,49 +1,23 @@
-"""Serves probes and metrics on a port of their own (08 section 10), from the start to the end of the process.
-
-Errors here never affect the server itself.
-"""
+"""Answers the requests for probes, status and metrics (08 section 10)."""
 
 from __future__ import annotations
 
 import json
-import logging
 import os
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
+from collections.abc import Callable
 from datetime import UTC, datetime
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from littlehorse.admin.admin_pb2 import ArchiveStatus
 from littlehorse.server.monitoring.metrics import Exposition
 from littlehorse.server.monitoring.server_status import Status
-from littlehorse.server.settings.setting import parse_address
 
-if TYPE_CHECKING:
-    from littlehorse.http_server import HttpServer
-
-logger = logging.getLogger(__name__)
-
-DEFAULT_PORT = 1822
-OFF = "off"
 TEXT_TYPE = "text/plain; charset=utf-8"
 _JSON = "application/json"
 
 HttpResponse = tuple[HTTPStatus, str, bytes]
-
-
-def parse_address_or_off(text: str) -> str:
-    """Parses HOST:PORT or `off`. Raises ValueError."""
-    return text if text == OFF else parse_address(text)
-
-
-def default_address(listen: str) -> str:
-    """Returns `DEFAULT_PORT` on the host of the gRPC listener, or any free port if the listener uses one, too."""
-    host, _, port = listen.rpartition(":")
-    return f"{host}:{0 if port == '0' else DEFAULT_PORT}"
 
 
 class Health:
@@ -171,29 +145,3 @@ def _bytes_below(folder: Path) -> int:
             except FileNotFoundError:
                 continue
     return total
-
-
-@contextmanager
-def serving(address: str, health: Health) -> Iterator[Future[HttpServer | None]]:
-    """Serves probes at `address` while the block runs. The block does not wait until they are available."""
-    executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="health")
-    opening = executor.submit(_open, address, health)
-    executor.shutdown(wait=False)
-    try:
-        yield opening
-    finally:
-        http = opening.result()
-        if http is not None:
-            http.close()
-
-
-def _open(address: str, health: Health) -> HttpServer | None:
-    if address == OFF:
-        return None
-    try:
-        from littlehorse.server.monitoring.health_server import serve
-
-        return serve(address, health)
-    except Exception:  # the server must start even if probes cannot be served
-        logger.exception("There are no probes and metrics until the next start; everything else works")
-        return None

@@ -6,15 +6,6 @@ import json
 import logging
 from datetime import UTC, datetime
 
-FORMATS = ("text", "json")
-
-
-def parse_format(text: str) -> str:
-    """Parses one of `FORMATS`. Raises ValueError."""
-    if text not in FORMATS:
-        raise ValueError(f"{text!r} is neither {' nor '.join(FORMATS)}")
-    return text
-
 
 class LineFormatter(logging.Formatter):
     """Text as `time level logger: message`, or a JSON object with these names; times are in UTC."""

@@ -8,11 +8,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
+from littlehorse.server.settings.setting import MEMORY_BYTES_MIN
+
 # The other half is for other processes and the page cache.
 SHARE = 0.5
 # Maximum of the default; a larger limit must be configured.
 LIMIT_BYTES_MAX = 1 << 30
-LIMIT_BYTES_MIN = 64 << 20
 
 # Basic need of the process: the interpreter, libraries, threads.
 PROCESS_BYTES = 100 << 20
@@ -50,7 +51,7 @@ def split(limit: int) -> MemoryShares:
 
 def default_limit() -> int:
     """Returns the default of `--memory-limit` in bytes."""
-    return max(min(int(available_bytes() * SHARE), LIMIT_BYTES_MAX), LIMIT_BYTES_MIN)
+    return max(min(int(available_bytes() * SHARE), LIMIT_BYTES_MAX), MEMORY_BYTES_MIN)
 
 
 def available_bytes(membership: Path = CGROUP, cgroups: Path = CGROUPS) -> int:

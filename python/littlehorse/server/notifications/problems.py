@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from urllib.parse import urlencode
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest, Limit, WfRunRow
+from littlehorse.admin.admin_pb2 import Limit, WfRunRow
 from littlehorse.admin.cluster_advice import advice, summary
 from littlehorse.admin.cluster_view import ClusterView
 from littlehorse.model import (
@@ -21,17 +21,20 @@ from littlehorse.model import (
     LHStatus,
     SearchTaskRunRequest,
     SearchWfRunRequest,
+    TaskStatus,
     WfSpec,
 )
 from littlehorse.run_ids import run_name
+from littlehorse.server.cluster.cluster_status import cluster_status
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
-from littlehorse.server.rpc import cluster
-from littlehorse.server.rpc.acknowledgement import acknowledged
-from littlehorse.server.rpc.runs import search_task_run, wf_run
+from littlehorse.server.search import wf_run_search
+from littlehorse.server.search.acknowledgements import acknowledged
 from littlehorse.server.search.metric_windows import task_sums
 from littlehorse.server.search.run_counts import counts_of
-from littlehorse.server.search.store_views import unreadable_shards
-from littlehorse.server.services import Call, Services
+from littlehorse.server.search.task_run_search import find_task_runs
+from littlehorse.server.search.wf_run_rows import rows_of
+from littlehorse.server.services import Services
 from littlehorse.story import RunData, describe_run, wait_reasons
 from littlehorse.story.error_causes import node_title
 
@@ -101,7 +104,7 @@ def find_problems(services: Services, tenant: str, topics: Collection[Topic]) ->
 def _failures(services: Services, tenant: str) -> Iterator[Problem]:
     """Yields the causes of failures that no operator has acknowledged."""
     first_day = services.clock_ms() // DAY_MS - FAILURE_DAYS + 1
-    missing = unreadable_shards(services)
+    missing = services.unreadable_shards()
     totals = services.failure_counts.by_cause(services, tenant, None, first_day, missing)
     known = acknowledged(services, tenant)
     for cause, count in totals.causes.items():
@@ -139,26 +142,30 @@ def deployment_before(services: Services, tenant: str, problem: Problem) -> str:
 def _unserved_queues(services: Services, tenant: str) -> Iterator[Problem]:
     """Yields the TaskDefs whose tasks wait while no worker takes or executes one."""
     now = services.clock_ms()
-    call = Call(tenant, "")
     waiting = {}
     for stored in services.definitions.all(Kind.TASK_DEF, tenant):
-        request = SearchTaskRunRequest(task_def_name=stored.name, status=TASK_SCHEDULED, limit=1)
-        found = search_task_run.rows(services, call, request).rows
-        if found and now - found[0].scheduled_ms >= UNSERVED_MS:
-            waiting[stored.name] = found[0].scheduled_ms
+        oldest = _first_scheduled_ms(services, tenant, stored.name, TASK_SCHEDULED)
+        if oldest is not None and now - oldest >= UNSERVED_MS:
+            waiting[stored.name] = oldest
     limits = [Limit.FromString(stored.value) for stored in services.definitions.all(Kind.LIMIT, tenant)]
     for name, since in waiting.items():
         # A limit of starts lets tasks wait for a whole period, although workers are idle.
         period_ms = max((limit.period_ms for limit in limits if limit.task == name), default=0)
         sums = task_sums(services, tenant, [name], now - UNSERVED_MS - period_ms, now)
-        running = SearchTaskRunRequest(task_def_name=name, status=TASK_RUNNING, limit=1)
         has_started = sums[name].task.taskattempt_scheduled_to_running.count > 0
-        if has_started or search_task_run.rows(services, call, running).rows:
+        if has_started or _first_scheduled_ms(services, tenant, name, TASK_RUNNING) is not None:
             continue
         text = f"The oldest one has waited for {duration_text(now - since)}. Start a worker for {name}."
         yield Problem(
             Topic.QUEUES, name, f"No worker takes the tasks of {name}", text, _page("tasks", {"name": name}), since, now
         )
+
+
+def _first_scheduled_ms(services: Services, tenant: str, task_def: str, status: TaskStatus) -> int | None:
+    """Returns when the oldest TaskRun in this status was scheduled; None if there is none."""
+    request = SearchTaskRunRequest(task_def_name=task_def, status=status, limit=1)
+    times, _ = find_task_runs(services, tenant, request, lambda _index, _shard, entry: entry.time_ms, is_exact=False)
+    return times[0] if times else None
 
 
 def _long_waits(services: Services, tenant: str) -> Iterator[Problem]:
@@ -199,8 +206,8 @@ def _rows(
     services: Services, tenant: str, name: str, status: LHStatus, limit: int, *, newest_first: bool
 ) -> list[WfRunRow]:
     request = SearchWfRunRequest(wf_spec_name=name, status=status, limit=limit)
-    find = wf_run.rows if newest_first else wf_run.oldest_rows
-    return list(find(services, Call(tenant, ""), request).rows)
+    find = wf_run_search.newest_first if newest_first else wf_run_search.oldest_first
+    return list(rows_of(services, find(services, Call(tenant, ""), request)).rows)
 
 
 def _started(row: WfRunRow) -> int:
@@ -210,7 +217,7 @@ def _started(row: WfRunRow) -> int:
 def _servers(services: Services, _tenant: str) -> Iterator[Problem]:
     """Yields what is broken in the cluster, such as a full disk."""
     now = services.clock_ms()
-    status = cluster.status(services, Call("", ""), ClusterStatusRequest(with_others=True))
+    status = cluster_status(services.require_cluster(), with_others=True)
     view = ClusterView(status, status.others)
     for found in (summary(view), *advice(view)):
         if found.tone == "bad":

@@ -4,25 +4,18 @@ from __future__ import annotations
 
 import hashlib
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 
 from littlehorse.admin.admin_pb2 import AcknowledgeCauseRequest, AcknowledgeCauseResponse
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import invalid
 from littlehorse.server.search.failure_counts import Cause
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 # Older acknowledgements are deleted with the next change. Pages show failures of a week.
 AGE_MAX_MS = 30 * 24 * 60 * 60 * 1000
 _TEXT_LENGTH_MAX = 1000
-
-
-@dataclass(frozen=True, slots=True)
-class Acknowledgement:
-    """When a cause was acknowledged, and by which principal."""
-
-    at_ms: int
-    principal: str
 
 
 def acknowledge(services: Services, call: Call, request: AcknowledgeCauseRequest) -> AcknowledgeCauseResponse:
@@ -49,13 +42,3 @@ def acknowledge(services: Services, call: Call, request: AcknowledgeCauseRequest
         return change
 
     return services.definitions.change(evaluate)
-
-
-def acknowledged(services: Services, tenant: str) -> dict[Cause, Acknowledgement]:
-    """Returns the acknowledged causes of a tenant."""
-    found = {}
-    for stored in services.definitions.all(Kind.ACKNOWLEDGEMENT, tenant):
-        fields = json.loads(stored.value)
-        at_ms, principal = fields.pop("at_ms"), fields.pop("principal")
-        found[Cause(**fields)] = Acknowledgement(at_ms, principal)
-    return found

@@ -19,8 +19,9 @@ from littlehorse.server.backup.archive_service import ArchiveService
 from littlehorse.server.backup.backup_list import BackupEntry
 from littlehorse.server.backup.bucket import SCHEME
 from littlehorse.server.backup.log_archiver import ArchiveSettings
+from littlehorse.server.data_services import Call
 from littlehorse.server.errors import Code, CopyError, RpcError, invalid
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 
 def take(services: Services, _call: Call, request: BackupRequest) -> BackupResponse:

@@ -21,12 +21,13 @@ from littlehorse.model import (
     GetBulkJobRequest,
     SearchBulkJobRequest,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.search.paging import by_name, limit_of, start_of
 from littlehorse.server.search.run_index import time_range
 from littlehorse.server.search.tree_lookup import count_shards_with_runs
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 from littlehorse.shard.scan import Position, encode_position
 
 

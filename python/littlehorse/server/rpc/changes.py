@@ -16,6 +16,7 @@ from littlehorse.admin.admin_pb2 import (
     ReadChangesResponse,
 )
 from littlehorse.admin.admin_pb2 import Webhook as WebhookResponse
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.delivery.http_post import InvalidWebhookUrl, parse_url
 from littlehorse.server.delivery.signature import Signature, is_standard_secret, new_secret
@@ -24,7 +25,7 @@ from littlehorse.server.jobs.webhooks import Webhook
 from littlehorse.server.rpc.principal import expect_admin
 from littlehorse.server.rpc.receiver_settings import check_name, choose_signature
 from littlehorse.server.search import change_feed
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 LIMIT_DEFAULT, LIMIT_MAX = 500, 5_000
 # Shorter secrets can be guessed.

@@ -23,16 +23,16 @@ from littlehorse.admin.admin_pb2 import (
 from littlehorse.admin.cluster_advice import removal_obstacle
 from littlehorse.admin.cluster_view import ClusterView
 from littlehorse.server.cluster.cluster_status import cluster_status
-from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.resharding import shard_requests
 from littlehorse.server.cluster.transfer.copy_provider import CopyInProgress
+from littlehorse.server.data_services import Call
 from littlehorse.server.errors import Code, CopyError, RpcError
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 
 def join(services: Services, _call: Call, request: JoinRequest) -> JoinResponse:
     """Assigns a number to a new server; returns it with the identity of the cluster."""
-    cluster = _cluster(services)
+    cluster = services.require_cluster()
     server = cluster.admit(request)
     this = cluster.this
     copy_of = (this.copy_of or b"").hex()
@@ -41,7 +41,7 @@ def join(services: Services, _call: Call, request: JoinRequest) -> JoinResponse:
 
 def copy_for_member(services: Services, _call: Call, request: CopyForMemberRequest) -> CopyForMemberResponse:
     """Prepares a copy of the data for `server`, `with_log` a complete one; returns the sizes of its files by name."""
-    provider = _cluster(services).copy_provider
+    provider = services.require_cluster().copy_provider
     if request.is_done:
         provider.delete(request.server)
         return CopyForMemberResponse()
@@ -56,7 +56,7 @@ def copy_for_member(services: Services, _call: Call, request: CopyForMemberReque
 
 def piece_of_copy(services: Services, _call: Call, request: PieceOfCopyRequest) -> BytesValue:
     """Returns a chunk of the file `name` of the copy for `server`, from `offset` on, as a zstandard frame."""
-    provider = _cluster(services).copy_provider
+    provider = services.require_cluster().copy_provider
     try:
         chunk = provider.read_chunk(request.server, request.name, request.offset)
     except CopyError as error:
@@ -66,7 +66,7 @@ def piece_of_copy(services: Services, _call: Call, request: PieceOfCopyRequest) 
 
 def status(services: Services, _call: Call, request: ClusterStatusRequest) -> ClusterStatusResponse:
     """Describes this server, all shards, and the known servers, of which there are none without a cluster."""
-    cluster = _cluster(services)
+    cluster = services.require_cluster()
     if request.expected_cluster:
         cluster.on_expected_by(request.expected_cluster, request.expected_server)
     return cluster_status(cluster, with_others=request.with_others)
@@ -74,7 +74,7 @@ def status(services: Services, _call: Call, request: ClusterStatusRequest) -> Cl
 
 def remove_server(services: Services, _call: Call, request: RemoveServerRequest) -> Empty:
     """Removes `server` from the cluster permanently. FAILED_PRECONDITION if one of its shards has no majority."""
-    cluster = _cluster(services)
+    cluster = services.require_cluster()
     found = cluster_status(cluster, with_others=True)
     if obstacle := removal_obstacle(ClusterView(found, found.others), request.server):
         raise RpcError(Code.FAILED_PRECONDITION, obstacle)
@@ -84,31 +84,26 @@ def remove_server(services: Services, _call: Call, request: RemoveServerRequest)
 
 def drain_server(services: Services, _call: Call, request: DrainServerRequest) -> Empty:
     """Makes `server` lead no shard until it restarts, or until this RPC is called with `ends`."""
-    _cluster(services).drain(request.server, ends=request.ends)
+    services.require_cluster().drain(request.server, ends=request.ends)
     return Empty()
 
 
 def transfer_shard(services: Services, _call: Call, request: TransferShardRequest) -> TransferShardResponse:
     """Transfers `shard`, which this server must lead, to the server `to` or the best successor; returns that one."""
     to = request.to if request.HasField("to") else None
-    return TransferShardResponse(server=_cluster(services).transfer(request.shard, to))
+    return TransferShardResponse(server=services.require_cluster().transfer(request.shard, to))
 
 
 def split_shard(services: Services, _call: Call, request: SplitShardRequest) -> Empty:
     """Adds a run shard, which gets half of the runs of `shard`."""
     shard_requests.split_shard(services, request.shard)
+    services.wake_jobs()
     return Empty()
 
 
 def set_copies(services: Services, _call: Call, request: SetCopiesRequest) -> Empty:
     """Changes how many servers store each run shard."""
-    replicas = _cluster(services).replicas
+    replicas = services.require_cluster().replicas
     assert replicas is not None, "a server that accepts calls has them"
     replicas.set_copies(request.copies)
     return Empty()
-
-
-def _cluster(services: Services) -> Membership:
-    if services.cluster is None:
-        raise RpcError(Code.UNAVAILABLE, "The server is starting: try again in a moment.")
-    return services.cluster

@@ -15,12 +15,14 @@ from littlehorse.model import (
     TenantId,
     TenantIdList,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange
 from littlehorse.server.errors import invalid
+from littlehorse.server.permissions import ANONYMOUS
 from littlehorse.server.rpc import cluster_objects
-from littlehorse.server.rpc.principal import ANONYMOUS, all_rights, expect_grant
+from littlehorse.server.rpc.principal import all_rights, expect_grant
 from littlehorse.server.search.paging import by_name
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 DEFAULT_TENANT = "default"
 TENANT_NAME = re.compile(r"[A-Za-z](?:[-A-Za-z0-9]*[A-Za-z0-9])?", re.ASCII)

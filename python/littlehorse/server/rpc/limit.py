@@ -33,11 +33,12 @@ from littlehorse.model import (
     WfRunVariableAccessLevel,
     WfSpec,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import RpcError, invalid, not_found
 from littlehorse.server.jobs.limit_counter import CountState, LimitCount
 from littlehorse.server.rpc.principal import expect_grant
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 logger = logging.getLogger(__name__)
 

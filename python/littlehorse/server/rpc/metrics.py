@@ -22,12 +22,13 @@ from littlehorse.model import (
     QuotaId,
     SearchWfMetricWindowRequest,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import invalid, not_found
 from littlehorse.server.search.metric_windows import MINUTE_MS, MetricSubject, task_sums, windows
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import time_range
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 from littlehorse.shard.scan import Position, TimeRange, encode_position
 
 # 07/M-10: the default range of a list.

@@ -17,6 +17,7 @@ from littlehorse.admin.admin_pb2 import (
     TestNotificationChannelRequest,
 )
 from littlehorse.admin.admin_pb2 import NotificationChannel as ChannelResponse
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.delivery.errors import DeliveryRejected
 from littlehorse.server.delivery.signature import message_id, new_secret
@@ -25,7 +26,7 @@ from littlehorse.server.notifications.channel import InvalidChannel, Notificatio
 from littlehorse.server.notifications.message import compose_trial
 from littlehorse.server.rpc.principal import expect_admin
 from littlehorse.server.rpc.receiver_settings import check_name, choose_signature, require_upgraded_servers
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 
 def put(services: Services, call: Call, request: PutNotificationChannelRequest) -> ChannelResponse:

@@ -26,24 +26,17 @@ from littlehorse.model import (
     ServerACL,
     ServerACLs,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
+from littlehorse.server.permissions import ANONYMOUS, is_admin
 from littlehorse.server.rpc import cluster_objects
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.search.run_index import time_range
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
-ANONYMOUS = "anonymous"
 # Objects outside tenants, over which no rights can be granted within a tenant (P-5).
 OF_NO_TENANT = (ACL_TENANT, ACL_PRINCIPAL, ACL_QUOTA)
-
-
-def is_admin(principal: Principal) -> bool:
-    """Returns whether a principal has all rights (P-4). ACLs for certain names do not count (A-5)."""
-    return any(
-        ACL_ALL_RESOURCES in acl.resources and ALL_ACTIONS in acl.allowed_actions and not (acl.name or acl.prefix)
-        for acl in principal.global_acls.acls
-    )
 
 
 def put(services: Services, call: Call, request: PutPrincipalRequest) -> Principal:
@@ -124,20 +117,6 @@ def search(services: Services, _call: Call, request: SearchPrincipalRequest) -> 
 
     page, bookmark = by_name(request, services, Kind.PRINCIPAL, CLUSTER_SCOPE, accept=matches)
     return PrincipalIdList(results=[PrincipalId(id=stored.name) for stored in page], bookmark=bookmark)
-
-
-def has_grant(services: Services, call: Call, rpc: str, request: Message) -> bool:
-    """Returns whether the caller may send this request of another RPC."""
-    stored = services.definitions.get(Kind.PRINCIPAL, CLUSTER_SCOPE, call.principal)
-    if stored is None:
-        return False
-    try:
-        services.engine.check_grant(stored.value, call.tenant, rpc, request.SerializeToString())
-    except RpcError as error:
-        if error.code != Code.PERMISSION_DENIED:
-            raise
-        return False
-    return True
 
 
 def expect_grant(services: Services, call: Call, rpc: str, request: Message, change: MetadataChange[Any]) -> Principal:

@@ -14,11 +14,12 @@ from littlehorse.model import (
     SearchQuotaRequest,
     TenantId,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange
 from littlehorse.server.errors import RpcError, invalid, not_found
 from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.search.paging import by_name
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 
 def put(services: Services, call: Call, request: PutQuotaRequest) -> Quota:

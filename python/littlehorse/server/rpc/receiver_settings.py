@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 
+from littlehorse.server.data_services import Call
 from littlehorse.server.delivery.retry_loop import Receiver
 from littlehorse.server.delivery.signature import Signature, is_standard_secret
 from littlehorse.server.errors import Code, RpcError, invalid
 from littlehorse.server.internal.cluster_pb2 import SERVER_REMOVED
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 # Machine version of the first release that reads the signature and the format of a stored receiver.

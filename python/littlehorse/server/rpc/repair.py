@@ -22,6 +22,7 @@ from littlehorse.admin.admin_pb2 import (
 )
 from littlehorse.model import DeleteWfRunRequest, LHStatus, SearchWfRunRequest, WorkflowMigrationPlanId
 from littlehorse.run_ids import is_run_name
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.jobs.repair_job import (
@@ -45,7 +46,7 @@ from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.run_index import open_index
 from littlehorse.server.search.wf_run_search import require_legal
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 from littlehorse.story.error_causes import cause_of
 from littlehorse.story.tracebacks import reason_of
 

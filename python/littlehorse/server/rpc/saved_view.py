@@ -16,9 +16,10 @@ from littlehorse.admin.admin_pb2 import (
     PutSavedViewRequest,
     SavedView,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 VIEWS_MAX = 200
 """Maximum number of saved views in a tenant. All pages show them."""

@@ -19,6 +19,7 @@ from littlehorse import model
 from littlehorse.admin import admin_pb2 as admin
 from littlehorse.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
 from littlehorse.server.cluster.membership.server_calls import ServerCalls
+from littlehorse.server.data_services import Call
 from littlehorse.server.errors import Code, RpcError, invalid
 from littlehorse.server.rpc import (
     acknowledgement,
@@ -53,12 +54,12 @@ from littlehorse.server.rpc.runs import (
     search_task_run,
     search_user_task_run,
     search_variable,
+    search_wf_run,
     wf_run,
 )
 from littlehorse.server.rpc.runs.erasure import deletion as erasure_deletion
 from littlehorse.server.rpc.runs.erasure import search as erasure_search
-from littlehorse.server.search import wf_run_search as search_wf_run
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,11 +15,11 @@ from dataclasses import dataclass
 
 from littlehorse.admin.admin_pb2 import Change
 from littlehorse.model import Tenant
+from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse.server.errors import Code, RpcError, invalid
 from littlehorse.server.internal.record_pb2 import Changes, ChangesKept
 from littlehorse.server.search.store_views import open_stores
-from littlehorse.server.services import Services
 from littlehorse.shard.scan import FORMAT, View
 
 # Names for positions: the oldest retained change, and the present end of the feed.
@@ -56,13 +56,13 @@ class PositionExpired(RpcError):
         super().__init__(Code.FAILED_PRECONDITION, message)
 
 
-def is_followed(services: Services, tenant: str) -> bool:
+def is_followed(services: DataServices, tenant: str) -> bool:
     """Returns whether the tenant has a change feed (07/T-1)."""
     stored = services.definitions.get(Kind.TENANT, CLUSTER_SCOPE, tenant)
     return stored is not None and Tenant.FromString(stored.value).HasField("output_topic_config")
 
 
-def read(services: Services, tenant: str, position: str, limit: int, without: Collection[int] = ()) -> ChangePage:
+def read(services: DataServices, tenant: str, position: str, limit: int, without: Collection[int] = ()) -> ChangePage:
     """Returns about `limit` changes after a position, as of about a second ago. It reads the stores only.
 
     The shards in `without` keep their part of the position, so a later call returns their changes. `position` must not
@@ -102,7 +102,7 @@ def _parse_position(position: str, shards: int) -> list[ShardPosition | None]:
     return [*positions, *[None] * (shards - len(positions))]
 
 
-def _retention(services: Services, view: View, tenant: str) -> ChangesKept:
+def _retention(services: DataServices, view: View, tenant: str) -> ChangesKept:
     stored = view.get(services.keys.change_retention_key(tenant))
     return ChangesKept() if stored is None else ChangesKept.FromString(stored.removeprefix(FORMAT))
 
@@ -127,7 +127,7 @@ def _resolve_start(position: str, requested: ShardPosition | None, retention: Ch
 
 
 def _read_shard(
-    services: Services,
+    services: DataServices,
     view: View,
     tenant: str,
     start: ShardPosition,

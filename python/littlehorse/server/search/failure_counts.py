@@ -17,10 +17,10 @@ from dataclasses import dataclass, field
 
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, NodeRun, WfRun, WfRunId
 from littlehorse.run_ids import run_name
+from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import RunCounts
 from littlehorse.server.search.run_index import Index, RunIndex, decode
 from littlehorse.server.search.store_views import open_stores
-from littlehorse.server.services import Services
 from littlehorse.shard.scan import FORMAT, Position, TimeRange, View
 from littlehorse.story import RunData, describe_run
 from littlehorse.story.root_failure import root_failure
@@ -119,7 +119,7 @@ class FailureCounts:
         self._days: dict[tuple[str, int, bytes], _Day] = {}
 
     def by_cause(
-        self, services: Services, tenant: str, wf_spec: str | None, first_day: int, without: Collection[int] = ()
+        self, services: DataServices, tenant: str, wf_spec: str | None, first_day: int, without: Collection[int] = ()
     ) -> FailureTotals:
         """Counts the WfRuns that failed on `first_day` (days since the epoch) or later, except in shards `without`."""
         since_ms = first_day * DAY_MS
@@ -155,7 +155,9 @@ class FailureCounts:
         return day
 
 
-def _failed_days(services: Services, views: dict[int, View], prefix: bytes) -> Iterator[tuple[int, bytes, bytes, int]]:
+def _failed_days(
+    services: DataServices, views: dict[int, View], prefix: bytes
+) -> Iterator[tuple[int, bytes, bytes, int]]:
     """Yields shard, key and value of the run counts with failures, and their number; the latest day first."""
     rows = []
     for shard, view in views.items():
@@ -168,7 +170,7 @@ def _failed_days(services: Services, views: dict[int, View], prefix: bytes) -> I
 
 
 def _examine(
-    services: Services, index: RunIndex, shard: int, key: bytes, day: _Day, examination: _Examination, until: float
+    services: DataServices, index: RunIndex, shard: int, key: bytes, day: _Day, examination: _Examination, until: float
 ) -> bool:
     """Continues to update the failures of a day from the store; returns whether all have been examined."""
     wf_spec, major_version, revision, number = services.keys.parse_counts_key(key)
@@ -200,7 +202,7 @@ def _examine(
     return True
 
 
-def _failure(services: Services, wf_spec: str, record: bytes) -> Failure:
+def _failure(services: DataServices, wf_spec: str, record: bytes) -> Failure:
     row = services.keys.run_row(record)
     if row is None:
         return Failure(hash(record), None, "", 0, "")

@@ -10,13 +10,13 @@ from collections.abc import Collection, Iterator
 from functools import lru_cache
 
 from littlehorse.model import PutWfSpecRequest, StructDef, TypeDefinition, WfSpec
+from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.record_pb2 import SpecRecord
-from littlehorse.server.rpc.definitions.store_definition import struct_defs_in, types_in
-from littlehorse.server.rpc.principal import has_grant
+from littlehorse.server.permissions import has_grant
+from littlehorse.server.search.definition_lookup import struct_defs_in, types_in
 from littlehorse.server.search.run_index import RunIndex
-from littlehorse.server.services import Call, Services
 from littlehorse.shard.scan import FORMAT
 
 # Number of stored WfSpecs whose declarations are cached.
@@ -24,7 +24,7 @@ SPECS_CACHED = 512
 
 
 def require_unmasked_access(
-    services: Services, call: Call, index: RunIndex, wf_spec_name: str, variables: Collection[str]
+    services: DataServices, call: Call, index: RunIndex, wf_spec_name: str, variables: Collection[str]
 ) -> Collection[str]:
     """Raises PERMISSION_DENIED if one of these variables is masked in any version and the caller may not read it.
 
@@ -70,7 +70,7 @@ def _read(stored: bytes) -> tuple[str, str, list[tuple[str, TypeDefinition]]]:
     return wf_spec.id.name, wf_spec.parent_wf_spec.wf_spec_name, variables
 
 
-def _is_masked(services: Services, call: Call, type_def: TypeDefinition) -> bool:
+def _is_masked(services: DataServices, call: Call, type_def: TypeDefinition) -> bool:
     """Returns whether any part of values of this type is masked."""
     if any(part.masked for part in types_in(type_def)):
         return True

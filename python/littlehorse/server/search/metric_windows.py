@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from littlehorse.model import QUOTA_USAGE_METRIC, TASK_METRIC, WORKFLOW_METRIC, MetricWindow, MetricWindowId
+from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import CurrentMinute
 from littlehorse.server.search.store_views import open_stores
-from littlehorse.server.services import Services
 from littlehorse.shard.scan import FORMAT, View
 
 MINUTE_MS = 60_000
@@ -50,7 +50,7 @@ class MetricSubject:
 
 
 def windows(
-    services: Services, tenant: str, subject: MetricSubject, earliest_ms: int, latest_ms: int
+    services: DataServices, tenant: str, subject: MetricSubject, earliest_ms: int, latest_ms: int
 ) -> list[MetricWindow]:
     """Returns the windows that began in this period, both ends included, by time and version.
 
@@ -76,7 +76,7 @@ def windows(
 
 
 def task_sums(
-    services: Services, tenant: str, task_defs: Iterable[str], earliest_ms: int, latest_ms: int
+    services: DataServices, tenant: str, task_defs: Iterable[str], earliest_ms: int, latest_ms: int
 ) -> dict[str, MetricWindow]:
     """Returns the sum of the `windows` of each of these TaskDefs by name; reads every shard once."""
     minutes = _minutes(services, tenant, earliest_ms, latest_ms)
@@ -94,7 +94,7 @@ def task_sums(
     return sums
 
 
-def _minutes(services: Services, tenant: str, earliest_ms: int, latest_ms: int) -> range:
+def _minutes(services: DataServices, tenant: str, earliest_ms: int, latest_ms: int) -> range:
     """Returns the minutes that began in this period and are still retained."""
     _, retained_minutes = services.keys.metrics_prefix(tenant, WORKFLOW_METRIC, "", [])
     earliest = max(-(-earliest_ms // MINUTE_MS), services.clock_ms() // MINUTE_MS - retained_minutes + 1)
@@ -106,7 +106,7 @@ def _minute(window: MetricWindow) -> int:
 
 
 def _stored_windows(
-    services: Services, view: View, tenant: str, subject: MetricSubject, minutes: range
+    services: DataServices, view: View, tenant: str, subject: MetricSubject, minutes: range
 ) -> Iterator[MetricWindow]:
     """Yields the windows of past minutes in a shard."""
     prefix, retained_minutes = services.keys.metrics_prefix(tenant, subject.kind, subject.name, list(subject.numbers))
@@ -117,7 +117,7 @@ def _stored_windows(
                 yield window
 
 
-def _current_windows(services: Services, view: View, tenant: str, minutes: range) -> Iterator[MetricWindow]:
+def _current_windows(services: DataServices, view: View, tenant: str, minutes: range) -> Iterator[MetricWindow]:
     """Yields the windows of the current minute in a shard, of all subjects."""
     current = view.get(services.keys.current_minute_key())
     for entry in CurrentMinute.FromString(current.removeprefix(FORMAT)).windows if current else ():

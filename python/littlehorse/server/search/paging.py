@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Protocol
 
+from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import Definitions, Kind, StoredDefinition
 from littlehorse.server.errors import invalid
-from littlehorse.server.services import Services
 from littlehorse.shard import scan
 
 # Name and version numbers of a definition.
@@ -51,7 +51,7 @@ def start_of(request: PagedRequest) -> scan.Position | None:
 
 def by_name(
     request: PagedRequest,
-    services: Services,
+    services: DataServices,
     kind: Kind,
     tenant: str,
     *,

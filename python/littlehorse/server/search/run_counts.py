@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import RunCounts
 from littlehorse.server.search.store_views import open_stores
-from littlehorse.server.services import Services
 from littlehorse.shard.scan import FORMAT
 
 
@@ -25,7 +25,7 @@ class DailyCounts:
     counts: RunCounts
 
 
-def counts_of(services: Services, tenant: str, wf_spec: str | None = None) -> Iterator[DailyCounts]:
+def counts_of(services: DataServices, tenant: str, wf_spec: str | None = None) -> Iterator[DailyCounts]:
     """Yields the counts of all WfSpecs of a tenant, or of all versions of one; a shard's in order of version and
     day."""
     prefix = services.keys.counts_prefix(tenant, wf_spec)

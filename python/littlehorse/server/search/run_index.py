@@ -13,12 +13,12 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.model import LHStatus, TaskRunId, WfRunId
 from littlehorse.run_ids import run_name
+from littlehorse.server.data_services import DataServices
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
 from littlehorse.server.search.store_views import open_stores
 from littlehorse.server.search.tree_lookup import shards_of_tree
-from littlehorse.server.services import Services
 from littlehorse.shard.scan import (
     FORMAT,
     PAGE_BYTES_MAX,
@@ -65,7 +65,7 @@ class SearchPage:
 class RunIndex:
     """The indexes of one tenant in all run shards, as of the start of the search."""
 
-    def __init__(self, services: Services, tenant: str, views: dict[int, View]) -> None:
+    def __init__(self, services: DataServices, tenant: str, views: dict[int, View]) -> None:
         self._services = services
         self._tenant = tenant
         self._views = views
@@ -161,7 +161,7 @@ class RunIndex:
 
 
 @contextlib.contextmanager
-def open_index(services: Services, tenant: str, *, is_exact: bool = True) -> Iterator[RunIndex]:
+def open_index(services: DataServices, tenant: str, *, is_exact: bool = True) -> Iterator[RunIndex]:
     """Opens the indexes of all run shards; `is_exact` as for `open_stores`."""
     with open_stores(services, is_exact=is_exact) as views:
         yield RunIndex(services, tenant, views)

@@ -8,10 +8,10 @@ from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import Protocol
 
+from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.record_pb2 import SlotTable
-from littlehorse.server.services import Services
 from littlehorse.server.storage.stored_state import moved_until
 from littlehorse.shard.scan import View
 
@@ -25,16 +25,8 @@ class ViewOpener(Protocol):
     def __call__(self, shard: int, *, is_flushed: bool) -> View: ...
 
 
-def unreadable_shards(services: Services) -> list[int]:
-    """Returns the run shards that this server does not store, and that no other server confirms to lead."""
-    if services.cluster is None:
-        return []
-    unknown = [group.shard for group in services.cluster.all_groups() if not group.members]
-    return [shard for shard in unknown if shard < services.cluster.slot_table().shards]
-
-
 @contextlib.contextmanager
-def open_stores(services: Services, *, is_exact: bool, without: Collection[int] = ()) -> Iterator[dict[int, View]]:
+def open_stores(services: DataServices, *, is_exact: bool, without: Collection[int] = ()) -> Iterator[dict[int, View]]:
     """Opens the stores of all run shards, except those in `without`, at their present state.
 
     With `is_exact`, they are flushed first. Otherwise acknowledged writes of about the last second may be missing, and
@@ -77,7 +69,7 @@ def open_stores(services: Services, *, is_exact: bool, without: Collection[int] 
             raise RpcError(Code.DEADLINE_EXCEEDED, text) from error
 
 
-def _has_table(services: Services, version: int) -> bool:
+def _has_table(services: DataServices, version: int) -> bool:
     stored = services.definitions.get(Kind.SLOT_TABLE, CLUSTER_SCOPE, "")
     return stored is not None and stored.version == version
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from littlehorse.server.cluster.placement.slot_plan import SLOTS, next_move, owners_of, settled, switched
+from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind
 from littlehorse.server.internal.record_pb2 import SlotTable
-from littlehorse.server.services import Services
 
 
 def slot_table(definitions: Definitions) -> SlotTable | None:
@@ -16,7 +16,7 @@ def slot_table(definitions: Definitions) -> SlotTable | None:
     return SlotTable.FromString(stored.value) if stored else None
 
 
-def shards_of_tree(services: Services, tenant: str, root_id: str) -> Iterator[int]:
+def shards_of_tree(services: DataServices, tenant: str, root_id: str) -> Iterator[int]:
     """Yields the shards that may have a tree, the most likely one first. Commands to any of them reach the tree."""
     table = slot_table(services.definitions)
     if table is None:
@@ -33,14 +33,14 @@ def shards_of_tree(services: Services, tenant: str, root_id: str) -> Iterator[in
         yield table.move.target if owner == table.move.source else table.move.source
 
 
-def count_shards_with_runs(services: Services) -> int:
+def count_shards_with_runs(services: DataServices) -> int:
     """Returns the number of shards that may have runs. The servers may have opened further ones, which are empty."""
     # Without a table, the server has no shard that it did not have before the table was read.
     opened, table = len(services.stores), slot_table(services.definitions)
     return table.shards if table else opened
 
 
-def receiving_shards(services: Services) -> set[int]:
+def receiving_shards(services: DataServices) -> set[int]:
     """Returns the shards that get runs of others, now or before all slots are where they belong."""
     table = slot_table(services.definitions)
     shards: set[int] = set()

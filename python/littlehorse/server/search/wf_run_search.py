@@ -1,4 +1,4 @@
-"""Implements SearchWfRun (07 section 2), and the searches behind ListWfRuns and ListOldestWfRuns."""
+"""Searches WfRuns (07 section 2), for SearchWfRun, lists of runs and repairs."""
 
 from __future__ import annotations
 
@@ -6,35 +6,22 @@ import heapq
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
-from littlehorse.model import LHStatus, SearchWfRunRequest, VariableMatch, WfRunId, WfRunIdList, WfSpec
+from littlehorse.model import LHStatus, SearchWfRunRequest, VariableMatch, WfRunId, WfSpec
 from littlehorse.run_ids import run_name
+from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
-from littlehorse.server.rpc.definitions.wf_spec import resolve
+from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import Index, RunIndex, decode, open_index, page_of, time_range
 from littlehorse.server.search.variable_filters import VariableFilters, entrypoint_variables, of_its_run
-from littlehorse.server.services import Call, Services
 from littlehorse.shard.intersect import Source, intersect
 from littlehorse.shard.scan import LAST, FoundEntry, Position, TimeRange, encode_position
 
 # Maximum number of runs examined for a page of a list: some tenths of a second if each record has to be read.
 SCANNED_MAX = 5000
-
-
-def search(services: Services, call: Call, request: SearchWfRunRequest) -> WfRunIdList:
-    """Returns the ids of matching WfRuns, by start time, then id (07/W-1). Raises INVALID_ARGUMENT by the rules of
-    07/W-2."""
-    wf_spec = require_legal(services, call, request)
-    limit, start = limit_of(request), start_of(request)
-    with open_index(services, call.tenant) as index:
-        compared = {match.var_name for match in request.variable_filters}
-        hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
-        search = WfRunSearch(services, call, request, wf_spec, index, hidden)
-        page = page_of(search.candidates(start), limit, search.accepts)
-    return WfRunIdList(results=[WfRunId.FromString(entry.id) for entry in page.entries], bookmark=page.bookmark)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,17 +33,17 @@ class WfRunPage:
     examined: int
 
 
-def newest_first(services: Services, call: Call, request: SearchWfRunRequest) -> WfRunPage:
+def newest_first(services: DataServices, call: Call, request: SearchWfRunRequest) -> WfRunPage:
     """Returns matching WfRuns with their records, the latest start first; see `_list_page`."""
     return _list_page(services, call, request, newest_first=True)
 
 
-def oldest_first(services: Services, call: Call, request: SearchWfRunRequest) -> WfRunPage:
+def oldest_first(services: DataServices, call: Call, request: SearchWfRunRequest) -> WfRunPage:
     """Returns matching WfRuns with their records, the oldest start first; see `_list_page`."""
     return _list_page(services, call, request, newest_first=False)
 
 
-def _list_page(services: Services, call: Call, request: SearchWfRunRequest, *, newest_first: bool) -> WfRunPage:
+def _list_page(services: DataServices, call: Call, request: SearchWfRunRequest, *, newest_first: bool) -> WfRunPage:
     """Returns a page of matching WfRuns with their records.
 
     It is as of about a second ago, so that open pages cause no work for the shards. If no index covers the filters, a
@@ -103,7 +90,7 @@ class WfRunSearch:
 
     def __init__(
         self,
-        services: Services,
+        services: DataServices,
         call: Call,
         request: SearchWfRunRequest,
         wf_spec: WfSpec | None,
@@ -235,7 +222,7 @@ class WfRunSearch:
         return iter(sorted(in_range, key=lambda entry: entry.position, reverse=newest_first))
 
 
-def require_legal(services: Services, call: Call, request: SearchWfRunRequest) -> WfSpec | None:
+def require_legal(services: DataServices, call: Call, request: SearchWfRunRequest) -> WfSpec | None:
     """Performs the checks of 07/W-2 in order; returns the WfSpec that the request names, if any."""
     has_major, has_revision = request.HasField("wf_spec_major_version"), request.HasField("wf_spec_revision")
     if not request.wf_spec_name:

@@ -12,22 +12,26 @@ from __future__ import annotations
 import argparse
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from littlehorse.dashboard import parse_dashboard_address
-from littlehorse.server.monitoring import health
-from littlehorse.server.monitoring.log_format import parse_format
 from littlehorse.server.settings import legacy_variables
 from littlehorse.server.settings.cluster_settings import CLUSTER_SETTINGS, REPLACE_AFTER_SECONDS
-from littlehorse.server.settings.identity_settings import IDENTITY_SETTINGS
-from littlehorse.server.settings.listeners import with_one_listen_setting
+from littlehorse.server.settings.identity_settings import (
+    ALL_ADDRESSES,
+    DEFAULT_LISTENERS,
+    IDENTITY_SETTINGS,
+    list_items,
+)
 from littlehorse.server.settings.setting import (
     Setting,
     parse_address,
+    parse_address_or_off,
     parse_bytes,
     parse_connections,
+    parse_log_format,
     parse_seconds,
     parse_shards,
     parse_switch,
@@ -103,7 +107,7 @@ SETTINGS: tuple[Setting, ...] = (
         "taken or --listen has port 0.",
     ),
     Setting(
-        "health", "HOST:PORT", None, health.parse_address_or_off, "address",
+        "health", "HOST:PORT", None, parse_address_or_off, "address",
         "Address for probes and Prometheus, which need no login there, or off. Unset = port 1822 of the host in "
         "--listen; any free port if --listen has port 0.",
         {"LHS_HEALTH_SERVICE_PORT": legacy_variables.address_of_port},
@@ -117,7 +121,7 @@ SETTINGS: tuple[Setting, ...] = (
         "File for the log, instead of standard error. After SIGHUP the server opens it again, as logrotate needs.",
     ),
     Setting(
-        "log_format", "FORMAT", "text", parse_format, "text or json",
+        "log_format", "FORMAT", "text", parse_log_format, "text or json",
         "Format of each line of the log: text or a JSON object."
     ),
     Setting(
@@ -257,10 +261,24 @@ def resolve_settings(arguments: Sequence[str], program: str, environment: Mappin
     files = {name: path for source in reversed(sources) for name, path in source.listener_files.items()}
     config = ServerConfig(**values, listener_files=files)
     priorities = {setting.name: _source_priority(setting, given, sources) for setting in SETTINGS}
-    config = with_one_listen_setting(
+    config = _with_one_listen_setting(
         config, listen_has_priority=priorities["listen"] <= min(priorities["listeners"], len(sources))
     )
     return ResolvedConfig(config, ", ".join(summary) or "all defaults", warnings)
+
+
+def _with_one_listen_setting(config: ServerConfig, *, listen_has_priority: bool) -> ServerConfig:
+    """Returns the same settings with either `listen` or `listeners`; `listen` then has the first address.
+
+    Settings that protect a listener are never ignored, whatever other sources say (08/L-5).
+    """
+    maps = (config.listeners_protocol_map, config.listeners_authentication_map)
+    values = {item.rpartition(":")[2].strip().upper() for text in maps for item in list_items(text)}
+    if not values - {"PLAIN", "NONE"} and (listen_has_priority or not config.listeners):
+        return replace(config, listeners=None)
+    listeners = config.listeners or DEFAULT_LISTENERS
+    first = listeners.partition(",")[0].rpartition(":")[2].strip()
+    return replace(config, listeners=listeners, listen=f"{ALL_ADDRESSES}:{first}")
 
 
 def _resolve_setting(

@@ -2,9 +2,18 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterator
 from pathlib import Path
 
 from littlehorse.server.settings.setting import Setting, content_of, parse_switch, parse_url
+
+# Value of `LHS_LISTENERS` if a deployment sets only the maps that describe listeners (08/L-1).
+DEFAULT_LISTENERS = "PLAIN:2023"
+# Host of the listeners of `LHS_LISTENERS`.
+ALL_ADDRESSES = "0.0.0.0"
+LISTENER_FILE = re.compile(r"LHS_LISTENER_([A-Za-z0-9_-]+)_(CERT|KEY)")
+"""Variables that name the certificate and key of a listener (08/L-4)."""
 
 IDENTITY_SETTINGS: tuple[Setting, ...] = (
     Setting(
@@ -57,3 +66,8 @@ IDENTITY_SETTINGS: tuple[Setting, ...] = (
         "The addresses that the server gives to task workers, by the listener that they called.",
     ),
 )  # fmt: skip
+
+
+def list_items(text: str | None) -> Iterator[str]:
+    """Yields the items of a setting that is a list with commas."""
+    return filter(None, (item.strip() for item in (text or "").split(",")))

@@ -4,29 +4,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from littlehorse.loopback import is_loopback
 from littlehorse.server.internal.engine_settings_pb2 import EngineSettings
-
-if TYPE_CHECKING:
-    from littlehorse.server.settings.config import ServerConfig
+from littlehorse.server.settings.config import ServerConfig
+from littlehorse.server.settings.identity_settings import ALL_ADDRESSES, LISTENER_FILE, list_items
 
 # Methods of authentication.
 NONE, CERTIFICATE, TOKEN = "none", "certificate", "token"
 AUTHENTICATIONS = {"NONE": NONE, "MTLS": CERTIFICATE, "OAUTH": TOKEN}
 PROTOCOLS = ("PLAIN", "TLS", "MTLS")
-# Value of `LHS_LISTENERS` if a deployment sets only the maps that describe listeners (08/L-1).
-DEFAULT_LISTENERS = "PLAIN:2023"
 PORT_MAX = 65535
 # Settings required for the introspection of tokens.
 OAUTH_SETTINGS = ("oauth_introspect_url", "oauth_client_id", "oauth_client_secret")
-# Host of the listeners of `LHS_LISTENERS`.
-ALL_ADDRESSES = "0.0.0.0"
-LISTENER_FILE = re.compile(r"LHS_LISTENER_([A-Za-z0-9_-]+)_(CERT|KEY)")
-"""Variables that name the certificate and key of a listener (08/L-4)."""
 _NAME = re.compile(r"[A-Za-z0-9_-]+")
 _ADVERTISED = re.compile(r"([A-Za-z0-9_-]+)://([A-Za-z0-9.-]+):(\d{1,5})")
 
@@ -117,20 +109,6 @@ def _single_listener(config: ServerConfig) -> Listener:
     )
 
 
-def with_one_listen_setting(config: ServerConfig, *, listen_has_priority: bool) -> ServerConfig:
-    """Returns the same settings with either `listen` or `listeners`; `listen` then has the first address.
-
-    Settings that protect a listener are never ignored, whatever other sources say (08/L-5).
-    """
-    maps = (config.listeners_protocol_map, config.listeners_authentication_map)
-    values = {item.rpartition(":")[2].strip().upper() for text in maps for item in _items(text)}
-    if not values - {"PLAIN", "NONE"} and (listen_has_priority or not config.listeners):
-        return replace(config, listeners=None)
-    listeners = config.listeners or DEFAULT_LISTENERS
-    first = listeners.partition(",")[0].rpartition(":")[2].strip()
-    return replace(config, listeners=listeners, listen=f"{ALL_ADDRESSES}:{first}")
-
-
 def _named_listeners(config: ServerConfig, text: str) -> Sequence[Listener]:
     """Returns the listeners of the `LHS_LISTENERS` variables (08/L-1 to L-5, W-1), on all addresses."""
     protocols = _map("listeners_protocol_map", config.listeners_protocol_map, PROTOCOLS)
@@ -186,13 +164,9 @@ def _flag(name: str) -> str:
     return f"--{name.replace('_', '-')} (LHS_{name.upper()})"
 
 
-def _items(text: str | None) -> Iterator[str]:
-    return filter(None, (item.strip() for item in (text or "").split(",")))
-
-
 def _pairs(setting: str, text: str | None) -> Iterator[tuple[str, str]]:
     """Yields the pairs of a list of `NAME:VALUE`."""
-    for item in _items(text):
+    for item in list_items(text):
         name, colon, value = item.partition(":")
         if not colon or not _NAME.fullmatch(name):
             raise ValueError(f"{_flag(setting)}: {item!r} is not NAME:VALUE")
@@ -208,7 +182,7 @@ def _map(setting: str, text: str | None, allowed: Sequence[str]) -> dict[str, st
 
 
 def _advertised(config: ServerConfig) -> Iterator[tuple[str, str]]:
-    for item in _items(config.advertised_listeners):
+    for item in list_items(config.advertised_listeners):
         match = _ADVERTISED.fullmatch(item)
         if match is None or not 0 < int(match[3]) <= PORT_MAX:
             raise ValueError(f"{_flag('advertised_listeners')}: {item!r} is not NAME://HOST:PORT")

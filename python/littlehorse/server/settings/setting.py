@@ -9,12 +9,10 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
-from littlehorse.server.monitoring import memory
-
 PREFIX = "LHS_"
 """Prefix of the server's variables, in the environment and in files."""
 
-MEMORY_BYTES_MIN = memory.LIMIT_BYTES_MIN
+MEMORY_BYTES_MIN = 64 << 20
 # Units as containers, the JVM and disks use them: K, Ki and KiB are 1,024 bytes, KB is 1,000; in any letter case.
 UNITS = {
     "": 1,
@@ -24,6 +22,8 @@ UNITS = {
 }
 SHARDS_MAX = 64
 CONNECTIONS_MAX = 1_000_000
+LOG_FORMATS = ("text", "json")
+OFF = "off"
 _BYTES = re.compile(r"(\d+(?:\.\d+)?)\s*([a-z]*)", re.ASCII)
 _ADDRESS = re.compile(r"(?:\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9.-]+):(\d{1,5})")
 
@@ -124,3 +124,15 @@ def parse_switch(text: str) -> bool:
     if text not in ("on", "off"):
         raise ValueError(f"{text!r} is neither on nor off")
     return text == "on"
+
+
+def parse_address_or_off(text: str) -> str:
+    """Parses HOST:PORT or `off`. Raises ValueError."""
+    return text if text == OFF else parse_address(text)
+
+
+def parse_log_format(text: str) -> str:
+    """Parses one of `LOG_FORMATS`. Raises ValueError."""
+    if text not in LOG_FORMATS:
+        raise ValueError(f"{text!r} is neither {' nor '.join(LOG_FORMATS)}")
+    return text

@@ -10,7 +10,7 @@ from typing import Any
 
 from littlehorse.properties_file import read_properties
 from littlehorse.server.settings import legacy_variables
-from littlehorse.server.settings.listeners import LISTENER_FILE
+from littlehorse.server.settings.identity_settings import LISTENER_FILE
 from littlehorse.server.settings.setting import PREFIX, Setting
 
 

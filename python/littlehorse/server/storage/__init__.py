@@ -1,1 +1,1 @@
-"""Files of the data directory: layout, backups, copies, checks and salvage."""
+"""Files of the data directory: layout, open stores, copies, checks and salvage."""

@@ -81,6 +81,6 @@ def create(path: Path, *, joins: bool = False) -> None:
 def resolve_data_dir(path: Path, wanted_shards: int | None, stored_shards: int | None, default_shards: int) -> DataDir:
     """Returns the layout of a directory with `stored_shards`, or of a new one (None).
 
-    `littlehorse.server.slots.shard_growth` adds shards to an existing directory.
+    `littlehorse.server.cluster.resharding.shard_growth` adds shards to an existing directory.
     """
     return DataDir(path, stored_shards or wanted_shards or default_shards)

@@ -1,15 +1,11 @@
-"""Implements `lh doctor`: opens the stores of a stopped server for reading, checks everything and prints the result."""
+"""Checks a data directory: opens the stores of a stopped server for reading, and compares them with its log."""
 
 from __future__ import annotations
 
-import argparse
-import sys
-from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from littlehorse.server import engine
-from littlehorse.server.errors import CopyError
 from littlehorse.server.storage import file_permissions
 from littlehorse.server.storage.data_dir import DataDir
 from littlehorse.shard.store import Store, StoreMemory
@@ -71,60 +67,3 @@ def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
 def problems(findings: list[Finding]) -> list[str]:
     """Returns the findings that report a problem, as text."""
     return [f"{finding.part}: {finding.text}" for finding in findings if not finding.is_sound]
-
-
-def main(arguments: Sequence[str], program: str = "lh doctor") -> int:
-    """Prints the findings; returns 0 if everything is sound, else 1."""
-    parser = argparse.ArgumentParser(
-        prog=program,
-        description=(
-            "Check the data directory of a stopped server: log, stores, indexes, and whether they agree. It changes "
-            "nothing, and exits with 1 if something is wrong."
-        ),
-    )
-    parser.add_argument("directory", metavar="DIR", type=Path, help="the --data-dir of the server")
-    parser.add_argument(
-        "--whole-log",
-        metavar="DIR",
-        type=Path,
-        help=(
-            "directory with every segment that the log ever had, if you kept them: the stores must equal a replay "
-            "from the first entry"
-        ),
-    )
-    parser.add_argument(
-        "--salvage",
-        metavar="TARGET",
-        type=Path,
-        help="create a new data directory TARGET with all undamaged data, and list what is lost",
-    )
-    chosen = parser.parse_args(arguments)
-    if chosen.salvage is not None:
-        return _salvage(chosen.directory, chosen.salvage)
-    findings = examine(chosen.directory, chosen.whole_log)
-    width = max(len(finding.part) for finding in findings)
-    for finding in findings:
-        print(f"{'ok  ' if finding.is_sound else PROBLEM} {finding.part.ljust(width)}  {finding.text}")
-    found = len(problems(findings))
-    print("No problems found." if not found else f"{found} problems found; nothing was changed.")
-    return 1 if found else 0
-
-
-def _salvage(directory: Path, target: Path) -> int:
-    # Imported here, because `salvage` imports this module to check its result.
-    from littlehorse.server.storage.salvage import salvage
-
-    try:
-        lost = salvage(directory, target)
-    except CopyError as error:
-        print(f"lh doctor: {error}", file=sys.stderr)
-        return 1
-    for name in lost:
-        print(f"lost  {name}")
-    count = f"{len(lost)} things were lost" if lost else "Nothing was lost"
-    print(f"{count}; {target} has everything else and passed the check. Start it: lh server start --data-dir {target}")
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.storage.data_dir import DataDir
 from littlehorse.shard.scan import View
 from littlehorse.shard.store import Store, StoreMemory

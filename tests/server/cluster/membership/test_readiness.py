@@ -6,8 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD, GroupStatus
+from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.cluster.membership.readiness import Readiness
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError
 
 GROUP = GroupStatus(0, 2, 1, frozenset((1, 2, 3)), frozenset(), False, 9, 9)

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 import pytest
 
 from littlehorse.server.cluster.membership.group_plan import MemberState
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD, Row
+from littlehorse.server.cluster.membership.groups import Row
 from littlehorse.server.cluster.placement.group_controller import (
     PROBLEM_AFTER_SECONDS,
     ROUNDS_BEFORE_BALANCING,
@@ -18,6 +18,7 @@ from littlehorse.server.cluster.placement.group_controller import (
     parse_groups,
 )
 from littlehorse.server.cluster.placement.placement_registry import PlannedReplicas
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.monitoring.metric_samples import Sample
 from tests.support.driver import DEADLINE_SECONDS

@@ -6,10 +6,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.monitoring.metric_samples import Sample
-
-METADATA_SHARD = 2**32 - 1
-"""Number of the metadata group among the shards."""
 
 
 def shard_name(shard: int) -> str:

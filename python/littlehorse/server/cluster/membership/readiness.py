@@ -11,7 +11,8 @@ import threading
 from collections.abc import Callable, Sequence
 
 from littlehorse.server.cluster.membership.group_plan import METADATA_VOTERS, VOTERS_MIN
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD, GroupStatus
+from littlehorse.server.cluster.membership.groups import GroupStatus
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import RpcError
 
 logger = logging.getLogger(__name__)

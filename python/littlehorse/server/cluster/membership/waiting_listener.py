@@ -1,7 +1,7 @@
 """Answers clients and other servers while this server has no data and waits for its cluster.
 
 Every call fails at once with UNAVAILABLE, so that clients go to another server. The trailing metadata identify this
-process for `littlehorse.server.cluster.discovery`.
+process for `littlehorse.server.cluster.membership.discovery`.
 """
 
 from __future__ import annotations

@@ -1,12 +1,13 @@
 """Decides which servers of a cluster store which run shard, and gives a server the replicas that it shall have.
 
 ```text
-placement.py         servers of each shard, in metadata     placement_planner.py  plans them, on one server
-placement_delays.py  what moves wait for                    replica_keeper.py     fetches and deletes replicas
-placed_group.py      changes that a group needs for moves   server_calls.py       calls between servers
-replica_source.py    sends copies of single shards          server_report.py      state of groups and storage
-shard_stores.py      the open stores of this server         remote_views.py       reads of stores on other servers
-load_meter.py        how busy each replica is               copies.py             number of copies, in metadata
+placement_registry.py  servers of each shard, in metadata    copies.py            number of copies, in metadata
+placement_planner.py   plans them, on one server             placement_delays.py  what moves wait for
+placement_plan.py      which servers store which shard       server_loads.py      what each server stores and can store
+leader_plan.py         which server leads which shard        slot_plan.py         which hash slots move to which shard
+placed_group.py        changes that a group needs for moves  group_controller.py  applies them, if this server leads
+replica_keeper.py      fetches and deletes replicas          server_report.py     state of groups and storage
+load_meter.py          how busy each replica is              replica_service.py   connects these parts
 ```
 
 Without a plan, every server stores every shard.

@@ -15,9 +15,10 @@ from littlehorse.server.cluster.membership.group_plan import (
     leadership_to_move,
     next_step,
 )
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD, GroupEngine, GroupStatus, parse_groups
+from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, parse_groups
 from littlehorse.server.cluster.placement.placed_group import next_placed_step
 from littlehorse.server.cluster.placement.placement_registry import PlannedReplicas
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import RpcError
 
 logger = logging.getLogger(__name__)

@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable, Mapping
 
 from littlehorse.server.cluster.membership.group_plan import CAUGHT_UP_ENTRIES
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD
 from littlehorse.server.cluster.placement.copies import CopiesRegistry, agreed_copies, provisional_copies
 from littlehorse.server.cluster.placement.leader_plan import plan_leaders
 from littlehorse.server.cluster.placement.placement_delays import SILENT_STATES, PlannedRound
@@ -20,6 +19,7 @@ from littlehorse.server.cluster.placement.server_loads import (
     ShardLoad,
     planned_servers,
 )
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.internal.cluster_pb2 import (
     SERVER_DRAINING,
     SERVER_JOINING,

@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from littlehorse.server.cluster.membership.groups import GroupStatus
+from littlehorse.server.data_services import wall_clock_ms
 from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind, MetadataChange
 from littlehorse.server.engine_port import EnginePort
 from littlehorse.server.internal.server_calls_pb2 import Placement
-from littlehorse.server.services import wall_clock_ms
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,14 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 from google.protobuf.message import Message
 
-from littlehorse.server.cluster.membership.groups import (
-    METADATA_SHARD,
-    GroupEngine,
-    GroupStatus,
-    PeerProgress,
-    parse_groups,
-)
+from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, PeerProgress, parse_groups
 from littlehorse.server.cluster.membership.server_calls import CallingEngine, Response, call
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import RpcError
 from littlehorse.server.internal.server_calls_pb2 import LedGroup, ServerReport, ServerReportRequest
 from littlehorse.server.storage.data_copy import size_of

@@ -6,12 +6,12 @@ import math
 from collections.abc import Callable, Collection, Sequence
 
 from littlehorse.server.cluster.local_member import Membership
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD
 from littlehorse.server.cluster.membership.member_registry import LEAVING_STATES
 from littlehorse.server.cluster.membership.server_calls import CallingEngine, call
 from littlehorse.server.cluster.placement.placement_plan import first_servers
 from littlehorse.server.cluster.placement.replica_service import ReplicaService
 from littlehorse.server.cluster.resharding.shard_needs import ClusterSize, ReplicaLoad
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import RpcError
 from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING
 from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest, AddShardsResponse

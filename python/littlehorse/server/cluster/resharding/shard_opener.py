@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from weakref import WeakSet
 
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD
 from littlehorse.server.cluster.placement.replica_service import ReplicaService
 from littlehorse.server.cluster.resharding import shard_growth
 from littlehorse.server.engine import Engine, stored_identity
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest, AddShardsResponse

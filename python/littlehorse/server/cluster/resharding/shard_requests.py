@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from littlehorse.server.cluster.placement.slot_plan import next_move, owners_of
+from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange
 from littlehorse.server.errors import Code, RpcError, invalid
 from littlehorse.server.internal.record_pb2 import SlotTable
-from littlehorse.server.services import Services
 from littlehorse.server.settings.setting import SHARDS_MAX
 
 
-def split_shard(services: Services, name: str) -> None:
+def split_shard(services: DataServices, name: str) -> None:
     """Requests a new shard, which gets half of the runs of shard `name`. Raises RpcError."""
     run_shards = len(services.stores)
     if name not in map(str, range(run_shards)):
@@ -34,7 +34,6 @@ def split_shard(services: Services, name: str) -> None:
         return change
 
     services.definitions.change(add_shard)
-    services.wake_jobs()
 
 
 def is_changing(table: SlotTable, run_shards: int) -> bool:

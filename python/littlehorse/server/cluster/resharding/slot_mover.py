@@ -24,6 +24,7 @@ from littlehorse.server.cluster.membership.groups import shard_name
 from littlehorse.server.cluster.placement.slot_plan import SLOTS, next_move, owners_of, settled, switched
 from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
 from littlehorse.server.cluster.resharding.shard_needs import GrowthPolicy
+from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, StoredDefinition
 from littlehorse.server.engine_port import EnginePort
 from littlehorse.server.errors import Code, RpcError
@@ -37,7 +38,6 @@ from littlehorse.server.internal.command_pb2 import (
 )
 from littlehorse.server.internal.record_pb2 import ChangesKept, SlotMove, SlotTable
 from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest
-from littlehorse.server.services import Services
 from littlehorse.server.storage.stored_state import read_applied, tree_move
 from littlehorse.server.storage.tree_keys import TREES, TREES_END, first_permit, tree_id, tree_of, tree_of_pool
 from littlehorse.shard.scan import FORMAT, View
@@ -82,7 +82,7 @@ class SlotMover:
 
     def __init__(
         self,
-        services: Services,
+        services: DataServices,
         engine: SlotEngine,
         cluster: ClusterShards,
         wanted_shards: int,

@@ -18,9 +18,10 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD, parse_groups
+from littlehorse.server.cluster.membership.groups import parse_groups
 from littlehorse.server.cluster.transfer.file_chunks import read_chunk
 from littlehorse.server.engine import Engine
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, CopyError, RpcError
 from littlehorse.server.storage.data_copy import checkpoint_stores
 from littlehorse.server.storage.data_dir import DataDir

@@ -15,10 +15,11 @@ from littlehorse.model import (
     WorkflowMigrationPlanId,
     WorkflowMigrationPlanIdList,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import RpcError, not_found
 from littlehorse.server.search.paging import by_name
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 
 def put(services: Services, call: Call, request: PutWorkflowMigrationPlanRequest) -> WorkflowMigrationPlan:

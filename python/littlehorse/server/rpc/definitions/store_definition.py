@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 
-from littlehorse.model import StructDefId, TypeDefinition, VariableValue
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.cluster_pb2 import SERVER_REMOVED
+from littlehorse.server.search.definition_lookup import struct_defs_in
 from littlehorse.server.services import Services
 
 Definition = TypeVar("Definition", bound=Message)
@@ -48,30 +47,3 @@ def expect_struct_defs(services: Services, tenant: str, definition: Message, cha
             change.is_stale = True
         else:
             change.expects.setdefault(seen.key, seen.version)
-
-
-def struct_defs_in(message: Message) -> Iterator[StructDefId]:
-    """Returns the StructDefs that types inside a message refer to, at any depth."""
-    return (type_def.struct_def_id for type_def in types_in(message) if type_def.HasField("struct_def_id"))
-
-
-def types_in(message: Message) -> Iterator[TypeDefinition]:
-    """Yields the types inside a message, at any depth, and itself if it is one.
-
-    Types in default values are excluded: they are not declared types, and their StructDefs are not pinned to a version.
-    """
-    if isinstance(message, VariableValue):
-        return
-    if isinstance(message, TypeDefinition):
-        yield message
-    for descriptor, value in message.ListFields():
-        if descriptor.message_type is None:
-            continue
-        if descriptor.message_type.GetOptions().map_entry:
-            children = [child for child in value.values() if isinstance(child, Message)]
-        elif isinstance(value, Message):
-            children = [value]
-        else:
-            children = list(value)
-        for child in children:
-            yield from types_in(child)

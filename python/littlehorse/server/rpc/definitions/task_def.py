@@ -12,11 +12,12 @@ from littlehorse.model import (
     TaskDefId,
     TaskDefIdList,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import not_found
 from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs, require_upgraded_members, store_once
 from littlehorse.server.search.paging import by_name
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 OPTIONAL_INPUTS_SINCE = 9
 """First machine version in which a TASK node may omit inputs (`allows_omitted_inputs` in version.rs)."""

@@ -15,12 +15,14 @@ from littlehorse.model import (
     WfSpecId,
     WfSpecIdList,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import RpcError, not_found
 from littlehorse.server.internal.check_pb2 import CheckedWfSpec
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
+from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.paging import by_name, limit_of, start_of
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 from littlehorse.shard.scan import Position, encode_position
 from littlehorse.spec_extensions import has_extensions
 from littlehorse.workflow_release import release_of, set_release
@@ -111,15 +113,6 @@ def delete(services: Services, call: Call, request: DeleteWfSpecRequest) -> Empt
         return change
 
     return services.definitions.change(evaluate)
-
-
-def resolve(services: Services, call: Call, name: str, major: int | None, revision: int | None) -> WfSpec | None:
-    """Returns the WfSpec for a name, optionally with major version and revision; None if there is none (02/V-7)."""
-    if major is not None and revision is not None:
-        stored = services.definitions.get(Kind.WF_SPEC, call.tenant, name, major, revision)
-    else:
-        stored = services.definitions.latest(Kind.WF_SPEC, call.tenant, name, major)
-    return None if stored is None else WfSpec.FromString(stored.value)
 
 
 def _search_by_task_def(services: Services, call: Call, request: SearchWfSpecRequest) -> WfSpecIdList:

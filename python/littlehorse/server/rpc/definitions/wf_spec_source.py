@@ -9,11 +9,12 @@ from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.admin.admin_pb2 import GetWfSpecSourceRequest, PutWfSpecSourceRequest, WfSpecSource
 from littlehorse.model import WfSpec, WfSpecId
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import invalid, not_found
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse.server.rpc.definitions.wf_spec import EXTENSIONS_SINCE
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 SOURCE_BYTES_MAX = 1024 * 1024
 """Maximum size of a source with its map. Every server has the sources of all versions in memory."""

@@ -12,11 +12,12 @@ from littlehorse.model import (
     WorkflowEventDefId,
     WorkflowEventDefIdList,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import not_found
 from littlehorse.server.rpc.definitions.store_definition import store_once
 from littlehorse.server.search.paging import by_name
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 
 def put(services: Services, call: Call, request: PutWorkflowEventDefRequest) -> WorkflowEventDef:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from littlehorse.model import Count, CountNodeRunRequest
+from littlehorse.server.data_services import Call
 from littlehorse.server.errors import invalid
 from littlehorse.server.search.run_counts import DailyCounts, counts_of
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 
 def count(services: Services, call: Call, request: CountNodeRunRequest) -> Count:

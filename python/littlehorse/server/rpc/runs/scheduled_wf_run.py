@@ -10,11 +10,12 @@ from collections.abc import Iterator
 
 from littlehorse.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
 from littlehorse.model import ScheduledWfRun, ScheduledWfRunId, ScheduledWfRunIdList, SearchScheduledWfRunRequest
+from littlehorse.server.data_services import Call
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
 from littlehorse.server.search.run_index import Index, decode, open_index, time_range
 from littlehorse.server.search.store_views import open_stores
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 
 def search(services: Services, call: Call, request: SearchScheduledWfRunRequest) -> ScheduledWfRunIdList:

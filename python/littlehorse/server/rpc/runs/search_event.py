@@ -20,11 +20,12 @@ from littlehorse.model import (
     WorkflowEventId,
     WorkflowEventIdList,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import invalid
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import Index, SearchPage, open_index, page_of, time_range
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 from littlehorse.shard.scan import PAGE_BYTES_MAX, Position, TimeRange, encode_position, result_bytes
 
 # Index component for whether an ExternalEvent was claimed.

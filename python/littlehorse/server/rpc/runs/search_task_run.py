@@ -5,19 +5,14 @@ ListOldestTasks is an administrative RPC for pages of the dashboard.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TypeVar
-
 from littlehorse.admin.admin_pb2 import ListOldestTasksResponse, TaskRunRow
-from littlehorse.model import SearchTaskRunRequest, TaskRun, TaskRunId, TaskRunIdList, TaskStatus
+from littlehorse.model import SearchTaskRunRequest, TaskRun, TaskRunId, TaskRunIdList
+from littlehorse.server.data_services import Call
 from littlehorse.server.internal.record_pb2 import IndexEntry
-from littlehorse.server.rpc.principal import has_grant
-from littlehorse.server.search.paging import limit_of, start_of
-from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of, time_range
-from littlehorse.server.services import Call, Services
-from littlehorse.shard.scan import FoundEntry
-
-T = TypeVar("T")
+from littlehorse.server.permissions import has_grant
+from littlehorse.server.search.run_index import RunIndex
+from littlehorse.server.search.task_run_search import find_task_runs
+from littlehorse.server.services import Services
 
 
 def search(services: Services, call: Call, request: SearchTaskRunRequest) -> TaskRunIdList:
@@ -26,7 +21,7 @@ def search(services: Services, call: Call, request: SearchTaskRunRequest) -> Tas
     def to_id(_index: RunIndex, _shard: int, entry: IndexEntry) -> TaskRunId:
         return TaskRunId.FromString(entry.id)
 
-    found, bookmark = _search(services, call, request, to_id, is_exact=True)
+    found, bookmark = find_task_runs(services, call.tenant, request, to_id, is_exact=True)
     return TaskRunIdList(results=found, bookmark=bookmark)
 
 
@@ -42,37 +37,8 @@ def rows(services: Services, call: Call, request: SearchTaskRunRequest) -> ListO
         task_run = _task_run(services, index, shard, id) if may_read else None
         return TaskRunRow(id=id, scheduled_ms=entry.time_ms, task_run=task_run)
 
-    found, bookmark = _search(services, call, request, to_row, is_exact=False)
+    found, bookmark = find_task_runs(services, call.tenant, request, to_row, is_exact=False)
     return ListOldestTasksResponse(rows=found, bookmark=bookmark)
-
-
-def _search(
-    services: Services,
-    call: Call,
-    request: SearchTaskRunRequest,
-    convert: Callable[[RunIndex, int, IndexEntry], T],
-    *,
-    is_exact: bool,
-) -> tuple[list[T], bytes | None]:
-    """Returns `convert(index, shard, entry)` for each matching TaskRun, and the bookmark of the next page."""
-    limit, start = limit_of(request), start_of(request)
-    if not request.task_def_name:
-        return [], None
-    statuses = [request.status] if request.HasField("status") else TaskStatus.values()
-    times = time_range(
-        request.earliest_start if request.HasField("earliest_start") else None,
-        request.latest_start if request.HasField("latest_start") else None,
-    )
-    shards: dict[bytes, int] = {}
-
-    def accept(found: FoundEntry, entry: IndexEntry) -> bool:
-        shards[entry.id] = found.shard
-        return True
-
-    with open_index(services, call.tenant, is_exact=is_exact) as index:
-        prefixes = [index.prefix(Index.TASK_RUN, request.task_def_name, str(status)) for status in statuses]
-        page = page_of(index.entries(prefixes, times, start), limit, accept)
-        return [convert(index, shards[entry.id], entry) for entry in page.entries], page.bookmark
 
 
 def _task_run(services: Services, index: RunIndex, shard: int, id: TaskRunId) -> TaskRun | None:

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from littlehorse.model import SearchUserTaskRunRequest, UserTaskRunId, UserTaskRunIdList, UserTaskRunStatus
+from littlehorse.server.data_services import Call
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of, time_range
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 from littlehorse.shard.scan import FoundEntry
 
 # Criteria of index entries, the most selective first: the component in the index and the field of the request.

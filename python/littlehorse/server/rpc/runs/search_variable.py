@@ -14,14 +14,15 @@ from littlehorse.model import (
     VariableValue,
     WfSpec,
 )
+from littlehorse.server.data_services import Call
 from littlehorse.server.errors import RpcError, invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
-from littlehorse.server.rpc.definitions.wf_spec import resolve
+from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of
 from littlehorse.server.search.variable_filters import index_texts
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 from littlehorse.shard.scan import FoundEntry, TimeRange
 
 # The input of a handler thread is declared under this name in many threads and is never indexed (07/V-2.4).

@@ -16,15 +16,15 @@ from littlehorse.admin.admin_pb2 import (
     ListWfRunsResponse,
     ThreadPositionCount,
     WfRunCount,
-    WfRunRow,
 )
 from littlehorse.model import LHStatus, SearchWfRunRequest
-from littlehorse.server.rpc.acknowledgement import Acknowledgement, acknowledged
+from littlehorse.server.data_services import Call
+from littlehorse.server.search.acknowledgements import Acknowledgement, acknowledged
 from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals
 from littlehorse.server.search.run_counts import counts_of
-from littlehorse.server.search.wf_run_search import WfRunPage, newest_first, oldest_first
-from littlehorse.server.services import Call, Services
-from littlehorse.shard.scan import decode_position
+from littlehorse.server.search.wf_run_rows import rows_of
+from littlehorse.server.search.wf_run_search import newest_first, oldest_first
+from littlehorse.server.services import Services
 
 DAY_MS = 24 * 60 * 60 * 1000
 
@@ -98,34 +98,12 @@ def rows(services: Services, call: Call, request: SearchWfRunRequest) -> ListWfR
 
     A page may have few rows although there is a next one, because it also ends after a number of examined runs.
     """
-    return _rows(services, newest_first(services, call, request))
+    return rows_of(services, newest_first(services, call, request))
 
 
 def oldest_rows(services: Services, call: Call, request: SearchWfRunRequest) -> ListWfRunsResponse:
     """Returns the same as `rows`, the oldest start first."""
-    return _rows(services, oldest_first(services, call, request))
-
-
-def _rows(services: Services, found: WfRunPage) -> ListWfRunsResponse:
-    response = ListWfRunsResponse(looked_at=found.examined, bookmark=found.bookmark)
-    for record in found.records:
-        row = None if record is None else services.keys.run_row(record)
-        if row is not None:
-            _add_row(response.rows.add(), *row)
-    if found.bookmark is not None:
-        next_position = decode_position(found.bookmark)
-        response.until_ms = 0 if next_position is None else next_position.time_ms
-    return response
-
-
-def _add_row(
-    row: WfRunRow, wf_run: bytes, variables: list[bytes], node_runs: list[bytes], task_runs: list[bytes]
-) -> None:
-    """Fills a row with serialized messages."""
-    row.wf_run.MergeFromString(wf_run)
-    for target, messages in ((row.variables, variables), (row.node_runs, node_runs), (row.task_runs, task_runs)):
-        for message in messages:
-            target.add().MergeFromString(message)
+    return rows_of(services, oldest_first(services, call, request))
 
 
 def _to_count(wf_spec: str, major_version: int, revision: int, day: int, total: _RunTotal) -> WfRunCount:

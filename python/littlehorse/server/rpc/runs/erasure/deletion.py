@@ -8,7 +8,8 @@ from collections import defaultdict
 from littlehorse.admin.admin_pb2 import EraseWfRunsRequest, EraseWfRunsResponse
 from littlehorse.model import DeleteWfRunRequest, OutputTopicRecord, WfRunId
 from littlehorse.run_ids import run_name
-from littlehorse.server.cluster.membership.groups import METADATA_SHARD
+from littlehorse.server.data_services import Call
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError, invalid
 from littlehorse.server.internal.command_pb2 import Command, EraseChanges
 from littlehorse.server.internal.record_pb2 import Changes
@@ -18,7 +19,7 @@ from littlehorse.server.rpc.runs.erasure.matching import Subject
 from littlehorse.server.search.run_index import open_index
 from littlehorse.server.search.store_views import SEARCH_SECONDS
 from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 
 # Runs that one call may erase. All changes that the server retains are read for each call.
 ERASED_MAX = 5_000

@@ -21,6 +21,7 @@ from littlehorse.model import (
     WorkflowEvent,
 )
 from littlehorse.run_ids import run_name
+from littlehorse.server.data_services import Call
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import Changes, NodeRecord, RunRecord
 from littlehorse.server.rpc.runs.erasure import server_records
@@ -29,7 +30,7 @@ from littlehorse.server.rpc.runs.erasure.matching import Evidence, Subject
 from littlehorse.server.search.run_index import RunIndex, open_index, whole_record
 from littlehorse.server.search.store_views import SEARCH_SECONDS
 from littlehorse.server.search.tree_lookup import count_shards_with_runs
-from littlehorse.server.services import Call, Services
+from littlehorse.server.services import Services
 from littlehorse.shard.scan import View
 
 # A page of the search ends after this time or this number of objects, at the end of a tree of runs.

@@ -1,0 +1,36 @@
+"""What searches and moves of runs work with: the caller, the metadata, and the stores of the run shards."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from littlehorse.server.definitions import Definitions
+from littlehorse.server.engine_port import EnginePort, KeyLayout, RunStore
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """Caller of an RPC: the tenant and the resolved principal, both checked by the frontend (08/G-1)."""
+
+    tenant: str
+    principal: str
+    # Whether the request came as a `google.protobuf.Struct`, as those of older programs do.
+    uses_struct: bool = False
+
+
+def wall_clock_ms() -> int:
+    """Returns the time in milliseconds since the epoch."""
+    return time.time_ns() // 1_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class DataServices:
+    """Access to the stored data. `stores` are those of the run shards, in order."""
+
+    engine: EnginePort
+    keys: KeyLayout
+    definitions: Definitions
+    stores: Sequence[RunStore]
+    clock_ms: Callable[[], int] = field(default=wall_clock_ms)

@@ -1,0 +1,24 @@
+"""Implements SearchWfRun (07 section 2)."""
+
+from __future__ import annotations
+
+from littlehorse.model import SearchWfRunRequest, WfRunId, WfRunIdList
+from littlehorse.server.data_services import Call
+from littlehorse.server.search.masked_variables import require_unmasked_access
+from littlehorse.server.search.paging import limit_of, start_of
+from littlehorse.server.search.run_index import open_index, page_of
+from littlehorse.server.search.wf_run_search import WfRunSearch, require_legal
+from littlehorse.server.services import Services
+
+
+def search(services: Services, call: Call, request: SearchWfRunRequest) -> WfRunIdList:
+    """Returns the ids of matching WfRuns, by start time, then id (07/W-1). Raises INVALID_ARGUMENT by the rules of
+    07/W-2."""
+    wf_spec = require_legal(services, call, request)
+    limit, start = limit_of(request), start_of(request)
+    with open_index(services, call.tenant) as index:
+        compared = {match.var_name for match in request.variable_filters}
+        hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
+        search = WfRunSearch(services, call, request, wf_spec, index, hidden)
+        page = page_of(search.candidates(start), limit, search.accepts)
+    return WfRunIdList(results=[WfRunId.FromString(entry.id) for entry in page.entries], bookmark=page.bookmark)

@@ -1,0 +1,28 @@
+"""Reads which causes of failures operators have marked as known."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+
+from littlehorse.server.data_services import DataServices
+from littlehorse.server.definitions import Kind
+from littlehorse.server.search.failure_counts import Cause
+
+
+@dataclass(frozen=True, slots=True)
+class Acknowledgement:
+    """When a cause was acknowledged, and by which principal."""
+
+    at_ms: int
+    principal: str
+
+
+def acknowledged(services: DataServices, tenant: str) -> dict[Cause, Acknowledgement]:
+    """Returns the acknowledged causes of a tenant."""
+    found = {}
+    for stored in services.definitions.all(Kind.ACKNOWLEDGEMENT, tenant):
+        fields = json.loads(stored.value)
+        at_ms, principal = fields.pop("at_ms"), fields.pop("principal")
+        found[Cause(**fields)] = Acknowledgement(at_ms, principal)
+    return found
