@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import shutil
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from pathlib import Path
 
 import pytest
@@ -66,6 +68,16 @@ class FakeLog:
         return [("lh_disk_space", [], float(self.free_space))]
 
 
+class BlockingCopier(ThreadPoolExecutor):
+    """Ends each copy of the stores within the step that starts it, so that none writes while a test changes files."""
+
+    def submit(self, function: Callable[..., int], /, *arguments: object) -> Future[int]:
+        """See `Executor`."""
+        copy = super().submit(function, *arguments)
+        wait([copy])
+        return copy
+
+
 class Fixture:
     """A server with a log and an archive."""
 
@@ -93,6 +105,7 @@ class Fixture:
             replicas=lambda: set(self.replicas),
             copied_ms=copied_ms,
         )
+        self.archiver._copier = BlockingCopier()
 
     def back_up(self, target: Path, shards: set[int]) -> int:
         """Writes a backup with the markers of replicas on other servers, or fails."""
