@@ -175,6 +175,24 @@ async def untyped_data(lane: str) -> dict[str, Any]:
 
 
 @workflow
+async def untyped_numbers_are_no_containers(lane: str) -> str:
+    data = await document()
+    total = data["id"]
+    total -= total + total
+    total &= total or data["id"]
+    first = json.loads("3")
+    first += max(0, first)
+    first += min(first, 2.5) if first else round(first)
+    match data:
+        case {"id": int(count), "name": str(name)}:
+            count += max(count, count)
+            count *= 2
+            name += name
+            await log(lane, f"{count} {name}")
+    return f"{total} {first} {data}"
+
+
+@workflow
 async def defaults(lane: str, count: int = 3, size: Size = Size.LARGE, note: str | None = None) -> str:
     count = count / 2
     return f"{count} {size} {note or 'none'}"

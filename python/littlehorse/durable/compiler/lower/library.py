@@ -31,6 +31,7 @@ from littlehorse.durable.values.types import (
     INT,
     JSON,
     NUMBERS,
+    SCALARS,
     SEQUENCES,
     SETS,
     STR,
@@ -114,6 +115,9 @@ def call_function(code: Lowering, name: str, node: ast.Call) -> Value:
     if not keywords and not is_fixed and (fast := _on_server(code, name, positional, result, node)) is not None:
         return fast
     value = apply(code, name, positional, result, keywords)
+    is_scalar = name in ("round", "pow") or (not is_single and any(it.type.kind in SCALARS for it in positional))
+    if is_scalar and all(is_plain(it.type) for it in positional):  # a list cannot be compared with a number or a text
+        return value._replace(shares=frozenset())
     if name in _COPY_ITEMS and value.static is UNKNOWN:
         return aliases.built(
             code.path.state, [*map(aliases.items_of, positional), *keywords.values()], value.expr, result

@@ -15,7 +15,7 @@ from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.operators import compare, contains, test, truth
 from littlehorse.durable.compiler.lower.steps import builtin, compute
 from littlehorse.durable.compiler.lower.value import NONE_VALUE, Value, known, plain
-from littlehorse.durable.values.annotations import class_of
+from littlehorse.durable.values.annotations import class_of, type_of
 from littlehorse.durable.values.types import BOOL, INT, NUMBERS, Kind
 
 _MATCH_THEMSELVES = (bool, bytes, dict, float, frozenset, int, list, set, str, tuple)
@@ -151,6 +151,8 @@ class _Matcher:
         value = self._narrowed(value, (cls,))
         if value.type.kind is Kind.ERROR:
             value = value._replace(type=exceptions.error_type(cls))
+        elif value.type.kind is Kind.JSON and cls in (bool, int, float, str):
+            value = Value(value.expr, type_of(cls))
         elif value.type.kind is Kind.UNION:
             members = [each for each in value.type.args if issubclass(class_of(each) or object, cls)]
             value = value._replace(type=members[0]) if len(members) == 1 else value

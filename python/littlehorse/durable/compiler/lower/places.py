@@ -24,7 +24,6 @@ from littlehorse.durable.compiler.parse.records import validation_may_change
 from littlehorse.durable.values.annotations import fields_of
 from littlehorse.durable.values.types import (
     ANY,
-    DYNAMIC,
     NEVER,
     Kind,
     Type,
@@ -36,6 +35,8 @@ from littlehorse.durable.values.types import (
 )
 
 _IN_PLACE = {"add": "iadd", "mul": "imul", "sub": "isub", "and_": "iand", "or_": "ior", "xor": "ixor"}
+_IN_PLACE_FOR_JSON = ("add", "mul", "or_")
+"""The operators that change a list or a dict. The others change only sets, which JSON does not have."""
 
 
 def settle(code: Lowering, node: ast.expr) -> ast.expr:
@@ -91,7 +92,7 @@ def change(code: Lowering, place: ast.expr, before: Sequence[Type], after: Value
             code.facts.shared_changes[made, code.thread.name], code.facts.has_changed = None, True
     for part in added:
         if aliases.may_contain(state, part, Change(name, before[0].present, root is place, reason)):
-            raise code.refusal("this may make an object contain itself, which a run cannot store: add a copy")
+            raise code.refusal("this may make an object contain itself, which a run cannot store: build a new value")
         aliases.add(state, name, after.type, part)
 
 
@@ -258,7 +259,9 @@ def _augmented(code: Lowering, node: ast.AugAssign) -> None:
     current = code.hold(current) if has_effects(node.value) else current
     operand = code.value(node.value)
     is_container = current.type.kind in (Kind.LIST, Kind.SET, Kind.DICT)
-    may_be_container = current.type.kind in DYNAMIC and (name == "mul" or item_type(operand.type) not in (None, NEVER))
+    may_be_container = (
+        current.type.kind is Kind.ANY or (current.type.kind is Kind.JSON and name in _IN_PLACE_FOR_JSON)
+    ) and (name == "mul" or item_type(operand.type) not in (None, NEVER))
     if name in _IN_PLACE and (is_container or may_be_container):
         type = results.of_operator(name, current, operand) if may_be_container else current.type
         if is_container and name != "mul":
