@@ -110,7 +110,7 @@ def _wait_reason(wait: WaitReason) -> dict[str, Any]:
         "thread": wait.thread,
         "position": wait.position,
         "since": to_milliseconds(wait.since),
-    }
+    } | ({"queue": wait.task_def} if wait.kind == "no worker" else {})
 
 
 def _row(client: ServerClient, data: RunData) -> dict[str, Any]:

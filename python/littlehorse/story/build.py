@@ -134,7 +134,7 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
     status = LHStatus.Name(node.status)
     is_plain = (kind in _PASSING_KINDS and status == "COMPLETED") or (internal and status in ("COMPLETED", "HALTED"))
     detail = details.of(node)
-    if isinstance(detail, Task) and (internal or program):
+    if isinstance(detail, Task):
         detail = as_call(detail, node_title(node.node_name))
     return Step(
         position=node.id.position,

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 
 from littlehorse.model import NodeRun, ThreadVarDef, WfSpec
-from littlehorse.spec_extensions import PYTHON_RULES
+from littlehorse.spec_extensions import COMPUTING_TASK, PYTHON_RULES
 
 _INTERNAL_SUFFIX = "-INTERNAL"
 _NODE = re.compile(r"(?<![\w-])\d+-([\w.-]+?)-[A-Z][A-Z_]+(?![\w-])")
@@ -41,6 +41,14 @@ def named_variables(wf_spec: WfSpec, thread: str) -> list[ThreadVarDef]:
 
 def _is_temporary(name: str) -> bool:
     return is_generated(name) or name == "INPUT"
+
+
+def queue_title(task_def: str) -> str:
+    """Returns the name under which people see the queue of a TaskDef."""
+    if task_def == COMPUTING_TASK:
+        return "Python workflows"
+    workflow = task_def.removesuffix(f"-{COMPUTING_TASK}")
+    return task_def if workflow == task_def else f"workflow {workflow}"
 
 
 def visible_kind(node: NodeRun) -> str:

@@ -37,7 +37,8 @@ class WaitReason:
     """A reason why a thread waits, or the failure that ended the run.
 
     `subject` is the name of the cause: a TaskDef, an event, a form, a child run. `words` is a sentence without a full
-    stop; `moment` belongs to its end.
+    stop; `moment` belongs to its end. `task_def` names the queue of a task, which differs from `subject` for a function
+    of a Python workflow.
     """
 
     kind: Kind
@@ -47,6 +48,7 @@ class WaitReason:
     position: int
     since: Timestamp
     moment: Timestamp | None = None
+    task_def: str = ""
 
     def sentence(self, write: Callable[[Timestamp], str]) -> str:
         """Returns the sentence; `write` formats the time at its end."""
@@ -97,7 +99,8 @@ def _of_thread(thread: Thread) -> Iterator[WaitReason]:
     found = _of_step(step)
     if found is not None:
         kind, subject, words, moment = found
-        yield WaitReason(kind, subject, words, thread.number, step.position, step.arrived, moment)
+        queue = (step.detail.task_def or step.detail.name) if isinstance(step.detail, Task) else ""
+        yield WaitReason(kind, subject, words, thread.number, step.position, step.arrived, moment, queue)
 
 
 def _of_step(step: Step) -> tuple[Kind, str, str, Timestamp | None] | None:
@@ -135,7 +138,7 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
     if task.workers is None:
         return "queue", name, f"{name} waits for a worker", None
     if not task.workers:
-        return "no worker", task.task_def or name, f"no worker polls {name}", None
+        return "no worker", name, f"no worker polls {name}", None
     latest = max((worker.heard_of for worker in task.workers), key=lambda time: time.ToNanoseconds())
     count = "its worker" if len(task.workers) == 1 else f"one of its {len(task.workers)} workers"
     return "queue", name, f"{name} waits for {count}, last heard of at", latest

@@ -23,6 +23,7 @@ from littlehorse.model import (
     TaskDefId,
     TaskMetrics,
 )
+from littlehorse.story.generated_names import queue_title
 
 # Maximum number of TaskDefs per page. Each costs one or two calls.
 TASK_DEFS_MAX = 500
@@ -69,6 +70,7 @@ def _lengths(client: ServerClient) -> Iterator[tuple[str, int]]:
 def _queue(client: ServerClient, name: str, waiting: int) -> dict[str, Any]:
     return {
         "name": name,
+        "title": queue_title(name),
         "waiting": waiting,
         "oldest": _oldest(client, name) if waiting else None,
         "workers": _workers(client, name),

@@ -37,6 +37,7 @@ from littlehorse.server.search.wf_run_rows import rows_of
 from littlehorse.server.services import Services
 from littlehorse.story import RunData, describe_run, wait_reasons
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import queue_title
 
 DAY_MS = 24 * 60 * 60 * 1000
 # Failures within this time, as on the start page of the dashboard.
@@ -155,9 +156,16 @@ def _unserved_queues(services: Services, tenant: str) -> Iterator[Problem]:
         has_started = sums[name].task.taskattempt_scheduled_to_running.count > 0
         if has_started or _first_scheduled_ms(services, tenant, name, TASK_RUNNING) is not None:
             continue
-        text = f"The oldest one has waited for {duration_text(now - since)}. Start a worker for {name}."
+        title = queue_title(name)
+        text = f"The oldest one has waited for {duration_text(now - since)}. Start a worker for {title}."
         yield Problem(
-            Topic.QUEUES, name, f"No worker takes the tasks of {name}", text, _page("tasks", {"name": name}), since, now
+            Topic.QUEUES,
+            name,
+            f"No worker takes the tasks of {title}",
+            text,
+            _page("tasks", {"name": name}),
+            since,
+            now,
         )
 
 

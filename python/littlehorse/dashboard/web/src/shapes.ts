@@ -7,7 +7,7 @@ export interface Named { name: string; value: Value }
 export interface WaitReason {
   kind: string; subject: string; words: string; moment: number | null;
   thread: number; position: number; since: number;
-  failure?: string; text?: string; cause?: string; child?: string | null; carries?: string;
+  failure?: string; text?: string; cause?: string; child?: string | null; carries?: string; queue?: string;
 }
 
 export interface Row {
@@ -22,7 +22,7 @@ export interface Failures {
 }
 
 export interface Queue {
-  name: string; waiting: number; oldest: number | null; workers: { id: string; heardOf: number }[];
+  name: string; title: string; waiting: number; oldest: number | null; workers: { id: string; heardOf: number }[];
 }
 
 /** A sentence about the servers, with its urgency. */

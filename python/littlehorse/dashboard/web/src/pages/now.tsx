@@ -123,7 +123,7 @@ function AbandonedQueue({ queue }: { queue: Queue }) {
     <li class="card bad">
       <p class="number">{queue.waiting}</p>
       <div>
-        <h3><a href={to("tasks", { name: queue.name })} data-row><bdi>{queue.name}</bdi></a></h3>
+        <h3><a href={to("tasks", { name: queue.name })} data-row><bdi>{queue.title}</bdi></a></h3>
         <p>
           {count(queue.waiting, "task waits", "tasks wait")}
           {queue.oldest !== null && <>, the oldest for <Took from={queue.oldest} to={null} /></>}. No worker polls {queue.waiting === 1 ? "it" : "them"}.

@@ -127,7 +127,7 @@ function Actions({ run }: { run: Run }) {
       {failed && <Action isMain act={rescue(false)} done={() => change({ step: undefined })}>Try the step again</Action>}
       {failed && <Action act={rescue(true)} ask={`Continue ${run.id} without ${run.stands[0]?.subject ?? "this step"}?`}>Skip the step</Action>}
       {awaited.slice(0, 1).map((stands) => <PostEvent key={stands.subject} run={run} stands={stands} />)}
-      {abandoned && <a class="button" href={to("tasks", { name: abandoned.subject })}>Open the queue</a>}
+      {abandoned && <a class="button" href={to("tasks", { name: abandoned.queue })}>Open the queue</a>}
       {run.stands.some(({ kind }) => kind === "person") && <a class="button" href={to("inbox")}>Open the inbox</a>}
       {run.ended !== null && run.workflow.threads.length > 0 && !run.workflow.parent && <a class="button" href={to("workflow", { name: run.workflow.name, like: run.id })}>Start another run with the same input</a>}
       {run.ended !== null && <a class="button" href={to("compare", { one: run.id })}>Compare with the last good run</a>}

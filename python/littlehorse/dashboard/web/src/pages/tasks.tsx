@@ -39,7 +39,7 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
           <tbody>
             {queues.map((queue) => (
               <tr key={queue.name} class={queue.name === name ? "chosen" : ""}>
-                <td><a class="run" href={to("tasks", { name: queue.name })} data-row><bdi class="name">{queue.name}</bdi></a></td>
+                <td><a class="run" href={to("tasks", { name: queue.name })} data-row><bdi class="name">{queue.title}</bdi></a></td>
                 <td class="end">{queue.waiting.toLocaleString("en")}</td>
                 <td class="end spare">{queue.oldest !== null && <Ago at={queue.oldest} />}</td>
                 <td class="end spare">{queue.lately.done.toLocaleString("en")}</td>
@@ -116,7 +116,7 @@ function share({ done, failed }: RecentResults): string {
 function One({ task, queue }: { task: Task; queue: QueueWithResults }) {
   const { done, failed, waited, worked } = queue.lately;
   return (
-    <Section title={task.name} aside={<a href={to("tasks")}>Close</a>}>
+    <Section title={queue.title} aside={<a href={to("tasks")}>Close</a>}>
       <div class="card">
         <div>
           {task.description && <p><bdi>{task.description}</bdi></p>}
