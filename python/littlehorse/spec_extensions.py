@@ -28,6 +28,9 @@ RAISE = "@raise"
 RAISED_AT = "raised_at"
 """Key of a failure that a workflow has raised inside `try`: the name of a node with the line of the `raise`."""
 
+TASK_FRAMES = "_@frames"
+"""Key among the `fields` of a business exception: its frames in the task, as Python prints them."""
+
 FUNCTION_TAG = "<function "
 """Start of the text by which a variable refers to a function. The text ends with `>`."""
 

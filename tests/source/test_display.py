@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import pickle
 import re
@@ -15,8 +16,10 @@ from littlehorse.admin.client import rpc_on
 from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.dashboard.listener import Dashboard, serve
-from littlehorse.durable import deploy, workflow
+from littlehorse.durable import deploy, task, workflow
+from littlehorse.exceptions import LHTaskException
 from littlehorse.model import GetLatestWfSpecRequest
+from littlehorse.spec_extensions import TASK_FRAMES
 from littlehorse.story.program import Frame
 from littlehorse.story.tracebacks import with_frames
 from littlehorse.testing import Server
@@ -27,8 +30,8 @@ from tests.source.conftest import CARD, Lh, Runs, line_of, start, wait_for_appro
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 
 FILE = "tests/source/shop.py"
-# Fields of the dashboard's views that identify nodes and threads. No page displays them.
-KEYS = {"node", "to", "thread"}
+# Fields of the dashboard's views that identify nodes, threads and queues. No page displays them.
+KEYS = {"node", "to", "thread", "queue"}
 
 
 @pytest.fixture(scope="module")
@@ -206,6 +209,52 @@ def test_the_page_of_a_run_shows_its_source(runs: Runs, dashboard: Dashboard) ->
             assert names.findall(page.locator("main").aria_snapshot()) == [], address
 
 
+def require_stock(item: str) -> None:
+    """Raises a business exception."""
+    raise LHTaskException("sold-out", f"no {item}")
+
+
+@task
+def pick(item: str) -> None:
+    """Runs in a thread."""
+    require_stock(item)
+
+
+@workflow
+async def picking(item: str) -> None:
+    """Passes the exception through `finally`."""
+    try:
+        await pick(item)
+    finally:
+        item = ""
+
+
+@workflow
+async def order(item: str) -> None:
+    """Gets the exception from a child in a branch."""
+    await asyncio.gather(picking(item), asyncio.sleep(0))
+
+
+def test_the_traceback_of_a_business_exception_leads_into_the_task(client: Client, lh: Lh, server: Server) -> None:
+    """04/TW-57b: it has no frame of the worker, and is no attribute of the exception."""
+    loop, workers = EventLoopThread(), server.workers(order)
+    loop.run(workers.__aenter__())
+    try:
+        run = client.start(order, "tea")
+        with pytest.raises(RunFailed) as failure:
+            run.result(timeout=DEADLINE_SECONDS)
+    finally:
+        loop.run(workers.__aexit__(None, None, None))
+        loop.close()
+    traceback = failure.value.traceback
+    assert re.findall(r", in (\S+)", traceback) == ["order", "picking", "pick", "require_stock"]
+    assert traceback.endswith('f"no {item}")\nsold-out: no tea')
+    assert all(name.isidentifier() for name in failure.value.fields)
+    text = lh(f"describe wf-run {run.id}").out
+    assert traceback in text
+    assert TASK_FRAMES not in text
+
+
 def net(gross: int, rate: int) -> int:
     """A function that runs as a step."""
     return gross * 100 // (100 + rate)
@@ -218,11 +267,24 @@ async def invoice(gross: int, secret: int) -> int:
     return net(gross, rate=19)
 
 
-def test_a_function_is_shown_with_its_arguments_and_its_result(client: Client, lh: Lh, server: Server) -> None:
+def test_a_function_is_shown_with_its_arguments_and_its_result(
+    client: Client, lh: Lh, server: Server, dashboard: Dashboard
+) -> None:
     """Not as the task that executes it, also while it waits for a worker."""
     deploy(invoice)
     run = client.start(invoice, 238, 987654321)
     eventually(lambda: "no worker polls net" in run.explain(), "the run names the function")
+    assert [wait.subject for wait in run.waits_for()] == ["net"]
+    browser = Browser(dashboard.url)
+    views = [
+        browser.view("run", id=run.id),
+        browser.view("runs", workflow="invoice"),
+        browser.view("now"),
+        browser.view("tasks"),
+    ]
+    assert "workflow invoice" in [queue["title"] for queue in views[2]["queues"]]
+    assert views[0]["stands"][0]["queue"] == "invoice-python-step"
+    assert "python-step" not in json.dumps(displayed(views)) + lh("search wf-run invoice").out
     loop, workers = EventLoopThread(), server.workers(invoice)
     loop.run(workers.__aenter__())
     try:

@@ -11,6 +11,7 @@ from littlehorse.admin.admin_pb2 import ExceptionDetails
 from littlehorse.client.errors import RunFailed
 from littlehorse.client.values import read
 from littlehorse.run_ids import run_name
+from littlehorse.spec_extensions import TASK_FRAMES
 from littlehorse.story import Story, wait_reasons
 from littlehorse.story.final_failure import final_failure
 
@@ -41,6 +42,7 @@ def failure_of(story: Story, exception: ExceptionDetails | None = None, tracebac
     if exception is not None:
         error.classes, error.text = tuple(exception.classes), exception.text
         error.fields = json.loads(exception.fields) if exception.fields.startswith("{") else {}
+        error.fields.pop(TASK_FRAMES, None)
     if traceback:
         error.traceback = traceback
         error.add_note(traceback)

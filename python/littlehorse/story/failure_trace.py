@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
+
 import grpc
 
 from littlehorse.model import ERROR, EXCEPTION
+from littlehorse.spec_extensions import TASK_FRAMES
 from littlehorse.story.build import describe_run
 from littlehorse.story.final_failure import FAILED, failure_path, problem_of
 from littlehorse.story.model import ChildRun, Problem, Step, Story, Task
@@ -40,7 +43,22 @@ def failure_traceback(call: Call, story: Story) -> str:
         if child is None:
             break
         story = child
-    return "" if problem is None else with_frames(problem.name, problem.message, frames)
+    if problem is None:
+        return ""
+    return with_frames(problem.name, problem.message, frames, _task_frames(call, story))
+
+
+def _task_frames(call: Call, story: Story) -> str:
+    """Returns the frames of the task whose business exception has ended a run; empty if there are none to read."""
+    if story.status != "EXCEPTION":
+        return ""
+    try:
+        fields = call("GetWfRunHistory", story.id).exception.fields
+    except grpc.RpcError as error:
+        if error.code() not in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED):
+            raise
+        return ""
+    return str(json.loads(fields).get(TASK_FRAMES, "")) if fields.startswith("{") else ""
 
 
 def _failed_child(call: Call, step: Step) -> Story | None:

@@ -33,8 +33,11 @@ def reason_of(message: str) -> str:
     return text if len(text) <= _REASON_LENGTH_MAX else f"{text[:_REASON_LENGTH_MAX]}…"
 
 
-def with_frames(name: str, message: str, frames: Iterable[Frame]) -> str:
-    """Returns a failure as a traceback that begins with these frames, and continues with those of its message."""
+def with_frames(name: str, message: str, frames: Iterable[Frame], task_frames: str = "") -> str:
+    """Returns a failure as a traceback that begins with these frames, and continues with those of the task.
+
+    The message of a technical error has these; for a business exception, they are `task_frames`.
+    """
     own = [f'  File "{it.file}", line {it.line}, in {it.function}\n    {it.text}' for it in frames]
     lines = own_part(message.removeprefix(_SERVERS_PREFIX)).splitlines()
     # Python prints the causes of an exception before its own traceback.
@@ -43,7 +46,7 @@ def with_frames(name: str, message: str, frames: Iterable[Frame]) -> str:
         text = "\n".join(lines)
         # The message of a technical error begins with the class of its exception.
         parts = [text] if name == "TASK_FAILURE" and text else filter(None, (name, text))
-        return "\n".join([_BEGIN, *own, ": ".join(parts)])
+        return "\n".join([_BEGIN, *own, *task_frames.splitlines(), ": ".join(parts)])
     return "\n".join([*lines[: begin + 1], *own, *lines[begin + 1 :]])
 
 
