@@ -52,18 +52,6 @@ CASES = [
         "async with asyncio.TaskGroup() as group:\n    first = group.create_task(step(1))\n    first.result()  #",
     ),
     ("convert the value", "for it in await asyncio.gather(step(1), return_exceptions=True):\n    await step(it)  #"),
-    (
-        "use gather() here",
-        "try:\n    async with asyncio.TaskGroup() as outer:\n        async with asyncio.TaskGroup() as inner:  #\n"
-        "            inner.create_task(step(1))\nexcept* ValueError:\n    pass",
-    ),
-    (
-        "use gather() here",
-        "async def part() -> None:\n    async with asyncio.TaskGroup() as inner:  #\n"
-        "        inner.create_task(step(1))\n"
-        "try:\n    async with asyncio.TaskGroup() as outer:\n        outer.create_task(part())\n"
-        "except* ValueError:\n    pass",
-    ),
     ("assign it once", "if count:\n    lock = asyncio.Lock()  #"),
     ("constant name", "await receive(f'paid-{count}')  #"),
     ("put str", "await receive('paid', key=count)  #"),

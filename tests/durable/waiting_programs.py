@@ -448,21 +448,6 @@ async def a_failure_cancels_the_group_and_its_body() -> str:
 
 @compared
 @workflow
-async def except_star_takes_its_part_of_a_group() -> list[str]:
-    found: list[str] = []
-    try:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(sleeper("a", ""))
-            group.create_task(fail("b"))
-    except* ValueError:
-        found.append("unreachable")
-    except* Declined as errors:
-        found.append(f"{len(errors.exceptions)} {errors.exceptions[0]}")
-    return found
-
-
-@compared
-@workflow
 async def an_exception_of_the_body_cancels_the_group() -> str:
     try:
         async with asyncio.TaskGroup() as group:
@@ -505,24 +490,6 @@ async def a_group_binds_arguments_early_and_closures_late() -> list[int]:
             early[f"n{number}"] = group.create_task(square(number))
             late.append(group.create_task(current()))
     return [early["n1"].result(), *[it.result() for it in late]]
-
-
-@compared
-@workflow
-async def except_star_raises_again_what_it_leaves() -> str:
-    try:
-        try:
-            await fail("a")
-        except* Declined:
-            await note("logged")
-            raise
-    except* Declined as errors:
-        await note(str(errors))
-    try:
-        await square(-1)
-    except* Declined:
-        await note("unreachable")
-    return "unreachable"
 
 
 # ---- child workflows

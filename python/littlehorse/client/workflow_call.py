@@ -7,11 +7,11 @@ from typing import Any
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.durable.definitions import WorkflowDefinition
+from littlehorse.durable.values.arguments import Floats, received
 from littlehorse.durable.values.passing import entry_check
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.type_hints import from_typed_value, type_definition, value_writer
-from littlehorse.utils import unwrap_annotation
 from littlehorse.worker.task_definition import input_name
 
 AnyWorkflow = str | WorkflowDefinition[..., Any]
@@ -44,8 +44,7 @@ def inputs_of_call(
         parameter = workflow.signature.parameters[name]
         annotation = parameter.annotation
         try:
-            if type(value) is int and unwrap_annotation(annotation) is float:
-                value = float(value)
+            value = received(value, annotation, Floats.OUTSIDE_JSON)
             if check := entry_check(annotation):
                 check(value)
             written = value_writer(annotation, type_definition(annotation))(value)

@@ -27,7 +27,7 @@ class ListCodec(TypeCodec):
     def __init__(self, element: TypeCodec, make: Callable[[Iterable[Any]], Any]) -> None:
         self.element = element
         self.changes_data = element.changes_data or make is not list
-        self._make = make
+        self.make = make
         if element.stands_alone:
             self.definition = TypeDefinition(inline_array_def=InlineArrayDef(array_type=element.definition))
         else:
@@ -35,13 +35,13 @@ class ListCodec(TypeCodec):
 
     def read(self, value: VariableValue) -> Any:
         if value.HasField("array"):
-            return self._make([self.element.read(item) for item in value.array.items])
+            return self.make([self.element.read(item) for item in value.array.items])
         return super().read(value)
 
     def from_json(self, data: Any) -> Any:
         if not self.changes_data or not isinstance(data, list):
             return data  # values of another type stay unchanged, as everywhere
-        return self._make([item_from_json(self.element, item, index) for index, item in enumerate(data)])
+        return self.make([item_from_json(self.element, item, index) for index, item in enumerate(data)])
 
     def matches(self, data: Any) -> bool:
         return isinstance(data, list)
@@ -54,7 +54,7 @@ class TupleCodec(TypeCodec):
 
     def __init__(self, make: Callable[[list[Any]], Any], elements: list[TypeCodec], required: int) -> None:
         self.elements = elements
-        self._make = make
+        self.make = make
         self._required = required
 
     def from_json(self, data: Any) -> Any:
@@ -62,7 +62,7 @@ class TupleCodec(TypeCodec):
             return data
         if len(data) < self._required:
             raise ValueMismatch(f"{len(data)} elements are too few: {self._required} are needed")
-        return self._make([item_from_json(codec, item, i) for i, (codec, item) in enumerate(zip(self.elements, data))])  # noqa: B905
+        return self.make([item_from_json(codec, item, i) for i, (codec, item) in enumerate(zip(self.elements, data))])  # noqa: B905
 
     def matches(self, data: Any) -> bool:
         return isinstance(data, list)

@@ -32,6 +32,7 @@ from littlehorse.durable.options import (
     own_limits,
     whole_seconds,
 )
+from littlehorse.durable.values.arguments import Floats, received, with_received_arguments
 from littlehorse.durable.values.passing import entry_check
 from littlehorse.limit import Limit
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
@@ -137,7 +138,8 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     """A function with the decorator `task` or `external_task`.
 
     In a deployed workflow, awaiting a call is a step that a worker executes. Any other call runs the function as plain
-    Python, once and without a timeout; a function without `async` runs in a thread.
+    Python, once and without a timeout; a function without `async` runs in a thread. Both pass copies of the arguments
+    and of the result, in the classes of their annotations.
     """
 
     def __init__(self, function: Callable[..., Any], options: _TaskArguments, is_external: bool) -> None:
@@ -162,8 +164,10 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
             raise NotImplementedError(f"{self.name} is an external task: only a deployed workflow or a job can run it")
         await asyncio.sleep(0)  # as in a run, other branches continue during every task
         call = with_direct_context(partial(self.function, *args, **kwargs), self.__signature__, self.name)
+        call = with_received_arguments(call, self.__signature__, Floats.EVERYWHERE)
         result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
-        return await result if inspect.isawaitable(result) else result  # type: ignore[no-any-return]
+        result = await result if inspect.isawaitable(result) else result
+        return cast(R, received(result, self.signature.return_annotation, Floats.OUTSIDE_JSON))
 
     @cached_property
     def implementation(self) -> Callable[..., Any]:
@@ -214,8 +218,13 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
             raise ValueError(f"{function_name(function)} has no parameter or variable {', '.join(unknown)}")
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
-        coroutine: Coroutine[Any, Any, R] = self.function(*args, **kwargs)
-        return coroutine
+        call = with_received_arguments(partial(self.function, *args, **kwargs), self.signature, Floats.OUTSIDE_JSON)
+
+        async def run() -> R:
+            return cast(R, received(await call(), self.signature.return_annotation, Floats.NOWHERE))
+
+        run.__qualname__ = self.__qualname__  # for the warning about a missing `await`
+        return run()
 
     def compile(self) -> CompiledWorkflow:
         """Returns the WfSpec with all that it needs. Raises CompileError. An agent has a WfSpec of its own instead."""

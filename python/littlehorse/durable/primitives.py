@@ -12,6 +12,8 @@ from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, TypeVar, overload
 
 from littlehorse.durable.direct import Mailbox, current_mailbox
+from littlehorse.durable.values.contents import as_sent, read_data
+from littlehorse.worker.task_definition import resolved_signature
 
 T = TypeVar("T")
 Handler = TypeVar("Handler", bound=Callable[[], None] | Callable[[Any], None])
@@ -29,6 +31,12 @@ def _mailbox(what: str) -> Mailbox:
     if mailbox is None:
         raise RuntimeError(f"Nothing can send {what} to this call: deploy the workflow, or run it in a DirectRun")
     return mailbox
+
+
+def _read_event(name: str, content: Any, annotation: Any) -> Any:
+    if isinstance(annotation, str) or annotation is inspect.Parameter.empty:  # the type is a local name, or missing
+        return content
+    return read_data(as_sent(content), annotation, f"The event {name}".capitalize())
 
 
 @overload
@@ -50,7 +58,7 @@ async def receive(name: str, annotation: Any = None, /, *, key: str | None = Non
         key: Waits for `client.send_event(name, key, content)` instead, whose sender needs no id of a run.
     """
     content = await _mailbox(f"the event {name}").take((name, key))
-    return None if annotation is None else content
+    return None if annotation is None else _read_event(name, content, annotation)
 
 
 def on(name: str, /) -> Callable[[Handler], Handler]:
@@ -69,8 +77,8 @@ def on(name: str, /) -> Callable[[Handler], Handler]:
             raise TypeError(f"The handler of {name} cannot be `async`: set a variable, and wait for it with until()")
         mailbox = current_mailbox.get()
         if mailbox is not None:
-            takes_content = bool(inspect.signature(handler).parameters)
-            mailbox.add_handler(name, handler if takes_content else lambda content: handler())
+            annotations = [each.annotation for each in resolved_signature(handler).parameters.values()][:1]
+            mailbox.add_handler(name, lambda content: handler(*(_read_event(name, content, it) for it in annotations)))
         return handler
 
     return register
@@ -112,7 +120,8 @@ async def ask(
     """
     if user is None and group is None:
         raise ValueError("ask() needs a user or a group")
-    answer: T = await _mailbox(f"the form {form.__name__}").take(form)
+    given = await _mailbox(f"the form {form.__name__}").take(form)
+    answer: T = read_data(as_sent(given), form, f"The form {form.__name__}")
     return answer
 
 

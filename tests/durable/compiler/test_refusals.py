@@ -22,7 +22,7 @@ async def sort_in_place(tags: list[str]) -> None: tags.sort()
 # The line with the comment is the refused one.
 REFUSED = {
     "a = await box()\nb = a\nb.n = 5\nreturn a.n  # here": "a may have been changed through b in line",
-    "a = await box()\ntags = a.tags\ntags.append('c')\nreturn a  # here": "a may have been changed through tags",
+    "a = await box()\ntags = a.tags\ntags.append('c')\nreturn repr(a)  # here": "a may have been changed through tags",
     "boxes = [await box()]\nfor b in boxes:  # here\n    b.n = 1": "may have been changed through b",
     "ns = [1]\nfor n in ns:  # here\n    ns.append(n)": "may have been changed through ns",
     "ns = [1, 2]\nfor n in reversed(ns):  # here\n    ns.pop()": "may have been changed through ns",

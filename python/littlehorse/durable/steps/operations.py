@@ -23,7 +23,8 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 from littlehorse.converter.json_values import to_json_value
-from littlehorse.durable.values.passing import passed
+from littlehorse.durable.values.failures import split
+from littlehorse.durable.values.passing import passed, require_utc
 
 Function = Callable[..., Any]
 
@@ -108,6 +109,8 @@ SYNTAX: dict[str, Function] = {
     "operator.asdict": dataclasses.asdict,
     "operator.same": lambda value: value,
     "operator.passed": passed,
+    "operator.split": split,
+    "operator.utc": require_utc,
     "operator.decimal": lambda value: Decimal(value) if isinstance(value, int) else value,
     "operator.json": to_json_value,
     "sorted.by": _sort_by,

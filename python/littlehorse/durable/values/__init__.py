@@ -5,6 +5,8 @@
 | `types.py` | the types that the compiler infers; a type determines the stored form of its values |
 | `annotations.py` | the type of an annotation, of a field, and of a constant |
 | `encoding.py` | converts between Python values and their stored form, without loss |
-| `passing.py` | checks that records arrive unchanged in a run, and in a task |
+| `passing.py` | checks that values arrive unchanged in a run, and in a task |
+| `arguments.py` | gives a direct call the arguments and the result that a run gives it |
+| `contents.py` | reads the content of an event or a form, in a run and in a direct call |
 | `failures.py` | the stored form of an exception |
 """

@@ -81,7 +81,8 @@ class Encoding:
                 return value
             if cls in (list, dict):
                 return self.encode(value, Type(Kind.LIST, (JSON,)) if cls is list else _JSON_OBJECT)
-        elif kind is Kind.UNION or (cls is expected.cls and is_pydantic_model(cls)):
+            raise Unstorable(not_json(f"this {cls.__qualname__}"))
+        if kind is Kind.UNION or (cls is expected.cls and is_pydantic_model(cls)):
             return checked_json(value, codec_for(annotation_of(expected)).from_json)
         elif cls is class_of(expected) and (kind is not Kind.ROW or len(value) == len(expected.args)):
             return self._encode_instance(value, expected)
@@ -105,8 +106,7 @@ class Encoding:
             items = [self.encode(item, args[0]) for item in value]
             # Sorted, because the order of a set differs between processes, and a deployment must be repeatable.
             return sorted(items, key=repr) if kind in SETS else items
-        if _has_named_zone(value):
-            raise Unstorable(f"only the offset of the time zone {value.tzinfo} would be stored: use astimezone(UTC)")
+        require_fixed_offset(value)
         return value.value if kind is Kind.ENUM else to_json_value(value)
 
     def _encode_any(self, value: Any) -> Any:
@@ -185,8 +185,15 @@ def _has_number_values(key: Type) -> bool:
     return key.kind is Kind.ENUM and all(isinstance(member.value, int) for member in key.cls)
 
 
-def _has_named_zone(value: Any) -> bool:
-    return isinstance(value, (datetime, time)) and value.tzinfo is not None and value.tzinfo.utcoffset(None) is None
+def require_fixed_offset(value: Any) -> None:
+    """Raises Unstorable for a time whose zone its offset does not describe."""
+    if isinstance(value, (datetime, time)) and value.tzinfo is not None and value.tzinfo.utcoffset(None) is None:
+        raise Unstorable(f"only the offset of the time zone {value.tzinfo} would be stored: use astimezone(UTC)")
+
+
+def not_json(what: object) -> str:
+    """Returns the reason why values of a type cannot be where Any is declared."""
+    return f"Any stands for JSON data, so {what} would arrive changed: name its type, or convert it"
 
 
 def checked_json(value: Any, read: Callable[[Any], Any]) -> Any:

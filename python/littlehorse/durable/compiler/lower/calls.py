@@ -104,7 +104,13 @@ def _task(code: Lowering, node: ast.Call) -> Value:
         raise code.refusal(f"the task {task.__name__} has a variable number of parameters: name each one", node)
     require_no_unset_fields(code, task.function, bound.values(), node)
     inputs = [
-        to_contract(code, value, parameters[name].annotation, f"the parameter {name} of {task.__name__}")
+        to_contract(
+            code,
+            value,
+            parameters[name].annotation,
+            f"the parameter {name} of {task.__name__}",
+            is_data=task.is_external,
+        )
         for name, value in bound.items()
     ]
     if task not in code.graph.tasks:

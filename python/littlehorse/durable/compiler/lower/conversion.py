@@ -18,11 +18,11 @@ from littlehorse.durable.compiler.lower.flow import Callee, Path
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.scopes import Frame
 from littlehorse.durable.compiler.lower.steps import builtin, compute
-from littlehorse.durable.compiler.lower.value import NO_VALUE, NONE_VALUE, Share, Value
+from littlehorse.durable.compiler.lower.value import NO_VALUE, NONE_VALUE, UNKNOWN, Share, Value, plain
 from littlehorse.durable.compiler.parse.records import constructor_may_change, reads_unset_fields
 from littlehorse.durable.values.annotations import class_of, type_of, type_of_value
-from littlehorse.durable.values.encoding import TAG, Unstorable
-from littlehorse.durable.values.passing import classes_in
+from littlehorse.durable.values.encoding import TAG, Unstorable, not_json
+from littlehorse.durable.values.passing import classes_in, has_timestamps, require_utc
 from littlehorse.durable.values.types import (
     ANY,
     NONE,
@@ -195,19 +195,63 @@ def _is_wrapped(annotation: Any) -> bool:
     return isinstance(codec, UnionCodec) and not codec.stands_alone
 
 
-def to_contract(code: Lowering, value: Value, annotation: Any, what: str, is_result: bool = False) -> Expr:
+def _changed_by_any(source: Type, target: Type) -> Type | None:
+    """Returns the part of a type that is known not to be JSON data, and whose place is declared as Any."""
+    if target.kind is Kind.JSON:
+        return None if is_plain(source) or has_kind(source, Kind.ANY) else source
+    if Kind.UNION in (source.kind, target.kind):
+        return None
+    targets = target.args * len(source.args) if target.kind in (Kind.LIST, Kind.TUPLE) else target.args
+    return next(filter(None, map(_changed_by_any, source.args, targets)), None)
+
+
+def _require_unchanged(code: Lowering, value: Value, target: Type, what: str) -> Value:
+    """Refuses a value that Any would change. Where only the value shows that, a step ends the run."""
+    if changed := _changed_by_any(value.type, target):
+        raise code.refusal(f"{what} is declared as {target}, but {not_json(changed.present)}")
+    if has_kind(value.type, Kind.ANY) and has_kind(target, Kind.JSON) and not fits(value.type, target):
+        return value._replace(expr=compute(code, builtin("operator.same"), [value], target).expr, type=target)
+    return value
+
+
+def _require_utc(code: Lowering, value: Value, what: str) -> None:
+    """Refuses a datetime that a TIMESTAMP would change. Where only the value shows that, a step ends the run."""
+    if value.static is not UNKNOWN:
+        require_utc(value.static, what)
+        return
+    is_utc = literal(False)
+    if value.type.cls is datetime:
+        text = call("json", value.expr)
+        for end in ("+00:00", "Z"):
+            has_end = call("eq", call("slice", text, literal(-len(end)), NULL), literal(end))
+            is_utc = call("if", has_end, literal(True), is_utc)
+        is_utc = call("if", call("is_none", value.expr), literal(True), is_utc)
+    checked = code.switch(code.branch(is_utc))
+    compute(code, builtin("operator.utc"), [value, plain(what)], None)
+    code.join(checked)
+
+
+def to_contract(
+    code: Lowering, value: Value, annotation: Any, what: str, is_result: bool = False, is_data: bool = False
+) -> Expr:
     """Returns a value as an input, which the server converts to native containers, or as the result of a run.
 
-    A result has no declared type, so a datetime stays a text with its time zone.
+    A result has no declared type, so a datetime stays a text with its time zone. With `is_data`, the receiver is no
+    Python function that the workflow calls: it gets the JSON form of any value, and a datetime as an instant.
     """
-    target = declared_type(code, annotation, what)
+    target, value = declared_type(code, annotation, what), storable(code, value)
+    value = value if is_data else _require_unchanged(code, value, target, what)
     expr = as_declared(code, value, target, what, at_boundary=True).expr
     if any(map(constructor_may_change, classes_in(target))):  # the receiver calls it again
         expr = compute(code, builtin("operator.passed"), [Value(expr, target)], target).expr
+    if not (is_data or is_result) and has_timestamps(annotation):
+        _require_utc(code, Value(expr, target, static=value.static), what)
     if annotation is not None and _is_wrapped(annotation):
         return _unless_none(expr, call("dict", literal(WRAPPER), expr))
     if target.cls is bytes or (target.cls is datetime and not is_result):
         return parsed(expr, VariableType.BYTES if target.cls is bytes else VariableType.TIMESTAMP)
+    if target.kind is Kind.FLOAT and not (is_result or isinstance(value.static, float)):
+        return _unless_none(expr, call("float", expr))  # the server does not convert the input of a child run
     if value.type.kind is Kind.BOOL and target.kind in (Kind.INT, Kind.FLOAT):
         return _unless_none(expr, call("int", expr))
     return call("json", expr) if target.args and value.type.present != target.present else expr

@@ -94,8 +94,7 @@ def _try(code: Lowering, node: ast.Try) -> None:
         if not node.handlers:
             code.block(node.body)
             return
-        with code.receiving_groups("except"):
-            failed, error = catching(code, lambda: code.block(node.body))
+        failed, error = catching(code, lambda: code.block(node.body))
         code.block(node.orelse)
         ends = [code.switch(failed), *(_except(code, handler, error) for handler in node.handlers)]
         throw(code, error.expr)

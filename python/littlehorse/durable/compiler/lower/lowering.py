@@ -70,8 +70,6 @@ class Lowering:
         """The hidden variables through which threads signal to each other."""
         self.open_groups: set[str] = set()
         """The TaskGroups whose blocks are being lowered."""
-        self.group_receivers: list[str] = []
-        """The enclosing constructs that would get an ExceptionGroup: "except", "except*" or "TaskGroup"."""
         self.loop_depth = 0
         self._counts: Counter[str] = Counter()
         self._temporaries: dict[str, Thread] = {}
@@ -216,13 +214,6 @@ class Lowering:
         self.blocks.append(block)
         yield block
         self.blocks.pop()
-
-    @contextmanager
-    def receiving_groups(self, construct: str) -> Iterator[None]:
-        """Lowers code inside one of the `group_receivers`, with the branches that it starts."""
-        self.group_receivers.append(construct)
-        yield
-        self.group_receivers.pop()
 
     # ---- the graph
 

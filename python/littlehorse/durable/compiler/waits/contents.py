@@ -6,18 +6,14 @@ import ast
 from dataclasses import dataclass
 from typing import Any
 
-from littlehorse.converter import codec_for
 from littlehorse.durable.compiler.expression import Expr
 from littlehorse.durable.compiler.lower.conversion import declared_type
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.steps import Operation, compute
 from littlehorse.durable.compiler.lower.value import UNKNOWN, Value
 from littlehorse.durable.compiler.parse.names import names_in
-from littlehorse.durable.steps import UserCode
-from littlehorse.durable.values.annotations import type_of
-from littlehorse.durable.values.encoding import Encoding
+from littlehorse.durable.values.contents import read_data
 from littlehorse.durable.values.types import JSON
-from littlehorse.exceptions import SerdeException
 
 
 @dataclass(frozen=True)
@@ -28,15 +24,7 @@ class _Reader:
     what: str
 
     def __call__(self, data: Any) -> Any:
-        expected = type_of(self.annotation)
-        if data is None and not expected.may_be_none:
-            raise SerdeException(f"{self.what} is empty, but must be {expected}")
-        try:
-            value = None if data is None else codec_for(self.annotation).from_json(data)
-            Encoding(UserCode({})).encode(value, expected)
-        except ValueError as error:
-            raise SerdeException(f"{self.what} is not a valid {expected}: {error}") from error
-        return value
+        return read_data(data, self.annotation, self.what)
 
 
 def read_content(code: Lowering, content: Expr, annotation: Any, what: str) -> Value:

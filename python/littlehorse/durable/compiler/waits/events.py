@@ -140,7 +140,7 @@ def _emit(code: Lowering, node: ast.Call) -> Value:
     arguments = named_arguments(code, node, "name", "content", required=1)
     name = _name(code, arguments["name"])
     value = code.value(arguments["content"]) if "content" in arguments else NONE_VALUE
-    content = code.assignment(to_contract(code, value, Any, f"the event {name}"))
+    content = code.assignment(to_contract(code, value, Any, f"the event {name}", is_data=True))
     if (request := PutWorkflowEventDefRequest(name=name)) not in code.graph.definitions:
         code.graph.definitions.append(request)
     throw_event = wf_spec_pb2.ThrowEventNode(event_def_id={"name": name}, content=content)

@@ -10,14 +10,14 @@ from littlehorse.durable.compiler.graph import Line
 from littlehorse.durable.compiler.lower import hooks, loops, variables
 from littlehorse.durable.compiler.lower.exceptions import catching, classes_of, error_type, field, is_instance, protect
 from littlehorse.durable.compiler.lower.flow import Handling
-from littlehorse.durable.compiler.lower.jumps import fatal, throw, unbind
+from littlehorse.durable.compiler.lower.jumps import throw, unbind
 from littlehorse.durable.compiler.lower.lowering import Lowering
+from littlehorse.durable.compiler.lower.steps import builtin, compute
 from littlehorse.durable.compiler.lower.value import Value, known
 from littlehorse.durable.compiler.waits.branches import new_variable, when
 from littlehorse.durable.values.failures import failure_of_class
-from littlehorse.durable.values.types import list_of
-
-_NOT_SPLIT = "A run cannot split a nested group, or one that a task has raised: catch ExceptionGroup with `except`"
+from littlehorse.durable.values.types import JSON, list_of
+from littlehorse.spec_extensions import class_name
 
 
 def group_of(message: Expr, errors: Expr) -> Expr:
@@ -55,8 +55,7 @@ def _select(code: Lowering, errors: Expr, at: ast.AST, test: Callable[[Expr], Ex
 @hooks.statement(ast.TryStar)
 def _try_star(code: Lowering, node: ast.TryStar) -> None:
     def without_finally() -> None:
-        with code.receiving_groups("except*"):
-            failed, error = catching(code, lambda: code.block(node.body))
+        failed, error = catching(code, lambda: code.block(node.body))
         code.block(node.orelse)
         ended = code.switch(failed)
         if code.path.edges:
@@ -79,19 +78,30 @@ def _handle(code: Lowering, node: ast.TryStar, error: Expr) -> None:
     members = code.copy(Value(stored, list_of(error_type())), "exceptions").expr
     title = call("if", is_group, call("get", fields, literal("message"), NULL), literal(""))
     nested = _select(code, members, node, lambda each: is_instance(each, [BaseExceptionGroup]))
-    when(code, call("bool", nested), lambda: throw(code, fatal(_NOT_SPLIT)))
-    every = [cls for classes in clauses for cls in classes]
-    caught = _select(code, members, node, lambda each: is_instance(each, every))
+    names = literal([list(map(class_name, classes)) for classes in clauses])
+
+    def split(at: ast.AST, answers: list[Expr], otherwise: Expr) -> Expr:
+        """Returns the members whose first matching clause has a true answer. Only a step can split nested groups."""
+        is_flat = code.branch(call("bool", nested))
+        operands = [Value(it, JSON) for it in (members, names, call("list", *answers, otherwise))]
+        by_step = compute(code, builtin("operator.split"), operands, list_of(JSON))
+        is_nested = code.switch(is_flat)
+        selected = _select(code, members, at, _first_match(clauses, answers, otherwise))
+        ended = code.switch(is_nested)
+        code.assign(selected.data, by_step.expr)
+        code.join(ended)
+        return selected
+
+    caught = split(node, [literal(True)] * len(clauses), literal(False))
     when(code, call("not", caught), lambda: throw(code, error))
     raised, repeats = new_variable(code, "raised", []), list[str]()
     for at, handler in enumerate(node.handlers):
-        is_own = _first_match(clauses, [literal(other == at) for other in range(len(clauses))], literal(False))
-        part = _select(code, members, handler, is_own)
+        part = split(handler, [literal(other == at) for other in range(len(clauses))], literal(False))
         repeats.append(new_variable(code, "is-raised-again", False))
         is_empty = code.branch(call("bool", part))
         _clause(code, handler, group_of(title, part), raised, repeats[-1])
         code.join(is_empty)
-    kept = _select(code, members, node, _first_match(clauses, list(map(variable, repeats)), literal(True)))
+    kept = split(node, list(map(variable, repeats)), literal(True))
     when(code, call("bool", kept), lambda: code.assign(raised, call("append", variable(raised), group_of(title, kept))))
     is_single = call("eq", call("len", variable(raised)), literal(1))
     when(code, is_single, lambda: throw(code, call("getitem", variable(raised), literal(0))))

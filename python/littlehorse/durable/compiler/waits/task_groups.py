@@ -51,7 +51,7 @@ class _Group:
         """Lowers the block, and the wait at each of its ends."""
         code = self._code
         code.open_groups.add(self._place)
-        with code.within(Cleanup(self._finish)), code.within(self._scope), code.receiving_groups("TaskGroup"):
+        with code.within(Cleanup(self._finish)), code.within(self._scope):
             failed, error = catching(code, body)
         code.open_groups.remove(self._place)
         ended = code.switch(failed)
@@ -112,12 +112,6 @@ def _task_group(code: Lowering, node: ast.Call, target: ast.expr | None, body: C
     named_arguments(code, node, required=0)
     if not isinstance(target, ast.Name) or target.id not in code.frame.names:
         raise code.refusal("a TaskGroup needs a local name: write `async with asyncio.TaskGroup() as group`")
-    if code.group_receivers[-2:] == ["except*", "TaskGroup"]:
-        raise code.refusal(
-            "`except*` cannot split the exceptions of a TaskGroup within another one: "
-            "use gather() here, or catch ExceptionGroup with `except`",
-            node,
-        )
     group = _Group(code, node)
     code.frame.bindings[target.id] = Value(NULL, STATIC, static=group)
     group.lower(body)

@@ -1,0 +1,96 @@
+"""Gives a direct call the arguments and the result that a run gives it: copies, in the annotated classes."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import dataclasses
+from collections.abc import Mapping
+from enum import Enum, auto
+from functools import partial
+from inspect import Signature
+from typing import Any, is_typeddict
+
+from littlehorse.converter import TypeCodec, UnsupportedAnnotation, ValueMismatch, codec_for
+from littlehorse.converter.codec import FloatCodec, JsonCodec
+from littlehorse.converter.containers import DictCodec, ListCodec, TupleCodec
+from littlehorse.converter.json_values import is_record
+from littlehorse.converter.records import RecordCodec
+from littlehorse.converter.unions import UnionCodec
+from littlehorse.model.common_enums_pb2 import VariableType
+
+_JSON_CLASSES = (bool, int, float, str, list, dict)
+_COLLECTIONS = (list, tuple, set, frozenset)
+
+
+class Floats(Enum):
+    """The places with the annotation `float` in which an `int` becomes one."""
+
+    NOWHERE = auto()
+    """The result of a workflow has no declared type."""
+    OUTSIDE_JSON = auto()
+    """The server converts values of the type DOUBLE, also in native arrays and maps."""
+    EVERYWHERE = auto()
+    """A worker also converts the fields and items of its JSON arguments."""
+
+
+def with_received_arguments(call: partial[Any], signature: Signature, floats: Floats) -> partial[Any]:
+    """Returns a call with its arguments and defaults as the function receives them. Raises TypeError as the call."""
+    bound = signature.bind(*call.args, **call.keywords)
+    bound.apply_defaults()
+    for name, value in bound.arguments.items():
+        parameter = signature.parameters[name]
+        if parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
+            bound.arguments[name] = received(value, parameter.annotation, floats)
+    return partial(call.func, *bound.args, **bound.kwargs)
+
+
+def received(value: Any, annotation: Any, floats: Floats) -> Any:
+    """Returns a value as another program receives it. What no run could pass, such as a mock, stays as it is."""
+    try:
+        codec = codec_for(Any if annotation in (Signature.empty, None) else annotation)
+    except UnsupportedAnnotation:
+        return value
+    return _received(value, codec, floats, is_native=True)
+
+
+def _received(value: Any, codec: TypeCodec, floats: Floats, is_native: bool) -> Any:
+    is_native = is_native and codec.definition.primitive_type not in (VariableType.JSON_OBJ, VariableType.JSON_ARR)
+    part = partial(_received, floats=floats, is_native=is_native)
+    if isinstance(value, Enum) and isinstance(codec, JsonCodec) and isinstance(value, codec.kinds):
+        return part(value.value, codec)
+    if isinstance(value, int) and is_native:
+        if codec.definition.primitive_type == VariableType.DOUBLE and floats is not Floats.NOWHERE:
+            return float(value)
+        if isinstance(codec, JsonCodec) and {int, float} & set(codec.kinds):
+            return int(value)
+    if isinstance(codec, FloatCodec):
+        return codec.from_json(value) if floats is Floats.EVERYWHERE else value
+    if isinstance(codec, ListCodec) and isinstance(value, _COLLECTIONS):
+        return codec.make([part(item, codec.element) for item in value])
+    if isinstance(codec, TupleCodec) and isinstance(value, (list, tuple)) and len(value) == len(codec.elements):
+        return codec.make(list(map(part, value, codec.elements)))
+    if isinstance(codec, DictCodec) and isinstance(value, Mapping):
+        return {part(key, codec.key): part(item, codec.value) for key, item in value.items()}
+    if isinstance(codec, UnionCodec) and (member := next((it for it in codec.members if _has(it, value)), None)):
+        return part(value, member)
+    if isinstance(codec, RecordCodec) and is_typeddict(codec.kind) and isinstance(value, dict):
+        return {key: part(item, codec.fields.get(key) or codec_for(Any)) for key, item in value.items()}
+    if isinstance(codec, RecordCodec) and type(value) is codec.kind and dataclasses.is_dataclass(value):
+        record = copy.copy(value)  # without its constructor, which has run before
+        for name, field in codec.fields.items():
+            object.__setattr__(record, name, part(getattr(value, name), field))
+        return record
+    if type(value) in _JSON_CLASSES:
+        with contextlib.suppress(ValueMismatch):  # a run reports it
+            return codec.from_json(copy.deepcopy(value))
+    return copy.deepcopy(value) if is_record(value) else value
+
+
+def _has(member: TypeCodec, value: Any) -> bool:
+    """Returns whether a record or a container belongs to this member of a union."""
+    if isinstance(member, (ListCodec, TupleCodec)):
+        return isinstance(value, _COLLECTIONS)
+    if isinstance(member, DictCodec):
+        return isinstance(value, Mapping)
+    return is_record(value) and getattr(member, "kind", None) is type(value)

@@ -1,0 +1,45 @@
+"""Reads the contents of events and the answers of forms, which other programs have written."""
+
+from __future__ import annotations
+
+from datetime import UTC
+from typing import Any
+
+from littlehorse.converter import codec_for
+from littlehorse.converter.json_values import to_json_value
+from littlehorse.durable.values.annotations import type_of
+from littlehorse.durable.values.encoding import Encoding
+from littlehorse.durable.values.passing import passed
+from littlehorse.exceptions import SerdeException
+from littlehorse.model.type_definition_pb2 import TypeDefinition
+from littlehorse.type_hints import to_typed_value
+from littlehorse.utils import extract_value
+
+
+class _AnyNames:
+    """Names for an encoding whose result is discarded."""
+
+    def name_of(self, thing: Any) -> str:
+        return ""
+
+    def find(self, name: str) -> Any:
+        raise LookupError(name)
+
+
+def as_sent(content: Any) -> Any:
+    """Returns the JSON data that a run gets for the content that a client sends. Raises SerdeException."""
+    sent = to_typed_value(content, TypeDefinition())
+    return to_json_value(sent.utc_timestamp.ToDatetime(UTC) if sent.HasField("utc_timestamp") else extract_value(sent))
+
+
+def read_data(data: Any, annotation: Any, what: str) -> Any:
+    """Returns JSON data as a value of the annotated type. Raises SerdeException, whose text begins with `what`."""
+    expected = type_of(annotation)
+    if data is None and not expected.may_be_none:
+        raise SerdeException(f"{what} is empty, but must be {expected}")
+    try:
+        value = None if data is None else codec_for(annotation).from_json(data)
+        Encoding(_AnyNames()).encode(value, expected)
+        return passed(value)  # the sender may have called the constructor, too
+    except ValueError as error:
+        raise SerdeException(f"{what} is not a valid {expected}: {error}") from error

@@ -1,0 +1,171 @@
+"""Arguments, results and events arrive as in a direct call, or are refused. None changes silently."""
+
+from datetime import UTC, datetime, timedelta, timezone
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from littlehorse.client import InvalidRequest, RunFailed
+from littlehorse.durable import DirectRun
+from littlehorse.durable.compiler import CompileError, compile_workflow
+from tests.durable.compiler.sources import main_with, module_of
+from tests.durable.compiler.test_records import RECORDS
+from tests.durable.compiler.test_runs import SECONDS, result_of, serving
+
+pytestmark = pytest.mark.anyio
+
+EVENING = datetime(2026, 3, 1, 23, 30, 0, 123456, timezone(timedelta(hours=-5)))
+
+DEFINITIONS = """
+from collections.abc import Sequence
+from datetime import timedelta, timezone
+from zoneinfo import ZoneInfo
+from littlehorse.durable import external_task, on, receive
+from littlehorse.exceptions import SerdeException
+
+WEST = timezone(timedelta(hours=-5))
+EVENING = datetime(2026, 3, 1, 23, 30, 0, 123456, WEST)
+@dataclass
+class Visit:
+    at: datetime
+    hours: float = 1.5
+    count: int | float = 1
+    data: Any = None
+class Open(BaseModel, extra="allow"):
+    pass
+class OwnGroup(ExceptionGroup):
+    pass
+def spoil(items): items.clear()
+"""
+
+
+def module_with(body: str, annotation: str, made: str, folder: Path, parameters: str = "") -> Any:
+    source = f"@task\nasync def make() -> {annotation}: return {made}\n"
+    source += f"@task\nasync def show(value: {annotation}) -> str: return repr(value)\n"
+    source += f"@workflow\nasync def child(value: {annotation}) -> str: return repr(value)\n"
+    return module_of(RECORDS + DEFINITIONS + source + main_with(body, parameters, "str"), folder)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "body", "reason"),
+    [
+        ("datetime", "return await show(EVENING)", "the parameter value of show would arrive in UTC"),
+        ("datetime", "return await child(datetime(2026, 3, 1))", "but has no time zone: use astimezone"),
+        ("dict[str, Any]", "return await show({'price': Decimal(3)})", "Decimal would arrive changed: name its type"),
+        ("list[Any]", "return await child([date.today()])", "date would arrive changed"),
+        ("dict[str, Any]", "return await show({'a': (1, 2)})", r"tuple\[int, int\] would arrive changed"),
+    ],
+)
+def test_a_change_that_the_text_shows_is_refused(annotation: str, body: str, reason: str, tmp_path: Path) -> None:
+    with pytest.raises(CompileError, match=reason) as raised:
+        compile_workflow(module_with(body, annotation, "None", tmp_path).main)
+    assert str(raised.value).endswith(f"\n    {body}")
+
+
+def test_a_result_under_any_is_json_data(tmp_path: Path) -> None:
+    with pytest.raises(CompileError, match="the result is declared as Any"):
+        compile_workflow(module_of(main_with("return date.today()"), tmp_path).main)
+
+
+def test_a_task_of_another_program_gets_the_types_of_the_contract(tmp_path: Path) -> None:
+    source = "@external_task\nasync def send(at: datetime, data: dict[str, Any]) -> str: ...\n"
+    body = "return await send(EVENING, {'price': Decimal(3)})"
+    compiled = compile_workflow(module_of(RECORDS + DEFINITIONS + source + main_with(body), tmp_path).main)
+    assert not compiled.steps
+
+
+@pytest.mark.usefixtures("lh_server")
+@pytest.mark.parametrize(
+    ("annotation", "made", "call", "reason"),
+    [
+        ("datetime", "datetime.now(UTC)", "await show((await make()).astimezone(WEST))", "show would arrive in UTC"),
+        ("dict[str, datetime]", "{}", "await child({'a': datetime.now(WEST)})", "child would arrive in UTC"),
+        ("datetime | None", "EVENING", "repr(await make())", "has another time zone"),
+        ("list[datetime]", "[datetime(2026, 3, 1)]", "repr(await make())", "has no time zone"),
+        ("Visit", "Visit(datetime.now(ZoneInfo('Asia/Tokyo')))", "repr(await make())", "only the offset"),
+        ("Visit", "Visit(EVENING, data=[Decimal(3)])", "repr(await make())", "this Decimal would arrive changed"),
+        ("dict[str, Any]", "{'a': {1: 2}}", "repr(await make())", "a key of the class int"),
+        ("dict[str, Any]", "{}", "await show({'a': 1, 'b': date.today()})", "this date would arrive changed"),
+        ("Open", "Open(price=Decimal(3))", "repr(await make())", "Open would be another value"),
+    ],
+)
+async def test_a_change_that_only_the_value_shows_fails_the_run(
+    annotation: str, made: str, call: str, reason: str, tmp_path: Path
+) -> None:
+    body = f"try:\n    return {call}\nexcept Exception:\n    return 'caught'"
+    with pytest.raises(RunFailed, match=reason):
+        await result_of(module_with(body, annotation, made, tmp_path).main)
+
+
+@pytest.mark.usefixtures("lh_server")
+async def test_a_datetime_that_would_change_starts_no_run(tmp_path: Path) -> None:
+    workflow = module_with("return await show(at)", "datetime", "None", tmp_path, "at: datetime").main
+    with pytest.raises(InvalidRequest, match="would arrive in UTC"):
+        await result_of(workflow, EVENING)
+    assert await result_of(workflow, EVENING.astimezone(UTC)) == repr(EVENING.astimezone(UTC))
+
+
+@pytest.mark.usefixtures("lh_server")
+async def test_a_direct_call_converts_and_copies_like_a_run(tmp_path: Path) -> None:
+    source = """
+@task
+async def show(a: float, b: int, c: Sequence[str], d: Visit, e: list[float], f: Decimal, g: float = 1) -> str:
+    text = repr((a, b, c, d, e, f, g))
+    spoil(e)
+    return text
+@task
+async def make(kind: int) -> list[float]: return [kind]
+@task
+async def visit() -> Visit: return Visit(EVENING, 2)
+@workflow
+async def child(a: float, b: Visit, c: str) -> float:
+    await show(a, 1, [repr((a, b, c))], b, [], Decimal(1))
+    return len(repr((a, b, c)))
+"""
+    body = """
+        numbers = [1, 2.5]
+        text = await show(2, True, (Stage.NEW,), Visit(EVENING, 2), numbers, sum(Decimal(n) for n in numbers[:0]))
+        return f"{text} {numbers} {await make(3)} {await visit()} {await child(1, Visit(EVENING, 2), Stage.NEW)}"
+    """
+    workflow = module_of(RECORDS + DEFINITIONS + source + main_with(body, "", "str"), tmp_path).main
+    result = await result_of(workflow)
+    assert result == await workflow()
+    assert result.startswith(f"(2.0, 1, ['new'], Visit(at={EVENING!r}, hours=2.0, count=1, data=None), [1.0, 2.5], ")
+
+
+@pytest.mark.usefixtures("lh_server")
+async def test_a_direct_run_reads_events_like_a_run(tmp_path: Path) -> None:
+    body = """
+        texts = []
+        @on("visited")
+        def visited(visit: Visit) -> None:
+            texts.append(repr(visit))
+        try:
+            texts.append(repr(await receive("paid", Cents)))
+        except SerdeException as error:
+            texts.append(str(error))
+        others = f"{await receive('mailed', Mail)} {await receive('due', datetime)!r} {await receive('hid', Hidden)!r}"
+        return f"{sorted(texts)} {others}"
+    """
+    module = module_with(body, "int", "1", tmp_path)
+    events = {"visited": module.Visit(EVENING, 2), "paid": module.Cents(3), "mailed": {"to": "A"}, "due": EVENING}
+    events["hid"] = module.Hidden(n=3)
+    direct = DirectRun(module.main())
+    async with serving(module.main) as client:
+        run = await client.start(module.main)
+        for name, content in events.items():
+            direct.send_event(name, content)
+            await run.send_event(name, content)
+        result = await run.result(timeout=SECONDS)
+    assert result == await direct.result()
+    assert "Cents would be another value" in result
+
+
+@pytest.mark.usefixtures("lh_server")
+@pytest.mark.parametrize("group", ["OwnGroup('a', [Bad()])", "ExceptionGroup('a', [Bad()] * 500)"])
+async def test_a_group_that_a_run_has_not_kept_fails_the_run(group: str, tmp_path: Path) -> None:
+    source = f"@task\nasync def fail() -> None: raise {group}\n"
+    body = "try:\n    await fail()\nexcept* Bad:\n    pass"
+    with pytest.raises(RunFailed, match="cannot split"):
+        await result_of(module_of(RECORDS + DEFINITIONS + source + main_with(body, "", "None"), tmp_path).main)
