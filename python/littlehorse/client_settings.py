@@ -51,6 +51,7 @@ class ClientSettings:
         self._environment = environment
         self._values: dict[str, str] = {}
         self._sources: dict[str, str] = {}
+        self._addresses: list[str] | None = None
         self._add(environment, "the environment")
         _warn_about_misspelt_names(environment, "the environment")
 
@@ -74,6 +75,7 @@ class ClientSettings:
             if key.startswith(PREFIXES):
                 self._values[key.upper()] = trimmed(str(value))
                 self._sources[key.upper()] = source
+        self._addresses = None
 
     def items(self) -> list[tuple[str, str]]:
         """Returns all names and values."""
@@ -98,6 +100,10 @@ class ClientSettings:
 
     def addresses(self) -> list[str]:
         """Returns `host:port` of each server that LHC_API_HOST lists, separated by commas. Raises ValueError."""
+        addresses = self._addresses = self._addresses or self._parse_addresses()  # each call of a client needs them
+        return list(addresses)
+
+    def _parse_addresses(self) -> list[str]:
         hosts = self.get_or_set_default(API_HOST, "localhost")
         listed = [trimmed(host) for host in hosts.split(",")]
         if len(listed) == 1:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import uuid
 from pathlib import Path
@@ -13,6 +12,7 @@ import grpc
 import grpc.aio
 
 from littlehorse import client_settings, proxies
+from littlehorse.channel_cache import ChannelCache
 from littlehorse.client_interceptors import (
     AsyncStreamStreamMetadataInterceptor,
     AsyncStreamUnaryMetadataInterceptor,
@@ -77,14 +77,6 @@ class ChannelId:
         return self.server, self.name, self.is_async
 
 
-def _running_loop() -> asyncio.AbstractEventLoop | None:
-    """Returns the running event loop of the caller, if there is one."""
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None
-
-
 class LHConfig:
     """Settings from the environment, dicts and properties files. The environment takes precedence (PY-7).
 
@@ -97,9 +89,7 @@ class LHConfig:
     def __init__(self) -> None:
         self._settings = client_settings.ClientSettings()
         self._chosen_server = ""
-        self._channels: dict[ChannelId, grpc.Channel] = {}
-        self._certificate_times: dict[ChannelId, list[int]] = {}
-        self._async_channels: dict[ChannelId, tuple[asyncio.AbstractEventLoop | None, grpc.aio.Channel]] = {}
+        self._channels = ChannelCache()
 
     def __str__(self) -> str:
         return "\n".join(
@@ -248,6 +238,8 @@ class LHConfig:
             ("grpc.http2.max_pings_without_data", 0),
             # By default up to two minutes, for which a worker would get tasks but no leases after an outage.
             ("grpc.max_reconnect_backoff_ms", 1000),
+            # gRPC shares a connection between channels with equal options, even one that a process has inherited.
+            ("littlehorse.process_id", os.getpid()),
         ]
 
     @overload
@@ -290,7 +282,8 @@ class LHConfig:
             channel = grpc.secure_channel(target, self._credentials(), options=options)
         else:
             channel = grpc.insecure_channel(target, options=options)
-        channel = grpc.intercept_channel(channel, MetadataInterceptor(self.tenant_id))
+        if self.tenant_id:
+            channel = grpc.intercept_channel(channel, MetadataInterceptor(self.tenant_id))
         if len(self.bootstrap_servers) > 1:
             channel = grpc.intercept_channel(channel, FailureObserver(self._forget_server))
         # The interceptor that is added last runs first, so that every retry passes through the others again.
@@ -330,53 +323,36 @@ class LHConfig:
         """Returns a client for `server` (None = the bootstrap server). Equal arguments share a channel (PY-12).
 
         With `async_channel`, the calls of the client must be awaited. Such a channel is shared within one event loop
-        only.
+        only. A channel that was closed is replaced, and so is one whose certificates were renewed.
         """
-        channel: Any = self.channel(server, name, async_channel)  # the class supports both kinds of channel
-        stub: Any = LittleHorseStub(channel)
-        return stub  # type: ignore[no-any-return]
+        return self._shared_channel(server, name, async_channel).new_stub()  # type: ignore[no-any-return]
 
     def channel(self, server: str | None = None, name: str = "default", async_channel: bool = False) -> Any:
         """Returns the channel that `stub` uses for the same arguments, for RPCs that are no part of the contract."""
+        return self._shared_channel(server, name, async_channel)
+
+    def _shared_channel(self, server: str | None, name: str, is_async: bool) -> Any:
         target = server or self.bootstrap_server
-        key = ChannelId(target, name, async_channel)
-        self._forget_outdated_channel(key)
-        if not async_channel:
-            if key not in self._channels:
-                self._channels[key] = self.establish_channel(target)
-            return self._channels[key]
-        loop = _running_loop()
-        cached = self._async_channels.get(key)
-        if cached is None or cached[0] is not loop:  # a channel is bound to the loop in which it was created
-            cached = loop, self.establish_channel(target, async_channel=True)
-            self._async_channels[key] = cached
-        return cached[1]
 
-    def _forget_outdated_channel(self, key: ChannelId) -> None:
-        """Lets `stub` create a new channel if a certificate was renewed: a channel keeps those that it started with.
+        def establish() -> grpc.Channel | grpc.aio.Channel:
+            return self.establish_channel(target, async_channel=True) if is_async else self.establish_channel(target)
 
-        Calls in progress continue on the previous channel.
-        """
-        paths = [path for path in map(self.get, (CA_CERT, CLIENT_KEY, CLIENT_CERT)) if path]
-        # A file that is missing while it is being replaced is not read before it exists again.
-        if not paths or not all(map(os.path.exists, paths)):
-            return
-        present = [os.stat(path).st_mtime_ns for path in paths]
-        if self._certificate_times.setdefault(key, present) != present:
-            self._certificate_times[key] = present
-            self._channels.pop(key, None)
-            self._async_channels.pop(key, None)
+        # A channel sends the tenant that it started with, and `load` may have set another one since.
+        id = ChannelId(target, name, is_async), self.tenant_id
+        return self._channels.get(id, is_async, self._certificate_times(), establish)
+
+    def _certificate_times(self) -> list[int] | None:
+        """Returns when each certificate file was changed; None while one is missing because it is being replaced."""
+        try:
+            return [os.stat(path).st_mtime_ns for path in map(self.get, (CA_CERT, CLIENT_KEY, CLIENT_CERT)) if path]
+        except OSError:
+            return None
 
     def close(self) -> None:
         """Closes the synchronous channels. `stub` opens new ones if necessary."""
-        while self._channels:
-            self._channels.popitem()[1].close()
+        self._channels.close()
 
     async def aclose(self) -> None:
-        """Closes all channels. Must be called in the event loop that used them."""
+        """Closes the synchronous channels and those of the running event loop."""
         self.close()
-        loop = _running_loop()
-        while self._async_channels:
-            owner, channel = self._async_channels.popitem()[1]
-            if owner is loop:
-                await channel.close(None)
+        await self._channels.aclose()
