@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from inspect import Parameter
 from typing import Any, Protocol
@@ -50,7 +50,21 @@ NOT_GIVEN: Any = _NotGiven()
 """Default of an option of `run_task`. Any value, even None, may have been meant for a parameter of the task."""
 
 
-@dataclass(frozen=True, slots=True)
+_NO_OPTIONS = TaskOptions()
+
+_signatures: dict[str, tuple[Callable[..., Any], list[Parameter]]] = {}
+"""The function that was last used for each TaskDef, with its parameters."""
+
+
+def _parameters_of(function: Callable[..., Any], task_def_name: str) -> list[Parameter]:
+    """Returns the parameters for the inputs. They are cached: resolving annotations takes as long as a call."""
+    known = _signatures.get(task_def_name)
+    if known is None or known[0] != function:
+        known = _signatures[task_def_name] = function, [parameter for parameter, _ in task_inputs(function)]
+    return known[1]
+
+
+@dataclass(slots=True)
 class JobCall:
     """A call of `run_task` or of a `JobStarter`. With `shares_keywords`, an option may have been meant as an input."""
 
@@ -59,11 +73,11 @@ class JobCall:
     named: Mapping[str, Any]
     options: Mapping[str, Any]
     shares_keywords: bool
+    name: str = field(init=False)
+    """Name of the TaskDef."""
 
-    @property
-    def name(self) -> str:
-        """Name of the TaskDef."""
-        return self.task if isinstance(self.task, str) else task_def_name(self.task, tasks_of_module(self.task))
+    def __post_init__(self) -> None:
+        self.name = self.task if isinstance(self.task, str) else task_def_name(self.task, tasks_of_module(self.task))
 
     @property
     def function(self) -> Callable[..., Any] | None:
@@ -116,11 +130,11 @@ class JobCall:
             input.name: _to_value(values[keyword], annotations.get(keyword, Any), input)
             for keyword, input in zip(keywords, declared, strict=True)
         }
-        return _job(inputs, self.task.options if isinstance(self.task, TaskDefinition) else TaskOptions(), **options)
+        return _job(inputs, self.task.options if isinstance(self.task, TaskDefinition) else _NO_OPTIONS, **options)
 
     def _parameters(self) -> list[Parameter]:
         function = self.function
-        return [] if function is None else [parameter for parameter, _ in task_inputs(function)]
+        return [] if function is None else _parameters_of(function, self.name)
 
     def _separate_keywords(self, open_parameters: list[str]) -> tuple[dict[str, Any], dict[str, Any]]:
         """Returns the named inputs and the options. Raises TypeError for a keyword that may be both."""

@@ -73,10 +73,15 @@ class _Branch:
     @property
     def label(self) -> str:
         """Value of the variable OPTIONS that selects the branch; empty for the default options."""
+        if self == _DEFAULT_BRANCH:
+            return ""
         words = [f"retries={self.retries}", f"timeout={self.timeout_seconds}s", *(f"{n}=None" for n in self.nulls)]
         if self.backoff != DEFAULT_BACKOFF:
             words.append(f"backoff={self.backoff.initial}s*{self.backoff.multiplier}..{self.backoff.maximum}s")
-        return "" if self == _Branch() else " ".join(words)
+        return " ".join(words)
+
+
+_DEFAULT_BRANCH = _Branch()
 
 
 def _branch_for(job: Job, variables: Iterable[VariableDef], branches: Sequence[_Branch]) -> _Branch:
@@ -134,7 +139,7 @@ def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobW
     """
     name = f"task-{task_def.id.name}"
     latest = _find_latest(call, task_def, name)
-    branches = list(dict.fromkeys([_Branch(), *([] if latest is None else latest.branches)]))
+    branches = list(dict.fromkeys([_DEFAULT_BRANCH, *([] if latest is None else latest.branches)]))
     if (branch := _branch_for(job, task_def.input_vars, branches)) not in branches:
         branches.append(branch)
     wanted = _compile(name, task_def, branches)
