@@ -31,11 +31,12 @@ from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
     AWAIT_SECONDS_MIN,
     ENDS,
+    LIST_SECONDS_MIN,
     OUTAGE_SECONDS_MAX,
     POLL_SECONDS_MAX,
-    POLL_SECONDS_MIN,
     Status,
     deadline,
+    poll_delay,
 )
 from littlehorse.model import (
     COMPLETED,
@@ -287,7 +288,7 @@ class AsyncRun(Generic[R]):
                 values.
             follow: Whether to wait for further events until the run ends, e.g. to show its progress.
         """
-        seen, delay = set[bytes](), POLL_SECONDS_MIN
+        seen, delay = set[bytes](), LIST_SECONDS_MIN
         while True:
             # A run that has ended before the events are fetched throws no others.
             is_complete = not follow or (await self._fetch()).status in ENDS
@@ -299,7 +300,7 @@ class AsyncRun(Generic[R]):
                     yield Event(event.id.workflow_event_def_id.name, content, moment(event.created_at))
             if is_complete:
                 return
-            delay = POLL_SECONDS_MIN if new else min(delay * 1.5, POLL_SECONDS_MAX)
+            delay = LIST_SECONDS_MIN if new else min(delay * 1.5, POLL_SECONDS_MAX)
             await self._connection.sleep(delay)
 
     async def follow(self) -> AsyncIterator[StepChange | Progress]:
@@ -481,7 +482,7 @@ class AsyncRun(Generic[R]):
     async def _wait_for_end(self, timeout: float | None) -> WfRun:
         """Returns the run after it has ended; see `wait`."""
         end = deadline(timeout)
-        delay, last_response = POLL_SECONDS_MIN, time.monotonic()
+        began = last_response = time.monotonic()
         while True:
             try:
                 run = await self._fetch(min(max(end - time.monotonic(), 1.0), CALL_SECONDS))
@@ -494,8 +495,7 @@ class AsyncRun(Generic[R]):
                     return run
                 if time.monotonic() >= end:
                     raise await self._timeout_error(run, "has not ended", timeout)
-            await self._connection.sleep(min(delay, max(end - time.monotonic(), 0)))
-            delay = min(delay * 1.5, POLL_SECONDS_MAX)
+            await self._connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))
 
     async def _timeout_error(self, run: WfRun, what: str, timeout: float | None) -> TimedOut:
         reason = reasons(await self._current_story(run))

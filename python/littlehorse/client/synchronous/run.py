@@ -34,11 +34,12 @@ from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
     AWAIT_SECONDS_MIN,
     ENDS,
+    LIST_SECONDS_MIN,
     OUTAGE_SECONDS_MAX,
     POLL_SECONDS_MAX,
-    POLL_SECONDS_MIN,
     Status,
     deadline,
+    poll_delay,
 )
 from littlehorse.model import (
     COMPLETED,
@@ -286,7 +287,7 @@ class Run(Generic[R]):
                 values.
             follow: Whether to wait for further events until the run ends, e.g. to show its progress.
         """
-        seen, delay = set[bytes](), POLL_SECONDS_MIN
+        seen, delay = set[bytes](), LIST_SECONDS_MIN
         while True:
             # A run that has ended before the events are fetched throws no others.
             is_complete = not follow or (self._fetch()).status in ENDS
@@ -298,7 +299,7 @@ class Run(Generic[R]):
                     yield Event(event.id.workflow_event_def_id.name, content, moment(event.created_at))
             if is_complete:
                 return
-            delay = POLL_SECONDS_MIN if new else min(delay * 1.5, POLL_SECONDS_MAX)
+            delay = LIST_SECONDS_MIN if new else min(delay * 1.5, POLL_SECONDS_MAX)
             self._connection.sleep(delay)
 
     def follow(self) -> Iterator[StepChange | Progress]:
@@ -479,7 +480,7 @@ class Run(Generic[R]):
     def _wait_for_end(self, timeout: float | None) -> WfRun:
         """Returns the run after it has ended; see `wait`."""
         end = deadline(timeout)
-        delay, last_response = POLL_SECONDS_MIN, time.monotonic()
+        began = last_response = time.monotonic()
         while True:
             try:
                 run = self._fetch(min(max(end - time.monotonic(), 1.0), CALL_SECONDS))
@@ -492,8 +493,7 @@ class Run(Generic[R]):
                     return run
                 if time.monotonic() >= end:
                     raise self._timeout_error(run, "has not ended", timeout)
-            self._connection.sleep(min(delay, max(end - time.monotonic(), 0)))
-            delay = min(delay * 1.5, POLL_SECONDS_MAX)
+            self._connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))
 
     def _timeout_error(self, run: WfRun, what: str, timeout: float | None) -> TimedOut:
         reason = reasons(self._current_story(run))
