@@ -35,7 +35,7 @@ class _SharedChannel:
         return copy.copy(self._stub)
 
 
-@grpc.Channel.register
+@grpc.Channel.register  # type: ignore[attr-defined]  # the stubs lack its metaclass
 class _SyncChannel(_SharedChannel):
     def __enter__(self) -> Self:
         return self
@@ -48,7 +48,7 @@ class _SyncChannel(_SharedChannel):
         self.wrapped.close()
 
 
-@grpc.aio.Channel.register
+@grpc.aio.Channel.register  # type: ignore[attr-defined]
 class _AsyncChannel(_SharedChannel):
     async def __aenter__(self) -> Self:
         return self

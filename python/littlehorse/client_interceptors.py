@@ -4,7 +4,9 @@ import asyncio
 import threading
 import time
 from collections import namedtuple
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from datetime import datetime, timedelta
 from typing import Any
 from urllib.parse import quote_plus
@@ -216,13 +218,26 @@ class MetadataInterceptor(grpc.UnaryUnaryClientInterceptor, grpc.StreamStreamCli
         return continuation(_sync_details(self.tenant_id, client_call_details), request_iterator)
 
 
+_caller_retries = ContextVar("littlehorse_caller_retries", default=False)
+
+
+@contextmanager
+def without_retries() -> Iterator[None]:
+    """Leaves retries of synchronous calls to the caller. Otherwise `future` waits for the status of its call."""
+    token = _caller_retries.set(True)
+    try:
+        yield
+    finally:
+        _caller_retries.reset(token)
+
+
 class RetryInterceptor(grpc.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]  # generic in the stubs only
     """Retries a synchronous call as long as the server requests it (PY-14)."""
 
     def intercept_unary_unary(self, continuation: Any, client_call_details: Any, request: Any) -> Any:
         while True:
             outcome = continuation(client_call_details, request)
-            if not isinstance(outcome, grpc.RpcError):
+            if not isinstance(outcome, grpc.RpcError) or _caller_retries.get():
                 return outcome
             delay = retry_delay_seconds(outcome)
             if delay is None:

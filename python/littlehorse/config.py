@@ -294,8 +294,9 @@ class LHConfig:
         interceptors: list[Any] = [AsyncUnaryUnaryRetryInterceptor()] if self.grpc_resource_exhausted_retry else []
         if len(self.bootstrap_servers) > 1:
             interceptors.append(AsyncFailureObserver(self._forget_server))
+        if self.tenant_id:
+            interceptors.append(AsyncUnaryUnaryMetadataInterceptor(self.tenant_id))
         interceptors += [
-            AsyncUnaryUnaryMetadataInterceptor(self.tenant_id),
             AsyncStreamStreamMetadataInterceptor(self.tenant_id),
             AsyncStreamUnaryMetadataInterceptor(self.tenant_id),
             AsyncUnaryStreamMetadataInterceptor(self.tenant_id),

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from typing import Any, cast
 
 import pytest
 
-from littlehorse.client import Run
+from littlehorse.client import Run, Unreachable
 from littlehorse.client.connection import Connection
 from littlehorse.model import COMPLETED, RUNNING, WfRun, WfRunId
 
 READ_SECONDS = 0.0001
-MODULES_WITH_A_CLOCK = ("waiting", "synchronous.run")
+MODULES_WITH_A_CLOCK = ("waiting", "synchronous.run", "synchronous.completion")
 
 
 class SimulatedConnection(Connection):
@@ -22,6 +23,7 @@ class SimulatedConnection(Connection):
         super().__init__(None)
         self.now = 0.0
         self.reads = 0
+        self.outage_end = 0.0
         self.ends: dict[str, float] = {}
         for module in MODULES_WITH_A_CLOCK:
             monkeypatch.setattr(f"littlehorse.client.{module}.time", self)
@@ -40,6 +42,12 @@ class SimulatedConnection(Connection):
         self.now += READ_SECONDS
         self.reads += 1
         return WfRun(status=COMPLETED if self.now >= self.ends[cast(WfRunId, request).id] else RUNNING)
+
+    def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = 0) -> list[Any]:
+        assert rpc == "GetWfRun"
+        if self.now < self.outage_end:
+            return [Unreachable("No server answers") for _ in requests]
+        return [self.call(rpc, request) for request in requests]
 
     def sleep(self, seconds: float) -> None:
         assert seconds >= 0

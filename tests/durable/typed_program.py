@@ -87,6 +87,15 @@ def synchronous(client: Client, order: Order, receipt: Receipt) -> str:
     assert_type(client.run_task(charge, order).result(), Receipt)
     assert_type(client.run_task(weigh, order, retries=2).result(), float)
     assert_type(client.task(weigh, key="a")(order, packed=True).result(), float)
+    runs = client.start_many(client.workflow(checkout, key=number).prepare(order) for number in range(3))
+    assert_type(runs, list[Run[Receipt]])
+    assert_type([run.result() for run in client.as_completed(runs, timeout=5)], list[Receipt])
+    jobs = client.start_many([client.task(weigh, retries=2).prepare(order, packed=True)], return_exceptions=True)
+    assert_type(jobs, list[Run[float] | Exception])
+    assert_type(client.start_many([client.workflow("checkout").prepare(order=order)])[0].result(), Any)
+    client.workflow(checkout).prepare(receipt)  # wrong: model
+    client.task(charge).prepare()  # wrong: missing argument
+    client.as_completed(jobs)  # wrong: argument type
     by_name: Run = client.start("checkout", key="a", inputs={"order": order})
     assert_type(by_name.result(), Any)
     assert_type(by_name.result(Receipt), Receipt)
@@ -113,6 +122,8 @@ async def asynchronous(client: AsyncClient, order: Order, receipt: Receipt) -> s
     assert_type(await run.result(), Receipt)
     assert_type(await (await client.run_task(weigh, order)).result(), float)
     assert_type(await DirectRun(checkout(order)).result(), Receipt)
+    async for job in client.as_completed(await client.start_many([client.task(weigh).prepare(order)])):
+        assert_type(await job.result(), float)
     await client.start(checkout, receipt)  # wrong: model
     await client.run_task(charge)  # wrong: missing argument
     client.start(checkout, order)  # wrong: missing await

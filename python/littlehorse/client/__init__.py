@@ -9,6 +9,7 @@ and type checkers would then show neither the documentation nor the return type 
 """
 
 from littlehorse.client.asynchronous.client import AsyncClient
+from littlehorse.client.asynchronous.prepared import AsyncPreparedStart
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.schedule import AsyncSchedule
 from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter
@@ -21,6 +22,7 @@ from littlehorse.client.errors import (
     NotAllowed,
     NotFound,
     RunFailed,
+    StartsFailed,
     TimedOut,
     Unreachable,
 )
@@ -29,6 +31,7 @@ from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.forms import Field, UserTaskStatus
 from littlehorse.client.run_events import RunEvents
 from littlehorse.client.synchronous.client import Client
+from littlehorse.client.synchronous.prepared import PreparedStart
 from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.schedule import Schedule
 from littlehorse.client.synchronous.starts import JobStarter, WorkflowStarter
@@ -39,6 +42,7 @@ from littlehorse.limit import Limit
 __all__ = [
     "AsyncClient",
     "AsyncJobStarter",
+    "AsyncPreparedStart",
     "AsyncRun",
     "AsyncSchedule",
     "AsyncUserTask",
@@ -54,12 +58,14 @@ __all__ = [
     "MaskedValue",
     "NotAllowed",
     "NotFound",
+    "PreparedStart",
     "Progress",
     "Run",
     "RunEvents",
     "RunFailed",
     "Schedule",
     "SentEvent",
+    "StartsFailed",
     "Status",
     "StepChange",
     "TimedOut",

@@ -4,13 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import grpc
 
 from littlehorse.admin.client import is_admin_rpc, rpc_on
-from littlehorse.client.errors import NotAllowed, NotFound, as_client_errors
+from littlehorse.client.errors import (
+    ClientError,
+    NotAllowed,
+    NotFound,
+    TimedOut,
+    Unreachable,
+    as_client_errors,
+    client_error,
+)
+from littlehorse.client_interceptors import retry_delay_seconds, without_retries
 from littlehorse.config import LHConfig
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.server_choice import can_try_another
@@ -71,6 +80,10 @@ class _AsyncRpcs:
         return getattr(self._config.stub(async_channel=True), name)
 
 
+def _can_try_another(config: LHConfig, rpc: str, error: grpc.RpcError) -> bool:
+    return len(config.bootstrap_servers) > 1 and can_try_another(rpc, error)
+
+
 class Connection:
     """Makes blocking calls. It is thread-safe."""
 
@@ -87,6 +100,36 @@ class Connection:
         """Calls an RPC; returns its response. Raises ClientError."""
         with as_client_errors(self.config.bootstrap_server):
             return rpc(request, timeout=seconds)
+
+    def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = CALL_SECONDS) -> list[Any]:
+        """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
+        address, method, calls = self.config.bootstrap_server, getattr(self.config.stub(), rpc), []
+        try:
+            with without_retries():
+                for request in requests:
+                    calls.append(method.future(request, timeout=seconds))
+            errors = [call.exception() for call in calls]
+        except BaseException:
+            for call in calls:
+                call.cancel()
+            raise
+        answered, outcomes, is_down = time.monotonic(), [], False
+        for request, call, error in zip(requests, calls, errors, strict=True):
+            if not isinstance(error, grpc.RpcError):
+                outcomes.append(call.result())
+                continue
+            delay = retry_delay_seconds(error) if self.config.grpc_resource_exhausted_retry else None
+            # Calls are repeated one by one, so each could wait for the deadline of a silent server.
+            if is_down or (delay is None and not _can_try_another(self.config, rpc, error)):
+                outcomes.append(client_error(error, address))
+                continue
+            time.sleep(max(answered + (delay or 0) - time.monotonic(), 0))
+            try:
+                outcomes.append(self.call(getattr(self.rpcs, rpc), request, seconds))
+            except ClientError as repeated:
+                outcomes.append(repeated)
+                is_down = isinstance(repeated, (TimedOut, Unreachable))
+        return outcomes
 
     def read(self, rpc: Callable[..., T], id: Any) -> T | None:
         """Returns an object; None if it does not exist or the client may not read it. Raises ClientError."""
@@ -136,6 +179,33 @@ class AsyncConnection:
         """Calls an RPC; returns its response. Raises ClientError."""
         with as_client_errors(self.config.bootstrap_server):
             return await rpc(request, timeout=seconds)
+
+    async def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = CALL_SECONDS) -> list[Any]:
+        """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
+        address, method = self.config.bootstrap_server, getattr(self.config.stub(async_channel=True), rpc)
+        calls = [method(request, timeout=seconds) for request in requests]
+
+        async def repeat(position: int) -> None:
+            try:
+                outcomes[position] = await self.call(getattr(self.rpcs, rpc), requests[position], seconds)
+            except ClientError as error:
+                outcomes[position] = error
+
+        outcomes, unsent = [], []
+        try:
+            for position, call in enumerate(calls):
+                try:
+                    outcomes.append(await call)
+                except grpc.RpcError as error:
+                    outcomes.append(client_error(error, address))
+                    if _can_try_another(self.config, rpc, error):
+                        unsent.append(position)
+        except BaseException:
+            for call in calls:
+                call.cancel()
+            raise
+        await asyncio.gather(*map(repeat, unsent))
+        return outcomes
 
     async def read(self, rpc: Callable[..., Awaitable[T]], id: Any) -> T | None:
         """Returns an object; None if it does not exist or the client may not read it. Raises ClientError."""

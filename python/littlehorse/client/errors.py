@@ -8,12 +8,13 @@ ClientError
 ├─ Unreachable     no server responds at the address
 ├─ TimedOut        the operation took longer than the caller wanted to wait
 ├─ MaskedValue     the result or variable is masked, so only workers get it
-└─ RunFailed       the run ended with a failure
+├─ RunFailed       the run ended with a failure
+└─ StartsFailed    some items of `start_many` have failed
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -92,6 +93,34 @@ class RunFailed(ClientError):
         return type(self), (self.message, self.status, self.name, self.content), vars(self)
 
 
+class StartsFailed(ClientError):
+    """Some items of `start_many` have failed, and the others were started.
+
+    `outcomes` has the run or the exception of each item, in their order. `errors` has the exceptions by position.
+    """
+
+    def __init__(self, outcomes: Sequence[Any]) -> None:
+        self.outcomes = outcomes
+        self.errors = {position: each for position, each in enumerate(outcomes) if isinstance(each, Exception)}
+        position, first = next(iter(self.errors.items()))
+        super().__init__(
+            f"{len(self.errors)} of {len(outcomes)} starts have failed, the first at position {position}: {first}"
+        )
+        self.__cause__ = first
+
+    def __reduce__(self) -> tuple[type[StartsFailed], tuple[list[Exception | None]]]:
+        """Supports pickling. Runs become None, because their connection belongs to this process."""
+        return type(self), ([self.errors.get(position) for position in range(len(self.outcomes))],)
+
+
+def detached(error: Exception) -> Exception:
+    """Removes the tracebacks of an error and its causes, whose frames would keep requests and inputs in memory."""
+    error.__traceback__ = error.__context__ = None
+    if isinstance(error.__cause__, Exception):
+        detached(error.__cause__)
+    return error
+
+
 _BY_CODE: dict[grpc.StatusCode, type[ClientError]] = {
     grpc.StatusCode.NOT_FOUND: NotFound,
     grpc.StatusCode.INVALID_ARGUMENT: InvalidRequest,
@@ -112,20 +141,27 @@ def _unavailable(details: str, address: str) -> str:
     return f"The server at {address} is unavailable: {details}"
 
 
+def client_error(error: grpc.RpcError, address: str) -> ClientError:
+    """Converts a gRPC error to one of the exceptions above; `address` is the server's."""
+    code, details = error.code(), (error.details() or "").strip()
+    kind = _BY_CODE.get(code, ClientError)
+    if kind is Unreachable:
+        text = explained(details, address) or _unavailable(details, address)
+    elif kind is TimedOut:
+        text = f"The server at {address} did not answer in time"
+    elif kind is ClientError:
+        text = f"{details or 'The server gave no reason'} ({code.name})"
+    else:
+        text = details or f"The server gave no reason ({code.name})"
+    converted = kind(text)
+    converted.__cause__ = error
+    return converted
+
+
 @contextmanager
 def as_client_errors(address: str) -> Iterator[None]:
-    """Converts gRPC errors to the exceptions above; `address` is the server's."""
+    """Raises gRPC errors as the exceptions above; `address` is the server's."""
     try:
         yield
     except grpc.RpcError as error:
-        code, details = error.code(), (error.details() or "").strip()
-        kind = _BY_CODE.get(code, ClientError)
-        if kind is Unreachable:
-            text = explained(details, address) or _unavailable(details, address)
-        elif kind is TimedOut:
-            text = f"The server at {address} did not answer in time"
-        elif kind is ClientError:
-            text = f"{details or 'The server gave no reason'} ({code.name})"
-        else:
-            text = details or f"The server gave no reason ({code.name})"
-        raise kind(text) from error
+        raise client_error(error, address) from error

@@ -10,7 +10,6 @@ from typing import Any, Protocol
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
-from littlehorse.client.keys import Key
 from littlehorse.client.values import to_request_value
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.options import TaskOptions, whole_seconds
@@ -130,6 +129,7 @@ class JobCall:
             input.name: _to_value(values[keyword], annotations.get(keyword, Any), input)
             for keyword, input in zip(keywords, declared, strict=True)
         }
+        options.pop("key", None)  # it determines the id of the run only
         return _job(inputs, self.task.options if isinstance(self.task, TaskDefinition) else _NO_OPTIONS, **options)
 
     def _parameters(self) -> list[Parameter]:
@@ -156,7 +156,6 @@ class JobCall:
 def _job(
     inputs: dict[str, VariableValue],
     own: TaskOptions,
-    key: Key | None = None,
     retries: int | None = None,
     timeout: float | timedelta | None = None,
     delay: float | timedelta = 0,
@@ -165,7 +164,6 @@ def _job(
     timeout_seconds = own.timeout_seconds or TIMEOUT_SECONDS_DEFAULT
     return Job(
         inputs,
-        key,
         own.retries if retries is None else retries,
         timeout_seconds if timeout is None else whole_seconds(timeout, "timeout"),
         whole_seconds(delay, "delay"),

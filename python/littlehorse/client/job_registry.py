@@ -3,23 +3,15 @@
 from __future__ import annotations
 
 import threading
-from typing import NamedTuple
 
 import grpc
 
 from littlehorse.client.job_call import JobCall
-from littlehorse.client.job_workflow import Job, JobWorkflow, register_job_workflow
+from littlehorse.client.job_workflow import JobWorkflow, register_job_workflow
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.model import RunWfRequest, TaskDef, TaskDefId
 from littlehorse.story.run_data import Call
 from littlehorse.worker.task_registration import put_task_def
-
-
-class PreparedJob(NamedTuple):
-    """A job, and the request that starts it, without its id."""
-
-    job: Job
-    request: RunWfRequest
 
 
 class JobRegistry:
@@ -30,8 +22,8 @@ class JobRegistry:
         # Otherwise each of several concurrent calls would store a version without the options of the others.
         self._registration = threading.Lock()
 
-    def prepare_from_cache(self, job_call: JobCall) -> PreparedJob | None:
-        """Returns the job; None if the cached definitions do not fit the call, since they may be outdated."""
+    def prepare_from_cache(self, job_call: JobCall) -> RunWfRequest | None:
+        """Returns the request without its id; None if the cached definitions do not fit, since they may be outdated."""
         workflow = self._workflows.get(job_call.name)
         if workflow is None:
             return None
@@ -39,18 +31,17 @@ class JobRegistry:
             job = job_call.to_job(workflow.task_def)
         except TypeError:  # `prepare` raises it again, unless the TaskDef has changed
             return None
-        request = workflow.request(job)
-        return None if request is None else PreparedJob(job, request)
+        return workflow.request(job)
 
-    def prepare(self, job_call: JobCall, call: Call) -> PreparedJob:
-        """Returns the job, after registering what it needs. Raises grpc.RpcError, and as `JobCall.to_job`."""
+    def prepare(self, job_call: JobCall, call: Call) -> RunWfRequest:
+        """Returns the request, after registering what it needs. Raises grpc.RpcError, and as `JobCall.to_job`."""
         with self._registration:
             if (prepared := self.prepare_from_cache(job_call)) is not None:
                 return prepared
             task_def = _task_def(job_call, call)
             job = job_call.to_job(task_def)
             self._workflows[job_call.name], request = register_job_workflow(call, task_def, job)
-            return PreparedJob(job, request)
+            return request
 
     def forget(self, task: str) -> None:
         """Removes the definitions of a task from the cache."""

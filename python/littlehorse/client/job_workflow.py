@@ -15,7 +15,6 @@ from typing import Any
 
 import grpc
 
-from littlehorse.client.keys import Key
 from littlehorse.durable.options import DEFAULT_BACKOFF, Backoff, check_attempts
 from littlehorse.model import (
     GetLatestWfSpecRequest,
@@ -51,7 +50,6 @@ class Job:
     """A request to execute a task. Inputs have the names of the TaskDef. Raises ValueError for an invalid option."""
 
     inputs: Mapping[str, VariableValue]
-    key: Key | None = None
     retries: int = 0
     timeout_seconds: int = TIMEOUT_SECONDS_DEFAULT
     delay_seconds: int = 0

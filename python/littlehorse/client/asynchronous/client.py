@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
 from datetime import datetime, timedelta
 from types import TracebackType
-from typing import Any, ParamSpec, Self, TypeVar, TypeVarTuple, overload
+from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, overload
 
 from littlehorse.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
+from littlehorse.client.asynchronous.bulk_start import CONCURRENCY_DEFAULT, AsyncBulkStart
+from littlehorse.client.asynchronous.completion import AsyncCompletionWait
+from littlehorse.client.asynchronous.prepared import AsyncJobStart, AsyncNamedStart, AsyncPreparedStart
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.schedule import AsyncSchedule
-from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter, existing_run, start_job
+from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
-from littlehorse.client.errors import ClientError, Conflict, InvalidRequest
+from littlehorse.client.errors import Conflict, InvalidRequest, StartsFailed
 from littlehorse.client.events import SentEvent
 from littlehorse.client.forms import OPEN, UserTaskStatus
 from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
@@ -37,7 +40,7 @@ from littlehorse.model import (
     ExternalEventDefId,
     GetLatestWfSpecRequest,
     PutCorrelatedEventRequest,
-    RunWfRequest,
+    ScheduledWfRun,
     ScheduleWfRequest,
     SearchScheduledWfRunRequest,
     SearchUserTaskRunRequest,
@@ -50,7 +53,6 @@ from littlehorse.run_ids import run_id_of
 P = ParamSpec("P")
 R = TypeVar("R")
 Inputs = TypeVarTuple("Inputs")
-Rejections = type[ClientError] | tuple[type[ClientError], ...]
 
 
 class AsyncClient:
@@ -127,13 +129,19 @@ class AsyncClient:
         require_clear_options(workflow, args, has_inputs=inputs is not None)
         return await starter(*args, **named)
 
-    def workflow(self, workflow: WorkflowDefinition[P, R], *, key: Key | None = None) -> AsyncWorkflowStarter[P, R]:
+    @overload
+    def workflow(self, workflow: WorkflowDefinition[P, R], *, key: Key | None = None) -> AsyncWorkflowStarter[P, R]: ...
+
+    @overload
+    def workflow(self, workflow: str, *, key: Key | None = None) -> AsyncWorkflowStarter: ...
+
+    def workflow(self, workflow: AnyWorkflow, *, key: Key | None = None) -> AsyncWorkflowStarter:
         """Returns a callable that starts the run with this key, like `start`. All its arguments are inputs.
 
             run = await client.workflow(checkout, key="2026/001")(order=order)
 
         Args:
-            workflow: The decorated function.
+            workflow: The decorated function, or the name of the workflow; then all inputs are given by name.
             key: As for `start`.
         """
         workflow_name(workflow)
@@ -142,17 +150,7 @@ class AsyncClient:
     async def _start_by_name(
         self, workflow: str, *, key: Key | None = None, inputs: Mapping[str, Any] | None = None
     ) -> AsyncRun:
-        request = RunWfRequest(
-            wf_spec_name=workflow,
-            id=new_id(key),
-            variables=to_request_values(inputs or {}),
-        )
-        try:
-            run = await self._call_with_inputs(self._connection.rpcs.RunWf, request, inputs or {})
-        except Conflict as refused:
-            id = await existing_run(self._connection, request, key, refused, lambda name: name == workflow)
-            return AsyncRun(self._connection, id)
-        return AsyncRun(self._connection, run.id, is_new=True)
+        return await AsyncNamedStart(self._connection, key, workflow, inputs or {})._start()
 
     @overload
     async def run_task(
@@ -214,7 +212,7 @@ class AsyncClient:
         keywords = {"key": key, "retries": retries, "timeout": timeout, "delay": delay}
         options = {name: value for name, value in keywords.items() if value is not NOT_GIVEN}
         job_call = JobCall(task, inputs, named, options, shares_keywords=True)
-        return await start_job(self._connection, self._jobs, job_call)
+        return await AsyncJobStart(self._connection, self._jobs, job_call)._start()
 
     @overload
     def task(
@@ -265,23 +263,77 @@ class AsyncClient:
         options = {"key": key, "retries": retries, "timeout": timeout, "delay": delay}
         return AsyncJobStarter(self._connection, self._jobs, task, options)
 
-    async def _call_with_inputs(
-        self, rpc: Any, request: Any, inputs: Mapping[str, Any], rejections: Rejections = InvalidRequest
-    ) -> Any:
-        """Calls an RPC. After one of these rejections, converts lists and dicts to the declared types and retries."""
+    @overload
+    async def start_many(
+        self,
+        starts: Iterable[AsyncPreparedStart[R]],
+        *,
+        concurrency: int = ...,
+        return_exceptions: Literal[False] = False,
+    ) -> list[AsyncRun[R]]: ...
+
+    @overload
+    async def start_many(
+        self, starts: Iterable[AsyncPreparedStart[R]], *, concurrency: int = ..., return_exceptions: bool
+    ) -> list[AsyncRun[R] | Exception]: ...
+
+    async def start_many(
+        self,
+        starts: Iterable[AsyncPreparedStart[Any]],
+        *,
+        concurrency: int = CONCURRENCY_DEFAULT,
+        return_exceptions: bool = False,
+    ) -> list[Any]:
+        """Starts many runs and jobs concurrently, and returns them in the order of the items.
+
+            runs = await client.start_many(client.workflow(checkout, key=each.number).prepare(each) for each in orders)
+            jobs = await client.start_many(client.task(render, retries=3).prepare(name, dpi=300) for name in names)
+
+        Each item succeeds or fails as in `start` or `run_task`, whatever happens to the others. If any has failed,
+        StartsFailed is raised at the end, with the outcomes of all. Once the server does not answer, the remaining
+        items fail with Unreachable without being sent. If all items have keys, it is safe to repeat the whole call.
+
+        Args:
+            starts: What `prepare` of this client's `workflow` or `task` returns. A generator is read batch by batch.
+            concurrency: Maximum number of calls at a time, up to 1,000. Their runs start in any order. It does not
+                limit how many runs execute at a time; a `Limit` does.
+            return_exceptions: Whether to return the exception of a failed item in place of its run.
+        """
+        outcomes = await AsyncBulkStart(self._connection, concurrency).start_all(starts)
+        if not return_exceptions and any(isinstance(outcome, Exception) for outcome in outcomes):
+            raise StartsFailed(outcomes)
+        return outcomes
+
+    def as_completed(self, runs: Iterable[AsyncRun[R]], *, timeout: float | None = None) -> AsyncIterator[AsyncRun[R]]:
+        """Yields each of these runs or jobs when it has ended, with a result or a failure.
+
+            async for run in client.as_completed(runs, timeout=600):
+                print(run.id, await run.result())
+
+        A run that does not exist is yielded, too, and its `result` raises NotFound. Checks the runs as `wait` does,
+        but at most 1,000 unfinished ones per second, and continues after a restart of the server.
+
+        Args:
+            runs: The runs. One that is listed twice is yielded twice.
+            timeout: Maximum time to wait for all, in seconds from this call; None waits as long as they take. After it,
+                all runs that have ended are still yielded, and TimedOut is raised if there are others. They continue.
+        """
+        return AsyncCompletionWait(runs, timeout).ended_runs()
+
+    async def _schedule(self, request: ScheduleWfRequest, inputs: Mapping[str, Any]) -> ScheduledWfRun:
+        """Stores a schedule. After a rejection, converts lists and dicts to the declared types and retries."""
+        rpcs = self._connection.rpcs
         try:
-            return await self._connection.call(rpc, request)
-        except rejections:
+            return await self._connection.call(rpcs.ScheduleWf, request)
+        except (InvalidRequest, Conflict):  # an existing schedule with the same key has inputs of the declared types
             latest = GetLatestWfSpecRequest(name=request.wf_spec_name)
-            wf_spec = await self._connection.call(self._connection.rpcs.GetLatestWfSpec, latest)
-            declared = inputs_as_declared(inputs, wf_spec)
-            if isinstance(request, ScheduleWfRequest):
-                declared = to_scheduled_values(declared)
+            wf_spec = await self._connection.call(rpcs.GetLatestWfSpec, latest)
+            declared = to_scheduled_values(inputs_as_declared(inputs, wf_spec))
             if declared == dict(request.variables):
                 raise
         for name, value in declared.items():
             request.variables[name].CopyFrom(value)
-        return await self._connection.call(rpc, request)
+        return await self._connection.call(rpcs.ScheduleWf, request)
 
     async def schedule(
         self, workflow: AnyWorkflow, cron: str, *, key: Key | None = None, inputs: Mapping[str, Any] | None = None
@@ -310,10 +362,7 @@ class AsyncClient:
             id=new_id(key),
             variables=to_scheduled_values(to_request_values(inputs or {})),
         )
-        # An existing schedule with the same key has inputs of the declared types.
-        rejections = InvalidRequest, Conflict
-        scheduled = await self._call_with_inputs(self._connection.rpcs.ScheduleWf, request, inputs or {}, rejections)
-        return AsyncSchedule(self._connection, scheduled)
+        return AsyncSchedule(self._connection, await self._schedule(request, inputs or {}))
 
     async def schedules(self, workflow: AnyWorkflow) -> AsyncIterator[AsyncSchedule]:
         """Finds the schedules of a workflow."""

@@ -99,6 +99,8 @@ class Run(Generic[R]):
     def __init__(self, connection: Connection, id: WfRunId, is_new: bool = False, result_type: Any = Any) -> None:
         self._connection = connection
         self._result_type = result_type
+        self._completed: WfRun | None = None
+        """What `as_completed` has read, while the body of its loop has this run. It spares `result` a call."""
         self.wf_run_id = id
         """The id as a message of the contract, for direct calls of RPCs."""
         self.is_new: bool = is_new
@@ -479,6 +481,8 @@ class Run(Generic[R]):
 
     def _wait_for_end(self, timeout: float | None) -> WfRun:
         """Returns the run after it has ended; see `wait`."""
+        if (completed := self._completed) is not None:
+            return completed
         end = deadline(timeout)
         began = last_response = time.monotonic()
         while True:

@@ -51,7 +51,7 @@ def run_task(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     from littlehorse.client.job_workflow import Job, register_job_workflow  # slow to import
 
     try:
-        job = Job({}, None, arguments.retries, arguments.timeout, arguments.delay)
+        job = Job({}, arguments.retries, arguments.timeout, arguments.delay)
     except ValueError as error:
         raise CliError(f"{error}.", exit_code=2) from error
     task_def: TaskDef = connection.call("GetTaskDef", TaskDefId(name=arguments.task_def))

@@ -1,0 +1,164 @@
+"""Describes the start of one run or job, and sends it."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from typing import Any, Generic
+
+from littlehorse.client.asynchronous.run import AsyncRun, R
+from littlehorse.client.connection import AsyncConnection
+from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound
+from littlehorse.client.job_call import JobCall
+from littlehorse.client.job_registry import JobRegistry
+from littlehorse.client.job_workflow import is_job_workflow
+from littlehorse.client.keys import Key, new_id
+from littlehorse.client.values import inputs_as_declared, to_request_values
+from littlehorse.client.workflow_call import inputs_of_call
+from littlehorse.durable.definitions import WorkflowDefinition
+from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest, WfRun, WfRunId
+
+CORRECTABLE = (NotFound, InvalidRequest)
+"""Rejections after which `_corrected` is called."""
+
+
+def _require_unchanged(sent: RunWfRequest, again: RunWfRequest) -> None:
+    """Raises InvalidRequest if an input now has another value: a generator may reuse one list for all its items."""
+    for name in sent.variables.keys() & again.variables.keys():
+        old, new = sent.variables[name], again.variables[name]
+        if old != new and old.WhichOneof("value") == new.WhichOneof("value"):
+            raise InvalidRequest(f"{name} was changed before its run had started: give each run an object of its own")
+
+
+class AsyncPreparedStart(ABC, Generic[R]):
+    """A run or job that has not been started: an item for `start_many`, as `prepare` of a starter returns it.
+
+    Its arguments are checked and converted when it is started, so they must not be changed until then.
+    """
+
+    def __init__(self, connection: AsyncConnection, key: Key | None, result_type: Any) -> None:
+        self._connection = connection
+        self._result_type = result_type
+        self.key = key
+        """The key of the run; None if each start is a new run."""
+
+    @abstractmethod
+    async def _request(self) -> RunWfRequest:
+        """Returns the request. Without a key, each has another id."""
+
+    @abstractmethod
+    async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
+        """Returns the request to send after a rejection. Raises ClientError if there is none."""
+
+    def _is_own_workflow(self, name: str, request: RunWfRequest) -> bool:
+        return name == request.wf_spec_name
+
+    async def _start(self) -> AsyncRun[R]:
+        """Starts the run, or finds the one with its key."""
+        request = await self._request()
+        try:
+            return await self._send(request)
+        except CORRECTABLE as rejection:
+            corrected = await self._corrected(request, rejection)
+        return await self._send(corrected)
+
+    async def _send(self, request: RunWfRequest) -> AsyncRun[R]:
+        connection = self._connection
+        try:
+            await connection.call(connection.rpcs.RunWf, request)
+        except Conflict as refused:
+            existing = await connection.read(connection.rpcs.GetWfRun, WfRunId(id=request.id))
+            return self._existing_run(request, refused, existing)
+        return self._new_run(request)
+
+    def _new_run(self, request: RunWfRequest) -> AsyncRun[R]:
+        # Not the id of the response, which would keep the whole response in memory.
+        return AsyncRun(self._connection, WfRunId(id=request.id), is_new=True, result_type=self._result_type)
+
+    def _existing_run(self, request: RunWfRequest, refused: Conflict, run: WfRun | None) -> AsyncRun[R]:
+        """Returns the run with the id of a refused request. Raises Conflict for none, or one of another workflow."""
+        if run is None:  # a limit has refused the run
+            raise refused
+        if not self._is_own_workflow(run.wf_spec_id.name, request):
+            raise Conflict(
+                f"The key {self.key!r} belongs to a run of {run.wf_spec_id.name}, not of {request.wf_spec_name}"
+            ) from None
+        return AsyncRun(self._connection, WfRunId(id=request.id), result_type=self._result_type)
+
+
+class AsyncFunctionStart(AsyncPreparedStart[R]):
+    """The start of a decorated workflow."""
+
+    def __init__(
+        self,
+        connection: AsyncConnection,
+        key: Key | None,
+        workflow: WorkflowDefinition[..., R],
+        positional: Sequence[Any],
+        named: Mapping[str, Any],
+    ) -> None:
+        super().__init__(connection, key, workflow.result_type)
+        self._workflow = workflow
+        self._positional = positional
+        self._named = named
+
+    async def _request(self) -> RunWfRequest:
+        variables = inputs_of_call(self._workflow, self._positional, self._named)
+        return RunWfRequest(wf_spec_name=self._workflow.name, id=new_id(self.key), variables=variables)
+
+    async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
+        if not isinstance(rejection, NotFound):
+            raise rejection
+        advice = f"Deploy it with `lh deploy FILE` or `littlehorse.durable.deploy({self._workflow.__name__})`"
+        raise NotFound(f"{rejection.message.rstrip('.')}. {advice}") from rejection.__cause__
+
+
+class AsyncNamedStart(AsyncPreparedStart[Any]):
+    """The start of a workflow that is given by its name, so that the types of its inputs are unknown."""
+
+    def __init__(self, connection: AsyncConnection, key: Key | None, workflow: str, inputs: Mapping[str, Any]) -> None:
+        super().__init__(connection, key, Any)
+        self._workflow = workflow
+        self._inputs = inputs
+
+    async def _request(self) -> RunWfRequest:
+        return RunWfRequest(wf_spec_name=self._workflow, id=new_id(self.key), variables=to_request_values(self._inputs))
+
+    async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
+        """Converts lists and dicts to the declared types."""
+        if not isinstance(rejection, InvalidRequest):
+            raise rejection
+        latest = GetLatestWfSpecRequest(name=self._workflow)
+        wf_spec = await self._connection.call(self._connection.rpcs.GetLatestWfSpec, latest)
+        declared = inputs_as_declared(self._inputs, wf_spec)
+        if declared == dict(request.variables):
+            raise rejection
+        _require_unchanged(request, await self._request())
+        return RunWfRequest(wf_spec_name=self._workflow, id=request.id, variables=declared)
+
+
+class AsyncJobStart(AsyncPreparedStart[Any]):
+    """The start of a job."""
+
+    def __init__(self, connection: AsyncConnection, registry: JobRegistry, job_call: JobCall) -> None:
+        super().__init__(connection, job_call.options.get("key"), job_call.result_type)
+        self._registry = registry
+        self._call = job_call
+
+    async def _request(self) -> RunWfRequest:
+        request = self._registry.prepare_from_cache(self._call)
+        if request is None:
+            request = await self._connection.fetch_with(lambda call: self._registry.prepare(self._call, call))
+        request.id = new_id(self.key)
+        return request
+
+    async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
+        """Reads the definitions again: they may have been deleted, and registered again."""
+        self._registry.forget(self._call.name)
+        corrected = await self._request()
+        _require_unchanged(request, corrected)
+        corrected.id = request.id
+        return corrected
+
+    def _is_own_workflow(self, name: str, request: RunWfRequest) -> bool:
+        return is_job_workflow(name, self._call.name)
