@@ -7,10 +7,11 @@ from tests.docs.pages import Reader, blocks
 
 def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
     """Every block, in order."""
-    reader = Reader(tmp_path)
+    reader, printed = Reader(tmp_path), []
     try:
         for block in blocks((repository / "docs/jobs.md").read_text(encoding="utf-8")):
             reader.follow(block)
+            printed.append(reader.printed)
     finally:
         reader.leave()
-    assert "COMPLETED" in reader.printed
+    assert "COMPLETED" in "".join(printed)
