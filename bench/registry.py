@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 
 from bench.cases import (
     abuse,
@@ -59,6 +60,7 @@ SPEED = (Figure("tasks_per_s", "tasks/s", True), Figure("server_cpu_us_per_task"
 DELAY = (Figure("p50_ms", "ms"), Figure("p99_ms", "ms"))
 LIFE = (Figure("server_cpu_us_per_run", "µs"), *DELAY)
 WORKER = (Figure("tasks_per_s", "tasks/s", True), Figure("worker_cpu_us_per_task", "µs"))
+CLIENT = (Figure("jobs_per_s", "jobs/s", True), Figure("client_cpu_us_per_job", "µs"))
 UNKNOWN = Durability(fsync=False, shards=0, replication_factor=0)
 """Durability of a case that could not be run."""
 NODES = ("task", "nop", "assign", "sleep", "condition", "threads")
@@ -81,6 +83,9 @@ CASES: dict[str, Case] = {
     "flush": Case(machine.flush, (Figure("flush_us_per_task", "µs"), Figure("puts_per_task", ""))),
     "published_python_client": Case(workers.published, WORKER),
     "own_python_worker": Case(workers.own, WORKER),
+    "submit_loop": Case(partial(workers.client, "loop"), CLIENT),
+    "submit_bulk": Case(partial(workers.client, "bulk"), CLIENT),
+    "job_result": Case(partial(workers.client, "result"), (Figure("p50_ms", "ms"), *CLIENT)),
     "search": Case(search.search, DELAY),
     "fork_join": Case(lifecycle.fork_join, LIFE),
     "user_task": Case(lifecycle.user_task, LIFE),

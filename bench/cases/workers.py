@@ -1,4 +1,4 @@
-"""Runs the cases `published_python_client` and `own_python_worker`: one Python worker process with a full queue."""
+"""Runs the cases of one Python process: a worker with a full queue, or a client that submits jobs."""
 
 import json
 import subprocess
@@ -14,6 +14,7 @@ from bench.summary import Summary, single_server
 
 TASK_DEF = "bench-worker"
 WORKER = ROOT / "bench" / "python_worker.py"
+CLIENT = ROOT / "bench" / "python_client.py"
 TIMEOUT_S = 120.0
 
 
@@ -26,7 +27,28 @@ def published(setting: Setting) -> Summary:
 
 def own(setting: Setting) -> Summary:
     """Measures the SDK of this revision, or that of the other build if `lh` is given."""
-    return _measure(setting.lh.with_name("python") if setting.lh else Path(sys.executable), setting)
+    return _measure(_own_python(setting), setting)
+
+
+def client(mode: str, setting: Setting) -> Summary:
+    """Measures a mode of `python_client.py` on an empty server, with the same SDK as `own`."""
+    data, log = setting.out / "client-data", setting.out / "client-server.log"
+    with running_server(data, setting.shards, log, setting.lh) as server:
+        figures = _figures_of([str(_own_python(setting)), str(CLIENT), mode, f"--server={server.address}"], setting)
+    return figures | single_server(setting.shards).as_keys() | {"errors": 0, "problems": []}
+
+
+def _own_python(setting: Setting) -> Path:
+    return setting.lh.with_name("python") if setting.lh else Path(sys.executable)
+
+
+def _figures_of(command: list[str], setting: Setting) -> Summary:
+    """Runs a program for warm-up and window; returns the JSON object in its last line."""
+    command = [*command, f"--seconds={setting.effort.window_s}", f"--warmup={setting.effort.warmup_s}"]
+    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_S, check=False)
+    if done.returncode != 0:
+        raise BenchError(f"{' '.join(command)} ended with {done.returncode}")
+    return dict(json.loads(done.stdout.splitlines()[-1]))
 
 
 def _measure(python: Path, setting: Setting) -> Summary:
@@ -39,12 +61,7 @@ def _measure(python: Path, setting: Setting) -> Summary:
         started = drive("start", options | {"count": setting.sizes.worker_runs}, setting.driver)
         wait_until_idle(server.process_id)
         command = [str(python), str(WORKER), f"--server={server.address}", f"--task-def={TASK_DEF}"]
-        command += [f"--server-pid={server.process_id}", f"--seconds={setting.effort.window_s}"]
-        command += [f"--warmup={setting.effort.warmup_s}"]
-        done = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_S, check=False)
-    if done.returncode != 0:
-        raise BenchError(f"{' '.join(command)} ended with {done.returncode}")
-    worker = json.loads(done.stdout.splitlines()[-1])
+        worker = _figures_of([*command, f"--server-pid={server.process_id}"], setting)
     problems = [] if started["sound"] else [f"only {started['started']} runs could be started"]
     if worker["tasks"] == 0:
         problems.append("the worker got no task")

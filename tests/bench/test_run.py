@@ -53,6 +53,9 @@ def test_cases_against_the_real_server(driver: Path, tmp_path: Path) -> None:
     names = [
         "schedule_latency_half",
         "own_python_worker",
+        "submit_loop",
+        "submit_bulk",
+        "job_result",
         "search",
         "fork_join",
         "user_task",
