@@ -53,6 +53,7 @@ def module_with(body: str, annotation: str, made: str, folder: Path, parameters:
         ("datetime", "return await show(EVENING)", "the parameter value of show would arrive in UTC"),
         ("datetime", "return await child(datetime(2026, 3, 1))", "but has no time zone: use astimezone"),
         ("dict[str, Any]", "return await show({'price': Decimal(3)})", "Decimal would arrive changed: name its type"),
+        ("dict[str, Any]", "return await show({'n': 1, 'all': ['', date.today()]})", "date would arrive changed"),
         ("list[Any]", "return await child([date.today()])", "date would arrive changed"),
         ("dict[str, Any]", "return await show({'a': (1, 2)})", r"tuple\[int, int\] would arrive changed"),
     ],
@@ -86,7 +87,12 @@ def test_a_task_of_another_program_gets_the_types_of_the_contract(tmp_path: Path
         ("Visit", "Visit(datetime.now(ZoneInfo('Asia/Tokyo')))", "repr(await make())", "only the offset"),
         ("Visit", "Visit(EVENING, data=[Decimal(3)])", "repr(await make())", "this Decimal would arrive changed"),
         ("dict[str, Any]", "{'a': {1: 2}}", "repr(await make())", "a key of the class int"),
-        ("dict[str, Any]", "{}", "await show({'a': 1, 'b': date.today()})", "this date would arrive changed"),
+        (
+            "dict[str, Any]",
+            "{}",
+            "await show(dict([('a', 1), ('b', date.today())]) | {})",
+            "this date would arrive changed",
+        ),
         ("Open", "Open(price=Decimal(3))", "repr(await make())", "Open would be another value"),
     ],
 )
@@ -110,6 +116,8 @@ async def test_a_datetime_that_would_change_starts_no_run(tmp_path: Path) -> Non
 async def test_a_direct_call_converts_and_copies_like_a_run(tmp_path: Path) -> None:
     source = """
 @task
+async def mixed(data: dict[str, Any]) -> str: return repr(data)
+@task
 async def show(a: float, b: int, c: Sequence[str], d: Visit, e: list[float], f: Decimal, g: float = 1) -> str:
     text = repr((a, b, c, d, e, f, g))
     spoil(e)
@@ -126,6 +134,7 @@ async def child(a: float, b: Visit, c: str) -> float:
     body = """
         numbers = [1, 2.5]
         text = await show(2, True, (Stage.NEW,), Visit(EVENING, 2), numbers, sum(Decimal(n) for n in numbers[:0]))
+        text += await mixed({"a": [1, {"b": text[:1]}], "c": Decimal(text[1]).is_zero(), "d": divmod(3, 2)[0]})
         return f"{text} {numbers} {await make(3)} {await visit()} {await child(1, Visit(EVENING, 2), Stage.NEW)}"
     """
     workflow = module_of(RECORDS + DEFINITIONS + source + main_with(body, "", "str"), tmp_path).main

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 import inspect
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from decimal import Decimal
 from typing import Any
@@ -25,6 +25,7 @@ from littlehorse.durable.values.encoding import TAG, Unstorable, not_json
 from littlehorse.durable.values.passing import classes_in, has_timestamps, require_utc
 from littlehorse.durable.values.types import (
     ANY,
+    JSON,
     NONE,
     SEQUENCES,
     SETS,
@@ -38,6 +39,9 @@ from littlehorse.durable.values.types import (
 )
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.spec_extensions import FUNCTION_TAG
+
+_TAG_KEY = literal(TAG)
+"""The key under which a value of the type ANY names its type. Its identity distinguishes it from the user's keys."""
 
 
 def constant(code: Lowering, thing: Any, is_global: bool = False) -> Value:
@@ -96,7 +100,7 @@ def convert(code: Lowering, value: Value, target: Type) -> Value:
     if has_kind(value.type, Kind.ERROR, Kind.FUNCTION):
         raise code.refusal("a function or an exception cannot share a variable or a container with other types")
     if target.kind is Kind.ANY:
-        tagged = call("dict", literal(TAG), call("list", literal(code.encoding.describe(value.type)), value.expr))
+        tagged = call("dict", _TAG_KEY, call("list", literal(code.encoding.describe(value.type)), value.expr))
         expr = _unless_none(value.expr, tagged) if value.type.may_be_none else tagged
     else:
         expr = compute(code, builtin("operator.same"), [value], target).expr
@@ -195,27 +199,40 @@ def _is_wrapped(annotation: Any) -> bool:
     return isinstance(codec, UnionCodec) and not codec.stands_alone
 
 
-def _changed_by_any(source: Type, target: Type) -> Type | None:
-    """Returns the part of a type that is known not to be JSON data, and whose place is declared as Any."""
-    if target.kind is Kind.JSON:
-        return None if is_plain(source) or has_kind(source, Kind.ANY) else source
-    if Kind.UNION in (source.kind, target.kind):
-        return None
-    targets = target.args * len(source.args) if target.kind in (Kind.LIST, Kind.TUPLE) else target.args
-    return next(filter(None, map(_changed_by_any, source.args, targets)), None)
-
-
-def _require_unchanged(code: Lowering, value: Value, target: Type, what: str) -> Value:
-    """Refuses a value that Any would change. Where only the value shows that, a step ends the run."""
-    if changed := _changed_by_any(value.type, target):
+def _require_json_under_any(code: Lowering, value: Value, target: Type, what: str) -> Value:
+    """Returns a value that has only JSON data where `target` has Any. Where only the value shows more, a step fails."""
+    parts = [(value.type, target)]
+    if is_plain(target) and has_kind(target, Kind.JSON):
+        parts += [(each, JSON) for each in _types_in_display(code, value.expr)]
+    if changed := next((each for pair in parts for each in _changed_by_any(*pair)), None):
         raise code.refusal(f"{what} is declared as {target}, but {not_json(changed.present)}")
     if has_kind(value.type, Kind.ANY) and has_kind(target, Kind.JSON) and not fits(value.type, target):
         return value._replace(expr=compute(code, builtin("operator.same"), [value], target).expr, type=target)
     return value
 
 
-def _require_utc(code: Lowering, value: Value, what: str) -> None:
-    """Refuses a datetime that a TIMESTAMP would change. Where only the value shows that, a step ends the run."""
+def _changed_by_any(source: Type, target: Type) -> Iterator[Type]:
+    """Yields the parts of a type that are known not to be JSON data, and whose place is declared as Any."""
+    if target.kind is not Kind.JSON:
+        targets = target.args * len(source.args) if target.kind in (Kind.LIST, Kind.TUPLE) else target.args
+        for pair in zip(source.args, targets, strict=False) if Kind.UNION not in (source.kind, target.kind) else ():
+            yield from _changed_by_any(*pair)
+    elif source.kind is Kind.LIST or (source.kind is Kind.DICT and source.args[0].kind in (Kind.STR, Kind.NEVER)):
+        yield from _changed_by_any(source.args[-1], JSON)
+    elif source.kind is not Kind.ANY and not is_plain(source):
+        yield source
+
+
+def _types_in_display(code: Lowering, expr: Expr) -> Iterator[Type]:
+    """Yields the types of the items of a list or a dict display that mixes types, which their stored form names."""
+    if expr.op == "dict" and expr.args and expr.args[0] is _TAG_KEY:
+        yield code.encoding.read_type(expr.args[1].args[0].data)
+    for each in expr.args if expr.op in ("list", "dict") else ():
+        yield from _types_in_display(code, each)
+
+
+def _require_utc_timestamps(code: Lowering, value: Value, what: str) -> None:
+    """Checks a datetime, or a container of them, that becomes a TIMESTAMP. Raises Unstorable for a constant."""
     if value.static is not UNKNOWN:
         require_utc(value.static, what)
         return
@@ -240,12 +257,12 @@ def to_contract(
     Python function that the workflow calls: it gets the JSON form of any value, and a datetime as an instant.
     """
     target, value = declared_type(code, annotation, what), storable(code, value)
-    value = value if is_data else _require_unchanged(code, value, target, what)
+    value = value if is_data else _require_json_under_any(code, value, target, what)
     expr = as_declared(code, value, target, what, at_boundary=True).expr
     if any(map(constructor_may_change, classes_in(target))):  # the receiver calls it again
         expr = compute(code, builtin("operator.passed"), [Value(expr, target)], target).expr
     if not (is_data or is_result) and has_timestamps(annotation):
-        _require_utc(code, Value(expr, target, static=value.static), what)
+        _require_utc_timestamps(code, Value(expr, target, static=value.static), what)
     if annotation is not None and _is_wrapped(annotation):
         return _unless_none(expr, call("dict", literal(WRAPPER), expr))
     if target.cls is bytes or (target.cls is datetime and not is_result):
