@@ -29,7 +29,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.engine import stored_run_shards
 from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.jobs.job_thread import JobThread
+from littlehorse.server.job_thread import JobThread
 from littlehorse.server.monitoring.log_format import LineFormatter
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.server.monitoring.problem_log import ProblemLog
