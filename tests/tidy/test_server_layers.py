@@ -34,6 +34,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "engine_port ports errors",
     ),
     "cluster.": (
+        "stopped_shards",
         "resharding bootstrap resync cluster_status unsafe_recovery",
         "local_member",
         "placement",

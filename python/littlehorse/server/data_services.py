@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from typing import Protocol
 
 from littlehorse.server.definitions import Definitions
 from littlehorse.server.engine_port import EnginePort, KeyLayout, RunStore
@@ -25,6 +26,12 @@ def wall_clock_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
+class StoppedShardFinder(Protocol):
+    """Returns the run shards that have lost their majority; with `only_remote`, those that this server lacks."""
+
+    def __call__(self, *, only_remote: bool = False) -> list[int]: ...
+
+
 @dataclass(frozen=True, slots=True)
 class DataServices:
     """Access to the stored data. `stores` are those of the run shards, in order."""
@@ -34,3 +41,4 @@ class DataServices:
     definitions: Definitions
     stores: Sequence[RunStore]
     clock_ms: Callable[[], int] = field(default=wall_clock_ms)
+    stopped_shards: StoppedShardFinder = field(default=lambda **_: [], kw_only=True)

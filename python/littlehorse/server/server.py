@@ -30,6 +30,7 @@ from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
 from littlehorse.server.cluster.resharding.shard_opener import ShardOpener
 from littlehorse.server.cluster.resharding.slot_mover import SlotMover
 from littlehorse.server.cluster.resync import Resync
+from littlehorse.server.cluster.stopped_shards import StoppedShards
 from littlehorse.server.cluster.transfer.copy_provider import CopyProvider
 from littlehorse.server.definitions import Definitions
 from littlehorse.server.engine_settings import engine_settings
@@ -230,6 +231,7 @@ class Server:
         try:
             addresses = self._engine.start()
             self._cluster = self._create_membership(definitions, addresses)
+            services = replace(services, stopped_shards=StoppedShards(self._cluster))
             self._archive = ArchiveService(
                 self._config.data_dir, self._engine, definitions, self._replicas, self._cluster, self._backups
             )

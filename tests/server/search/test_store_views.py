@@ -1,14 +1,16 @@
-"""Tests that readers of all shards see each tree once while it moves."""
+"""Tests that readers of all shards see each tree once while it moves, and name the shards that they lack."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import ExitStack
+from dataclasses import replace
 
 import pytest
 
+from littlehorse.model import SearchTaskRunRequest, TaskRunIdList
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
-from littlehorse.server.errors import RpcError
+from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.record_pb2 import AppliedRecord, SlotMove, SlotTable, TreeMove
 from littlehorse.server.search.store_views import open_stores
 from littlehorse.server.storage.stored_state import KEY
@@ -87,3 +89,37 @@ def test_a_server_without_the_newest_shard_does_not_search(server: FakeServer) -
     server.engine.put(key, SlotTable(shards=len(server.stores) + 1).SerializeToString())
     with pytest.raises(RpcError, match="lacks the newest shards"), open_stores(server.services, is_exact=True):
         pytest.fail("the stores were opened")
+
+
+@pytest.mark.parametrize(("stopped", "named"), [([1], "shard 1 has no majority"), ([0, 2], "shards 0, 2 have no")])
+def test_a_search_names_the_stopped_shards(server: FakeServer, stopped: list[int], named: str) -> None:
+    """07/S-9: it returns no partial result, and waits for no flush."""
+    server.rpcs.serve(replace(server.services, stopped_shards=lambda **_: stopped))
+    with pytest.raises(RpcError, match=named) as error:
+        server.call("SearchTaskRun", SearchTaskRunRequest(task_def_name="charge"), TaskRunIdList)
+    assert (error.value.code, server.engine.flushed) == (Code.UNAVAILABLE, [])
+
+
+def test_readers_that_need_no_stopped_leader_continue(server: FakeServer) -> None:
+    """Shards 1 and 2 have stopped, and this server has a replica of shard 1."""
+    services = replace(server.services, stopped_shards=lambda only_remote=False: [2] if only_remote else [1, 2])
+    with open_stores(services, is_exact=False, without=[2]) as views:
+        assert list(views) == [0, 1]
+    with open_stores(services, is_exact=True, without=[1, 2]) as views:
+        assert list(views) == [0]
+    with pytest.raises(RpcError, match="shard 2 has no majority"), open_stores(services, is_exact=False):
+        pytest.fail("the stores were opened")
+
+
+def test_a_shard_that_fails_during_a_search_is_named(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The status stays the same, so that clients retry as before."""
+
+    def flush(shard: int) -> None:
+        if shard == 1:
+            raise RpcError(Code.RESOURCE_EXHAUSTED, "no leader", may_retry=True)
+
+    monkeypatch.setattr(server.engine, "flush", flush)
+    with pytest.raises(RpcError) as error, open_stores(server.services, is_exact=True):
+        pytest.fail("the stores were opened")
+    assert error.value.message == "Shard 1 cannot be read: no leader"
+    assert (error.value.code, error.value.may_retry) == (Code.RESOURCE_EXHAUSTED, True)

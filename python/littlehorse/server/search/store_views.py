@@ -33,15 +33,18 @@ def open_stores(services: DataServices, *, is_exact: bool, without: Collection[i
     the shards have no work, however many readers there are.
 
     Raises DEADLINE_EXCEEDED if reading takes longer than SEARCH_SECONDS, when the client no longer waits for the
-    response, and UNAVAILABLE if the server stops.
+    response, and UNAVAILABLE if the server stops or a shard has stopped. The error names the shards that are missing.
     """
     until = time.monotonic() + SEARCH_SECONDS
     with contextlib.ExitStack() as stack:
 
         def open_view(shard: int, *, is_flushed: bool) -> View:
-            if is_flushed:
-                services.engine.flush(shard)
-            return stack.enter_context(services.stores[shard].view(until))
+            try:
+                if is_flushed:
+                    services.engine.flush(shard)
+                return stack.enter_context(services.stores[shard].view(until))
+            except RpcError as error:
+                raise RpcError(error.code, f"Shard {shard} cannot be read: {error.message}", error.may_retry) from error
 
         try:
             while True:
@@ -52,6 +55,7 @@ def open_stores(services: DataServices, *, is_exact: bool, without: Collection[i
                 if table.shards > len(services.stores):
                     raise RpcError(Code.UNAVAILABLE, "This server lacks the newest shards: ask another one.")
                 shards = [shard for shard in range(table.shards) if shard not in without]
+                _require_working(services, shards, is_exact=is_exact)
                 views = {shard: open_view(shard, is_flushed=is_exact) for shard in shards}
                 if before is None:
                     if opened == len(services.stores):
@@ -67,6 +71,18 @@ def open_stores(services: DataServices, *, is_exact: bool, without: Collection[i
                 raise RpcError(Code.UNAVAILABLE, "the server is stopping") from error
             text = f"The search took longer than {SEARCH_SECONDS} s: narrow it by time, status or a searchable value"
             raise RpcError(Code.DEADLINE_EXCEEDED, text) from error
+
+
+def _require_working(services: DataServices, shards: Collection[int], *, is_exact: bool) -> None:
+    """Raises UNAVAILABLE for stopped shards: responses of the contract cannot say that they are partial.
+
+    A replica on this server needs its leader only for a flush.
+    """
+    stopped = [str(shard) for shard in services.stopped_shards(only_remote=not is_exact) if shard in shards]
+    if stopped:
+        subject = f"shard {stopped[0]} has" if len(stopped) == 1 else f"shards {', '.join(stopped)} have"
+        reason = f"The result would be incomplete, because {subject} no majority of servers"
+        raise RpcError(Code.UNAVAILABLE, f"{reason}: `lh cluster status` shows which servers to start.")
 
 
 def _has_table(services: DataServices, version: int) -> bool:
