@@ -6,6 +6,7 @@ changed the same entries meanwhile, the handler evaluates again.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum
@@ -20,7 +21,7 @@ Response = TypeVar("Response")
 EVALUATIONS_MAX = 64
 # 02/G-6: a write that takes longer ends with DEADLINE_EXCEEDED.
 WRITE_TIMEOUT_MS = 60_000
-# A write that no run shard needs waits this long for them, which suffices unless one has stopped.
+# A write that need not reach every run shard waits this long at a time, which suffices unless one has stopped.
 SHARDS_TIMEOUT_MS = 250
 # Maximum length of new names, in bytes: that of ids of runs (`NAME_BYTES_MAX` in rust/lh_machine/src/check/name.rs).
 NAME_BYTES_MAX = 4096
@@ -152,8 +153,12 @@ class Definitions:
         # Version numbers are positive, so their first byte is less than 0xFF.
         return self._scan(kind, self.prefix(kind, tenant), start + b"\xff" if is_after else start)
 
-    def change(self, evaluate: Callable[[], MetadataChange[Response]]) -> Response:
+    def change(
+        self, evaluate: Callable[[], MetadataChange[Response]], is_delivered: Callable[[], bool] | None = None
+    ) -> Response:
         """Evaluates and writes until no other writer interferes; returns the response of the successful evaluation.
+
+        The wait for the run shards ends early if `is_delivered` returns True.
 
         Errors: whatever `evaluate` raises; INVALID_ARGUMENT if the name of a new entry is too long; UNAVAILABLE if
         other writers win again and again.
@@ -164,33 +169,52 @@ class Definitions:
                 continue
             if not change.writes:
                 # The entry may stem from a call whose client got no response, and may not have reached all run shards.
-                self._engine.await_meta_delivery(WRITE_TIMEOUT_MS)
+                self._await_delivery(is_delivered)
                 return change.response
             self._require_short_names(change)
-            if self.write(change):
+            if self.write(change, is_delivered):
                 return change.response
         raise RpcError(Code.UNAVAILABLE, "Other clients keep changing this definition; try again.")
 
-    def write(self, change: MetadataChange[Response]) -> bool:
+    def write(self, change: MetadataChange[Response], is_delivered: Callable[[], bool] | None = None) -> bool:
         """Writes a change once; returns False if an entry has changed since it was seen.
 
-        It waits until all run shards have the change, unless they never read its kinds: then a stopped shard only
-        delays it briefly.
+        It waits until all run shards have the change, or until `is_delivered` returns True. If they never read its
+        kinds, a stopped shard only delays it briefly.
         """
         expects = list(change.expects.items())
-        if any(key[0] not in UNREAD_BY_SHARDS for key, _ in change.writes):
+        if is_delivered is None and any(key[0] not in UNREAD_BY_SHARDS for key, _ in change.writes):
             return self._engine.meta_write(expects, change.writes, WRITE_TIMEOUT_MS)
         timeout_ms = SHARDS_TIMEOUT_MS
         while True:
             try:
+                if self._engine.meta_write(expects, change.writes, timeout_ms):
+                    return True
                 # An earlier attempt may have taken effect meanwhile. The expected versions prevent a second one.
-                is_written = self._engine.meta_write(expects, change.writes, timeout_ms)
-                return is_written or (timeout_ms > SHARDS_TIMEOUT_MS and self._is_stored(change))
+                if timeout_ms == SHARDS_TIMEOUT_MS or not self._is_stored(change):
+                    return False
+                break
             except RpcError as error:
                 if error.code == Code.DEADLINE_EXCEEDED and self._is_stored(change):
-                    return True
+                    break
                 timeout_ms *= 2
                 if error.code != Code.DEADLINE_EXCEEDED or timeout_ms > WRITE_TIMEOUT_MS:
+                    raise
+        if is_delivered is not None:
+            self._await_delivery(is_delivered)
+        return True
+
+    def _await_delivery(self, is_delivered: Callable[[], bool] | None) -> None:
+        if is_delivered is None:
+            self._engine.await_meta_delivery(WRITE_TIMEOUT_MS)
+            return
+        deadline = time.monotonic() + WRITE_TIMEOUT_MS / 1000
+        while not is_delivered():
+            try:
+                self._engine.await_meta_delivery(SHARDS_TIMEOUT_MS)
+                return
+            except RpcError as error:
+                if error.code != Code.DEADLINE_EXCEEDED or time.monotonic() >= deadline:
                     raise
 
     def _is_stored(self, change: MetadataChange[Response]) -> bool:

@@ -213,20 +213,7 @@ class Server:
         """Recovers, listens and stores the first objects; returns the HOST:PORT it listens on. Raises StartError."""
         started_at = time.monotonic()
         definitions = Definitions(self._engine, engine.keys)
-        given = self._config.dashboard
-        dashboard_address = DEFAULT_ADDRESS if given in (None, OFF) else given
-        services = Services(
-            self._engine,
-            engine.keys,
-            definitions,
-            self._replicas.run_stores,
-            self._engine.wall_ms,
-            self._backups.create,
-            BackupList(self._config.data_dir),
-            upload_backup=self._backups.upload,
-            wake_jobs=self._wake_jobs,
-            dashboard_url=f"http://{dashboard_address}/",
-        )
+        services = self._create_services(definitions)
         self._cold.serve(services)
         try:
             addresses = self._engine.start()
@@ -280,6 +267,24 @@ class Server:
         self.lifecycle.set_listening([listener.address for listener in self._listeners if listener.is_open])
         access_notice.log_access(self._listeners, services)
         return addresses[0]
+
+    def _create_services(self, definitions: Definitions) -> Services:
+        """Returns the services that exist before the engine runs."""
+        given = self._config.dashboard
+        dashboard_address = DEFAULT_ADDRESS if given in (None, OFF) else given
+        return Services(
+            self._engine,
+            engine.keys,
+            definitions,
+            self._replicas.run_stores,
+            self._engine.wall_ms,
+            self._backups.create,
+            BackupList(self._config.data_dir),
+            upload_backup=self._backups.upload,
+            wake_jobs=self._wake_jobs,
+            dashboard_url=f"http://{dashboard_address}/",
+            metadata_store=self._replicas.metadata_store,
+        )
 
     def _create_slot_mover(self, services: Services) -> SlotMover:
         cluster = self._cluster

@@ -11,6 +11,7 @@ from littlehorse.server.backup.backup_list import BackupList
 from littlehorse.server.backup.bucket_copy import UploadedBackup
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.data_services import DataServices
+from littlehorse.server.engine_port import RunStore
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.search.failure_counts import FailureCounts
 
@@ -22,7 +23,8 @@ class Services(DataServices):
     `back_up` writes a backup to a new directory and returns its bytes; it raises CopyError. `backup_list` has the
     finished ones. `cluster` is this server's membership of its cluster, `archive` the continuous archive of its log.
     `upload_backup` writes a backup to a bucket, to be kept until a time. `wake_jobs` is called after a durable job has
-    been created. `dashboard_url` is the address for links in messages.
+    been created. `dashboard_url` is the address for links in messages. `metadata_store` is this server's store of the
+    metadata group.
     """
 
     back_up: Callable[[Path], int] | None = None
@@ -32,6 +34,7 @@ class Services(DataServices):
     upload_backup: Callable[[str, int], UploadedBackup] | None = None
     wake_jobs: Callable[[], None] = lambda: None
     dashboard_url: str = "http://127.0.0.1:8080/"
+    metadata_store: RunStore | None = None
     failure_counts: FailureCounts = field(default_factory=FailureCounts)
 
     def require_cluster(self) -> Membership:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -11,7 +12,7 @@ import grpc
 import pytest
 
 from littlehorse import _core
-from littlehorse.model import OutputTopicConfig, PutTenantRequest, RunWfRequest
+from littlehorse.model import OutputTopicConfig, PutTenantRequest, RunWfRequest, SearchWfRunRequest
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.workflow import WorkflowThread
 from tests.cluster.servers import JOIN_SECONDS, Cluster, cluster
@@ -23,6 +24,7 @@ from tests.wire.queries.test_changes import receiver
 
 SERVERS, SHARDS, COPIES = 5, 4, 3
 METADATA = "metadata"
+STOPPED = re.compile(r"shards? 0\b.* no majority")
 
 
 def spread_voters(servers: Cluster) -> list[set[int]] | None:
@@ -56,10 +58,27 @@ def start_run(stub: LittleHorseStub, name: str, shard: int, *, fails: bool = Fal
     return request.id
 
 
+def is_deployed(stub: LittleHorseStub) -> bool:
+    """Deploys the workflow that fails. An election in the metadata group may interrupt that."""
+    with suppress(grpc.RpcError):
+        return bool(stub.PutWfSpec(specs.wf_spec("fails", divide_by_zero), timeout=DEADLINE_SECONDS).id.name)
+    return False
+
+
+def search_error(stub: LittleHorseStub) -> str:
+    """Returns the message with which a search fails."""
+    with pytest.raises(grpc.RpcError) as refused:
+        stub.SearchWfRun(SearchWfRunRequest(wf_spec_name="ends"), timeout=DEADLINE_SECONDS)
+    return refused.value.details() or ""
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_other_shards_continue(tmp_path: Path) -> None:
-    """Webhooks and notifications do, at a server that lacks the stopped shard. Its changes follow when it is back."""
+    """Webhooks and notifications do, at a server that lacks the stopped shard. Its changes follow when it is back.
+
+    Deployments succeed, and searches name the shard.
+    """
     with cluster(tmp_path, SERVERS, SHARDS, copies=COPIES) as servers, receiver() as (received, url):
         servers.start_first()
         for server in servers.servers[1:]:
@@ -96,7 +115,6 @@ def test_the_other_shards_continue(tmp_path: Path) -> None:
             stub = LittleHorseStub(channel)
             stub.PutTenant(PutTenantRequest(id="default", output_topic_config=OutputTopicConfig()))
             stub.PutWfSpec(specs.wf_spec("ends", lambda thread: None))
-            stub.PutWfSpec(specs.wf_spec("fails", divide_by_zero))
             runs = {start_run(stub, "early", 0)}
             for number in lost:
                 by_number[number].kill()
@@ -107,6 +125,8 @@ def test_the_other_shards_continue(tmp_path: Path) -> None:
                 servers.call_admin(sender, "RemoveServer", server=lost[0])
             assert refused.value.code() is grpc.StatusCode.FAILED_PRECONDITION
 
+            eventually(lambda: is_deployed(stub), "a deployment succeeds", JOIN_SECONDS)
+            eventually(lambda: STOPPED.search(search_error(stub)), "a search names the shard", JOIN_SECONDS)
             late = start_run(stub, "late", working)
             start_run(stub, "failed", working, fails=True)
             servers.call_admin(sender, "PutWebhook", name="shop", url=url, position="oldest")

@@ -29,6 +29,7 @@ from littlehorse.server.cluster.transfer.remote_views import ShardStore, ViewPro
 from littlehorse.server.cluster.transfer.replica_source import ReplicaSource
 from littlehorse.server.definitions import Definitions
 from littlehorse.server.engine import Engine
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, CopyError, RpcError, invalid
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
 from littlehorse.server.internal.server_calls_pb2 import (
@@ -70,6 +71,7 @@ class ReplicaService:
         """The engine need not run yet; it has this number of threads. `copies_flag` is this server's `--copies`."""
         self.calls = ServerCalls()
         self.run_stores = [ShardStore(shard, stores, engine) for shard in range(stores.directory.run_shards)]
+        self.metadata_store = ShardStore(METADATA_SHARD, stores, engine)
         self._stores = stores
         self._threads = threads
         self._meter = LoadMeter()

@@ -15,6 +15,7 @@ from littlehorse.model import (
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import not_found
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
@@ -36,7 +37,7 @@ def put(services: Services, call: Call, request: PutExternalEventDefRequest) -> 
             expect_struct_defs(services, call.tenant, event_def, change)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def get(services: Services, call: Call, request: ExternalEventDefId) -> ExternalEventDef:
@@ -65,4 +66,4 @@ def delete(services: Services, call: Call, request: DeleteExternalEventDefReques
         change.delete(stored)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)

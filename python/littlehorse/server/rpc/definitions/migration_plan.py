@@ -18,6 +18,7 @@ from littlehorse.model import (
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import RpcError, not_found
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
 
@@ -35,7 +36,7 @@ def put(services: Services, call: Call, request: PutWorkflowMigrationPlanRequest
         change.put(key, plan.SerializeToString(deterministic=True), before)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def get(services: Services, call: Call, request: WorkflowMigrationPlanId) -> WorkflowMigrationPlan:
@@ -72,7 +73,7 @@ def delete(services: Services, call: Call, request: DeleteWorkflowMigrationPlanR
         change.delete(stored)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def _no_such_plan(name: str) -> RpcError:

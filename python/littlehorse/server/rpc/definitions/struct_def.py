@@ -17,6 +17,7 @@ from littlehorse.model import (
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import not_found
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import store_once
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
@@ -34,7 +35,7 @@ def put(services: Services, call: Call, request: PutStructDefRequest) -> StructD
         key = services.definitions.key(Kind.STRUCT_DEF, call.tenant, struct_def.id.name, struct_def.id.version)
         return store_once(services, call.tenant, key, struct_def)
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def validate_evolution(
@@ -76,4 +77,4 @@ def delete(services: Services, call: Call, request: DeleteStructDefRequest) -> E
         change.delete(stored)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)

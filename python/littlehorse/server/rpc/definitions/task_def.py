@@ -15,6 +15,7 @@ from littlehorse.model import (
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import not_found
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs, require_upgraded_members, store_once
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
@@ -42,7 +43,7 @@ def put(services: Services, call: Call, request: PutTaskDefRequest) -> TaskDef:
             expect_struct_defs(services, call.tenant, checked, change)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def get(services: Services, call: Call, request: TaskDefId) -> TaskDef:
@@ -71,4 +72,4 @@ def delete(services: Services, call: Call, request: DeleteTaskDefRequest) -> Emp
         change.delete(stored)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)

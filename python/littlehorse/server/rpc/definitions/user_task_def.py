@@ -16,6 +16,7 @@ from littlehorse.model import (
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import not_found
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import store_once
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
@@ -31,7 +32,7 @@ def put(services: Services, call: Call, request: PutUserTaskDefRequest) -> UserT
         key = services.definitions.key(Kind.USER_TASK_DEF, call.tenant, user_task_def.name, user_task_def.version)
         return store_once(services, call.tenant, key, user_task_def)
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def get(services: Services, call: Call, request: UserTaskDefId) -> UserTaskDef:
@@ -71,4 +72,4 @@ def delete(services: Services, call: Call, request: DeleteUserTaskDefRequest) ->
         change.delete(stored)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)

@@ -19,6 +19,7 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import RpcError, not_found
 from littlehorse.server.internal.check_pb2 import CheckedWfSpec
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.paging import by_name, limit_of, start_of
@@ -65,7 +66,7 @@ def put(services: Services, call: Call, request: PutWfSpecRequest) -> WfSpec:
                 change.expects.setdefault(entry.key, entry.version)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def get(services: Services, call: Call, request: WfSpecId) -> WfSpec:
@@ -112,7 +113,7 @@ def delete(services: Services, call: Call, request: DeleteWfSpecRequest) -> Empt
             change.expects[services.definitions.key(Kind.WF_SPEC_SOURCE, call.tenant, stored.name, *stored.numbers)] = 0
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def _search_by_task_def(services: Services, call: Call, request: SearchWfSpecRequest) -> WfSpecIdList:

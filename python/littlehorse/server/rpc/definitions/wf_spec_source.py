@@ -12,6 +12,7 @@ from littlehorse.model import WfSpec, WfSpecId
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import invalid, not_found
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse.server.rpc.definitions.wf_spec import EXTENSIONS_SINCE
 from littlehorse.server.services import Services
@@ -42,7 +43,7 @@ def put(services: Services, call: Call, request: PutWfSpecSourceRequest) -> Empt
             change.put(services.definitions.key(Kind.WF_SPEC_SOURCE, *place), source, stored)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def get(services: Services, call: Call, request: GetWfSpecSourceRequest) -> WfSpecSource:

@@ -15,6 +15,7 @@ from littlehorse.model import (
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import not_found
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import store_once
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
@@ -29,7 +30,7 @@ def put(services: Services, call: Call, request: PutWorkflowEventDefRequest) -> 
         checked = services.engine.check("PutWorkflowEventDef", call.tenant, serialized, services.clock_ms())
         return store_once(services, call.tenant, key, WorkflowEventDef.FromString(checked))
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def get(services: Services, call: Call, request: WorkflowEventDefId) -> WorkflowEventDef:
@@ -58,4 +59,4 @@ def delete(services: Services, call: Call, request: DeleteWorkflowEventDefReques
         change.delete(stored)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
