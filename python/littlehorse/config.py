@@ -282,6 +282,8 @@ class LHConfig:
             channel = grpc.secure_channel(target, self._credentials(), options=options)
         else:
             channel = grpc.insecure_channel(target, options=options)
+        # Registers all methods. Interceptors would do it at the first call, which crashes gRPC on a closed channel.
+        LittleHorseStub(channel)
         if self.tenant_id:
             channel = grpc.intercept_channel(channel, MetadataInterceptor(self.tenant_id))
         if len(self.bootstrap_servers) > 1:

@@ -75,6 +75,14 @@ def test_a_closed_channel_is_replaced(config: LHConfig, server: Served) -> None:
     assert len(server.recorder.metadata) == 3
 
 
+def test_a_stub_of_a_closed_channel_raises(config: LHConfig) -> None:
+    """Also at the first call of a method, at which gRPC would end the process with a segmentation fault."""
+    stub = config.stub()
+    config.close()
+    with pytest.raises(ValueError, match="closed channel"):
+        stub.GetLatestWfSpec(REQUEST, timeout=SECONDS)
+
+
 def test_a_closed_asyncio_channel_is_replaced(config: LHConfig, server: Served) -> None:
     """However it was closed."""
 
