@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from littlehorse.server import app
-from littlehorse.server.monitoring import health
+from littlehorse.server.monitoring import health_port
 from littlehorse.server.monitoring.metrics import METRICS
 from littlehorse.server.settings.config import SETTINGS, resolve_settings
 
@@ -45,7 +45,7 @@ def serves(variables: dict[str, str]) -> set[int]:
     config = settled.config
     addresses = (
         config.listen,
-        config.health or health.default_address(config.listen),
+        config.health or health_port.default_address(config.listen),
         config.dashboard or "127.0.0.1:8080",
     )
     return {int(address.rpartition(":")[2]) for address in addresses}
