@@ -9,13 +9,18 @@ import pytest
 from littlehorse.client import RunFailed
 from littlehorse.durable import WorkflowDefinition
 from littlehorse.spec_extensions import class_name
-from tests.durable import except_star_programs, waiting_programs
+from tests.durable import atomic_programs, except_star_programs, waiting_programs
 from tests.durable.waiting_programs import NOTES
 from tests.durable.waiting_server import Site, site_with
 
 PROGRAMS = [
     *waiting_programs.PROGRAMS,
-    *(found for found in vars(except_star_programs).values() if isinstance(found, WorkflowDefinition)),
+    *(
+        found
+        for module in (atomic_programs, except_star_programs)
+        for found in vars(module).values()
+        if isinstance(found, WorkflowDefinition)
+    ),
 ]
 
 

@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 from littlehorse.durable.compiler import CompiledWorkflow, compile_workflow
+from littlehorse.spec_extensions import EXCLUSIVE
 from tests.durable.compiler.sources import HEADER, main_with, module_of
 
 
@@ -77,3 +78,21 @@ def test_every_process_compiles_the_same_request() -> None:
         for seed in ("1", "2")
     }
     assert len(outputs) == 1
+
+
+def test_branches_compute_side_by_side_only_behind_a_task(tmp_path: Path) -> None:
+    """03/E-1009: a large fan-out does not take turns for the steps that follow its tasks."""
+    body = """
+        async def branch(n: int) -> int:
+            return halve(await check(halve(n)))
+
+        await asyncio.gather(*[branch(n) for n in range(halve(8))])
+    """
+    threads = compiled(main_with(body), tmp_path).request.thread_specs.values()
+    is_exclusive = {
+        name: any(it.specific_failure == EXCLUSIVE for it in node.failure_handlers)
+        for thread in threads
+        for name, node in thread.nodes.items()
+        if name.endswith("-halve-TASK")
+    }
+    assert is_exclusive == {"1-halve-TASK": True, "2-halve-TASK": True, "3-halve-TASK": False}

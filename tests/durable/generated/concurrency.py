@@ -28,7 +28,7 @@ class Concurrency:
         """The helpers that the statements so far need."""
         self.rules: list[Rule] = [
             self._gather, self._gather, self._failing_gather, self._collecting_gather, self._fan_out, self._fan_out,
-            self._task_group, self._timeout, self._expiry,
+            self._task_group, self._failing_group, self._timeout, self._expiry,
         ]  # fmt: skip
 
     def _lane(self, scope: Scope, suffix: str = "") -> str:
@@ -115,6 +115,18 @@ class Concurrency:
             readings.append(clause(f"\n{variables[-1].name} = {handle}.result()"))
         head = f"async with asyncio.TaskGroup() as {group}:"
         return statement(head, block(*starts), *readings), scope.plus(*variables)
+
+    def _failing_group(self, scope: Scope) -> Result:
+        """Returns a group whose first task may fail, while the block still evaluates the arguments of the others."""
+        group, error, risky = self._make.name(), self._make.name(), replace(scope, is_in_try=True)
+        calls = [f"pass_int({self._lane(scope)}, {self._make.site(risky)}, $int)"]
+        calls += [f"pass_str({self._lane(scope, RACING)}, -1, str($decimal * 2))" for _ in range(2)]
+        starts = "".join(f"        {group}.create_task({call})\n" for call in calls)
+        form = (
+            f"try:\n    async with asyncio.TaskGroup() as {group}:\n{starts}"
+            f"except ExceptionGroup as {error}:\n    await note(lane, -1, str({error}))"
+        )
+        return self._make.fill(STATEMENT, form, replace(scope, can_await=False), 1)[0], scope
 
     def _timeout(self, scope: Scope) -> Result:
         """Returns a timeout that does not expire."""

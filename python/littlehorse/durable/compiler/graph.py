@@ -56,6 +56,8 @@ class Thread:
     nodes: list[Node] = field(default_factory=list)
     variables: dict[str, ThreadVarDef] = field(default_factory=dict)
     interrupts: list[InterruptDef] = field(default_factory=list)
+    is_one_call: bool = False
+    """Whether it is a branch that only awaits a task or a child run."""
 
 
 @dataclass

@@ -115,6 +115,8 @@ class Branches:
     cancels: list[str]
     is_catchable: bool
     may_outlast: bool = False
+    prevents_start: str = ""
+    """The variable that keeps a thread from beginning, if that is not the first of `cancels`."""
     threads: list[Thread] = field(default_factory=list)
     """Their ThreadSpecs, and those of their own branches."""
     _ends: list[State] = field(default_factory=list)
@@ -134,6 +136,7 @@ class Branches:
         outer = next((block for block in code.blocks if isinstance(block, Branch)), None)
         may_outlast = self.may_outlast or (outer is not None and outer.may_outlast)
         with code.new_thread(name, deferred.title), code.within(Branch(self.is_catchable, may_outlast)):
+            code.thread.is_one_call = deferred.is_definition
             code.declare(INPUT, list_of(JSON))
             result = lower(lambda: self._await(deferred))
             result = storable(code, result) if code.path.edges else NO_VALUE
@@ -147,7 +150,7 @@ class Branches:
         code = self.code
         scopes = [new_cancellation(code, source, self.title) for source in self.cancels]
         if scopes:  # a task of asyncio that is cancelled before its start runs no code
-            when(code, call("bool", variable(self.cancels[0])), lambda: throw(code, CANCELLED))
+            when(code, call("bool", variable(self.prevents_start or self.cancels[0])), lambda: throw(code, CANCELLED))
         given = [
             value._replace(expr=call("getitem", variable(INPUT), literal(at))._replace(may_fail=False))
             for at, value in enumerate(deferred.values)

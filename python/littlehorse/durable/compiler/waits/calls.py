@@ -16,6 +16,7 @@ from littlehorse.durable.compiler.lower.value import UNKNOWN, Value, known
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 
 _TAKE_CALLS = (asyncio.gather, asyncio.wait_for, primitives.each)
+_DEFINITIONS = (TaskDefinition, WorkflowDefinition)
 
 Builder = Callable[[Iterator[Value]], ast.expr]
 """Returns a part of a call with the next of the stored values in place of what was evaluated."""
@@ -27,6 +28,8 @@ class DeferredCall(NamedTuple):
     title: str
     values: list[Value]
     run: Callable[[Sequence[Value]], Value]
+    is_definition: bool
+    """Whether it calls a task or a workflow."""
 
 
 def named_arguments(code: Lowering, node: ast.Call, *names: str, required: int) -> dict[str, ast.expr]:
@@ -46,7 +49,7 @@ def callee_of(code: Lowering, node: ast.expr) -> object:
 
 def is_async(callee: object) -> bool:
     """Returns whether calls of a function can be awaited."""
-    is_definition = isinstance(callee, (TaskDefinition, WorkflowDefinition))
+    is_definition = isinstance(callee, _DEFINITIONS)
     return is_definition or inspect.iscoroutinefunction(callee) or hooks.awaited.find(callee) is not None
 
 
@@ -69,7 +72,7 @@ def defer(code: Lowering, node: ast.expr, is_awaited_next: bool = False, holder:
             return code.value(ast.copy_location(ast.Await(build(iter(given))), node))
 
     title = getattr(node.func, "attr", getattr(node.func, "id", "call"))
-    return DeferredCall(title.strip("_"), values, run)
+    return DeferredCall(title.strip("_"), values, run, isinstance(callee_of(code, node), _DEFINITIONS))
 
 
 def _call(code: Lowering, node: ast.Call, values: list[Value], holder: Frame) -> Builder:

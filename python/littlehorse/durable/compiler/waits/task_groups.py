@@ -44,7 +44,8 @@ class _Group:
         self._numbers, self._errors = new_variable(code, "group-threads", []), new_variable(code, "group-errors", [])
         self._fatal, self._raised = new_variable(code, "group-fatal", None), new_variable(code, "group-raised", None)
         self._is_aborted = new_variable(code, "group-is-aborted", False)
-        self._branches = Branches(code, "group", [self._is_aborted], is_catchable=True)
+        # In asyncio, a task that has been created begins before the failure of another one can cancel it.
+        self._branches = Branches(code, "group", [self._is_aborted], is_catchable=True, prevents_start=self._raised)
         self._scope = new_cancellation(code, new_variable(code, "group-has-failed", False), "group")
 
     def lower(self, body: Callable[[], None]) -> None:
@@ -68,7 +69,8 @@ class _Group:
         deferred = defer(code, arguments["coro"], holder=self._frame)
         if "name" in arguments:
             code.hold(code.value(arguments["name"]))
-        throw_unless(code, call("not", variable(self._is_aborted)), RuntimeError("TaskGroup is shutting down"))
+        # The block learns of a failure only by its cancellation, which a task that succeeds anyway puts off (03/E-1007).
+        throw_unless(code, call("not", variable(self._scope.is_raised)), RuntimeError("TaskGroup is shutting down"))
         if not code.path.edges:
             return NO_VALUE
         name, outcome = self._branches.add(deferred, lambda run: outcomes.capture(code, run, self._on_failure))
