@@ -34,6 +34,15 @@ TASK_FRAMES = "_@frames"
 FUNCTION_TAG = "<function "
 """Start of the text by which a variable refers to a function. The text ends with `>`."""
 
+TYPE_TAG = "$python"
+"""The only key of the object that stores a value together with its type."""
+
+EXCEPTION_TAG = "$exception"
+"""The only key of the object that stores an exception in place of a result."""
+
+TASK_TAG = "$task"
+"""The only key of the object that stores a task of a TaskGroup. Its value is the number of the task's thread."""
+
 NOW = "_@now"
 """INT variable that has the server's time whenever it is read, in milliseconds since the epoch."""
 

@@ -7,7 +7,10 @@ import json
 import pickle
 import re
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -276,6 +279,7 @@ def test_a_function_is_shown_with_its_arguments_and_its_result(
     eventually(lambda: "no worker polls net" in run.explain(), "the run names the function")
     assert [wait.subject for wait in run.waits_for()] == ["net"]
     browser = Browser(dashboard.url)
+    eventually(lambda: browser.view("now")["queues"], "the overview has the queue")
     views = [
         browser.view("run", id=run.id),
         browser.view("runs", workflow="invoice"),
@@ -297,3 +301,74 @@ def test_a_function_is_shown_with_its_arguments_and_its_result(
         assert shown in text
     assert "python-step" not in text
     assert "987654321" not in text
+
+
+class RoomTaken(Exception):
+    """A technical error for the server."""
+
+
+@task
+def book_room(number: int) -> int:
+    """Has only even rooms."""
+    if number % 2:
+        raise RoomTaken(f"room {number}")
+    return number
+
+
+async def decline() -> int:
+    """Raises without a step."""
+    raise RoomTaken("no room")
+
+
+def same_day(moment: datetime) -> datetime:
+    """A function that runs as a step."""
+    return moment
+
+
+@workflow
+async def appointment(starts: datetime, data: dict[str, Any]) -> str:
+    """Has values that are stored with their types, and branches whose exceptions are collected."""
+    local = starts.astimezone(ZoneInfo("Europe/Berlin"))
+    due = (local + timedelta(days=14)).astimezone(UTC)
+    mixed = [same_day(due), Decimal("1.50"), (1, "a"), {2: UTC}]
+    outcomes = await asyncio.gather(book_room(2), decline(), return_exceptions=True)
+    try:
+        async with asyncio.TaskGroup() as group:
+            room = group.create_task(book_room(1))
+        room.result()
+    except ExceptionGroup as errors:
+        kept = errors
+    return f"{len(mixed)} {len(outcomes)} {kept}"
+
+
+def test_values_and_branches_are_shown_as_python_has_them(
+    client: Client, lh: Lh, server: Server, dashboard: Dashboard
+) -> None:
+    """Data of the user that resembles a stored form stays as it is. A job names its task, not its node."""
+    loop, workers = EventLoopThread(), server.workers(appointment)
+    loop.run(workers.__aenter__())
+    try:
+        run = client.start(appointment, datetime(2027, 3, 20, 8, tzinfo=UTC), {"$task": "mine", "classes": [1]})
+        run.result(timeout=DEADLINE_SECONDS)
+        with pytest.raises(RunFailed, match="it failed at book-room: "):
+            client.run_task(book_room, 1).result(timeout=DEADLINE_SECONDS)
+    finally:
+        loop.run(workers.__aexit__(None, None, None))
+        loop.close()
+    text = lh(f"describe wf-run {run.id}").out
+    for shown in (
+        "local = 2027-03-20T09:00:00 Europe/Berlin",
+        "due = 2027-04-03T07:00:00+00:00",
+        'mixed = ["2027-04-03T07:00:00+00:00","1.50",[1,"a"],{"2":"UTC"}]',
+        'data = {"$task":"mine","classes":[1]}',
+        """outcomes = [2,"RoomTaken('no room')"]""",
+        "room = <task of thread 3>",
+        "kept = ExceptionGroup('unhandled errors in a TaskGroup', [RoomTaken('room 1')])",
+        "thread 2 decline  EXCEPTION",
+        "thread 3 book_room  ERROR",
+        "raised RoomTaken('room 1')",
+    ):
+        assert shown in text
+    view = Browser(dashboard.url).view("run", id=run.id)
+    assert [thread["status"] for thread in view["threads"]] == ["COMPLETED", "COMPLETED", "EXCEPTION", "ERROR"]
+    assert not re.search(r"\$python|\$exception|waits for thread [23].*COMPLETED", f"{text}\n{json.dumps(view)}")

@@ -7,7 +7,6 @@ without options, as by a schedule, never gets those of another caller.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -123,11 +122,6 @@ class JobWorkflow:
         return RunWfRequest(
             wf_spec_name=id.name, major_version=id.major_version, revision=id.revision, variables=variables
         )
-
-
-def is_job_workflow(workflow: str, task: str) -> bool:
-    """Returns whether a workflow has jobs of a task. Earlier releases had one for each number of retries."""
-    return re.fullmatch(rf"task-{re.escape(task)}(-\d+-retries)?", workflow) is not None
 
 
 def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobWorkflow, RunWfRequest]:

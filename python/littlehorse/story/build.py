@@ -18,9 +18,21 @@ from littlehorse.model import (
 from littlehorse.spec_extensions import RAISED_AT
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.function_steps import as_call
-from littlehorse.story.generated_names import is_generated, is_internal, without_edges
-from littlehorse.story.model import Failure, NamedValue, Step, Story, Task, Thread, ThreadOrigin, UnclaimedEvent
+from littlehorse.story.generated_names import is_generated, is_internal, is_job_workflow, without_edges
+from littlehorse.story.model import (
+    AwaitedThreads,
+    Failure,
+    NamedValue,
+    Problem,
+    Step,
+    Story,
+    Task,
+    Thread,
+    ThreadOrigin,
+    UnclaimedEvent,
+)
 from littlehorse.story.program import Program, thread_title, variable_title
+from littlehorse.story.python_values import raised_in, readable
 from littlehorse.story.run_data import RunData
 from littlehorse.story.step_details import StepDetails, optional, problem, turn_of
 from littlehorse.story.stops import cancellation_of
@@ -42,6 +54,11 @@ def describe_run(data: RunData) -> Story:
     parents = {thread.parent_thread_id for thread in threads}
     threads = [it for it in threads if it.number in parents or not _is_hidden(it, nodes[it.number])]
     origins = _origins(threads, nodes)
+    described = tuple(
+        _thread(thread, nodes[thread.number], variables[thread.number], origins.get(thread.number), details, data)
+        for thread in threads
+    )
+    statuses = {thread.number: thread.shown_status for thread in described if thread.raised}
     return Story(
         id=run.id,
         wf_spec=run.wf_spec_id,
@@ -49,10 +66,7 @@ def describe_run(data: RunData) -> Story:
         started=run.start_time,
         # A failed run keeps its end while its rescue waits for a limit.
         ended=None if run.status == LHStatus.STARTING else optional(run, "end_time"),
-        threads=tuple(
-            _thread(thread, nodes[thread.number], variables[thread.number], origins.get(thread.number), details, data)
-            for thread in threads
-        ),
+        threads=tuple(_with_awaited(thread, statuses) for thread in described) if statuses else described,
         unclaimed_events=tuple(
             UnclaimedEvent(event.id.external_event_def_id.name, event.id.guid, event.created_at, event.content)
             for event in data.events
@@ -72,7 +86,24 @@ def _is_hidden(thread: ThreadRun, nodes: list[NodeRun]) -> bool:
         and thread.status not in (LHStatus.ERROR, LHStatus.EXCEPTION)
         and not is_busy
         and all(is_internal(node.node_name) for node in nodes)
+        and _raised(thread) is None
     )
+
+
+def _raised(thread: ThreadRun) -> Problem | None:
+    return raised_in(thread.output) if is_generated(thread.thread_spec_name) else None
+
+
+def _with_awaited(thread: Thread, statuses: dict[int, str]) -> Thread:
+    """Returns a thread whose steps show these statuses for the threads that they wait for."""
+
+    def updated(step: Step) -> Step:
+        if not isinstance(step.detail, AwaitedThreads):
+            return step
+        awaited = (replace(it, status=statuses.get(it.number, it.status)) for it in step.detail.threads)
+        return replace(step, detail=AwaitedThreads(tuple(awaited)))
+
+    return replace(thread, steps=tuple(map(updated, thread.steps)))
 
 
 def _thread(
@@ -90,6 +121,9 @@ def _thread(
     if program and steps and not data.run.old_wf_spec_versions and (node := _raising_node(steps[-1], variables)):
         steps[-1] = replace(steps[-1], frames=program.frames_of(thread.thread_spec_name, node))
     error = without_edges(thread.error_message) if program else thread.error_message
+    raised = _raised(thread)
+    # The result of a run has the form of its annotation.
+    output = readable(thread.output) if program and thread.number else thread.output
     return Thread(
         number=thread.number,
         name=thread.thread_spec_name,
@@ -99,12 +133,15 @@ def _thread(
         ended=optional(thread, "end_time"),
         error=problem(LHStatus.Name(thread.status), error) if error else None,
         halted_by=tuple(_halt_text(reason) for reason in thread.halt_reasons),
-        variables=tuple(NamedValue(title, value) for title, value in titles if title is not None),
-        output=optional(thread, "output"),
+        variables=tuple(
+            NamedValue(title, readable(it) if program else it) for title, it in titles if title is not None
+        ),
+        output=output if thread.HasField("output") and raised is None else None,
         steps=tuple(steps),
         origin=origin,
         is_stopped=details.stops.is_stopped(thread),
         title=thread_title(program, thread.thread_spec_name),
+        raised=raised,
     )
 
 
@@ -133,9 +170,9 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
     failure_messages = {failure.message for failure in node.failures}
     status = LHStatus.Name(node.status)
     is_plain = (kind in _PASSING_KINDS and status == "COMPLETED") or (internal and status in ("COMPLETED", "HALTED"))
-    detail = details.of(node)
+    detail, title = details.of(node), node_title(node.node_name)
     if isinstance(detail, Task):
-        detail = as_call(detail, node_title(node.node_name))
+        detail = as_call(detail, title)
     return Step(
         position=node.id.position,
         node=node.node_name,
@@ -149,7 +186,7 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
         if node.error_message and node.error_message not in failure_messages
         else None,
         passes_on=is_plain and not node.error_message and not failures,
-        name=node_title(node.node_name) if internal or program else node.node_name,
+        name=title if internal or program or is_job_workflow(node.wf_spec_id.name, title) else node.node_name,
         frames=() if program is None else program.frames_of(node.thread_spec_name, node.node_name),
     )
 

@@ -9,6 +9,7 @@ from typing import Any
 from littlehorse.model import VariableValue
 from littlehorse.spec_extensions import COMPUTING_TASK
 from littlehorse.story.model import Attempt, NamedValue, Task
+from littlehorse.story.python_values import readable
 from littlehorse.utils import extract_value, to_variable_value
 
 
@@ -27,11 +28,11 @@ def _arguments(operation: VariableValue, values: VariableValue) -> tuple[NamedVa
         return (NamedValue("arguments", values),)
     keywords = json.loads(operation.str)["keywords"]
     names = [f"argument {number + 1}" for number in range(len(given) - len(keywords))]
-    return tuple(map(NamedValue, (*names, *keywords), map(to_variable_value, given)))
+    return tuple(map(NamedValue, (*names, *keywords), (readable(to_variable_value(it)) for it in given)))
 
 
 def _with_result(attempt: Attempt) -> Attempt:
     output: Any = None if attempt.output is None else extract_value(attempt.output)
     if not isinstance(output, dict):  # none yet, or masked
         return attempt
-    return replace(attempt, output=to_variable_value(output["value"]) if "value" in output else None)
+    return replace(attempt, output=readable(to_variable_value(output["value"])) if "value" in output else None)

@@ -12,6 +12,7 @@ from littlehorse.spec_extensions import COMPUTING_TASK, PYTHON_RULES
 
 _INTERNAL_SUFFIX = "-INTERNAL"
 _NODE = re.compile(r"(?<![\w-])\d+-([\w.-]+?)-[A-Z][A-Z_]+(?![\w-])")
+_RETRIES = re.compile(r"-\d+-retries$")
 _EDGE = re.compile(
     r"Failed evaluating edge with sink node \S{1,300}: (?:Mutating variable \S{1,300} with operation [A-Z_]{1,20}: )?"
 )
@@ -30,6 +31,11 @@ def is_generated(name: str) -> bool:
 def is_python(wf_spec: WfSpec) -> bool:
     """Returns whether a WfSpec was compiled from a Python function."""
     return PYTHON_RULES in wf_spec.thread_specs
+
+
+def is_job_workflow(workflow: str, task: str) -> bool:
+    """Returns whether a workflow has jobs of a task. Earlier releases had one for each number of retries."""
+    return f"task-{task}" in (workflow, _RETRIES.sub("", workflow))
 
 
 def named_variables(wf_spec: WfSpec, thread: str) -> list[ThreadVarDef]:

@@ -255,6 +255,7 @@ class Thread:
     """A ThreadRun with its steps in order. `halted_by` describes why it is halted.
 
     `is_stopped` is True if a client has stopped it, or a thread above it. People see `title`, not `name`.
+    `raised` is the exception with which a branch has completed, because its TaskGroup or `gather` collects it.
     """
 
     number: int
@@ -271,6 +272,14 @@ class Thread:
     origin: ThreadOrigin | None
     is_stopped: bool = False
     title: str = ""
+    raised: Problem | None = None
+
+    @property
+    def shown_status(self) -> str:
+        """The status that people see. A branch that has raised an exception has failed."""
+        if self.raised is None:
+            return self.status
+        return "ERROR" if self.raised.name.isupper() else "EXCEPTION"
 
 
 @dataclass(frozen=True, slots=True)

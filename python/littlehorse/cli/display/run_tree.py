@@ -59,11 +59,13 @@ class RunTree:
     def _draw_thread(self, thread: Thread, branch: Branch) -> Iterator[tuple[Thread, Branch]]:
         """Draws a thread in its branch; yields the threads that it started, with their branches."""
         role = _ROLES.get(thread.role, "")
-        branch.text = f"{role}thread {thread.number} {one_line(thread.title)}  {status(thread.status)}  "
+        branch.text = f"{role}thread {thread.number} {one_line(thread.title)}  {status(thread.shown_status)}  "
         branch.text += self.clock(thread.started, thread.ended)
         failure_messages = {failure.problem.message for step in thread.steps for failure in step.failures}
         if thread.error is not None and thread.error.message not in failure_messages:
             branch.add(problem(visible(f"error: {thread.error.told}")))
+        if thread.raised is not None:
+            branch.add(problem(visible(f"raised {thread.raised.told}")))
         for reason in thread.halted_by:
             branch.add(f"halted: {one_line(reason)}")
         for variable in thread.variables:

@@ -11,12 +11,12 @@ from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
-from littlehorse.client.job_workflow import is_job_workflow
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.values import inputs_as_declared, to_request_values
 from littlehorse.client.workflow_call import inputs_of_call
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest, WfRun, WfRunId
+from littlehorse.story.generated_names import is_job_workflow
 
 CORRECTABLE = (NotFound, InvalidRequest)
 """Rejections after which `_corrected` is called."""

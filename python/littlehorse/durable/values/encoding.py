@@ -17,8 +17,9 @@ from littlehorse.converter import UnsupportedAnnotation, codec_for
 from littlehorse.converter.json_values import is_pydantic_model, to_json_value
 from littlehorse.durable.values.annotations import TEXT_CLASSES, annotation_of, class_of, fields_of, type_of_value
 from littlehorse.durable.values.types import ANY, JSON, NUMBERS, SETS, Kind, Type
+from littlehorse.spec_extensions import TYPE_TAG
 
-TAG = "$python"
+TAG = TYPE_TAG
 
 _STANDARD_CLASSES: dict[str, Any] = {
     cls.__name__: cls for cls in (*TEXT_CLASSES, bool, int, float, str, list, tuple, set, frozenset, dict, type(None))

@@ -36,8 +36,8 @@ def _mark_nodes(code: Lowering) -> None:
                 exclusive(node.message)
 
 
-def _kind(node: Node) -> str | None:
-    return node.message.WhichOneof("node")
+def _kind(node: Node) -> str:
+    return str(node.message.WhichOneof("node"))
 
 
 def _noticeable(thread: Thread, steps: set[Node]) -> set[Node]:

@@ -1,7 +1,7 @@
 """Lowers values that are a result or an exception, as `gather(return_exceptions=True)` returns them.
 
-A result is stored as it is, and an exception as an object with the key `_KEY`. `isinstance` tells them apart: behind
-the test, the variable holds the one or the other.
+A result is stored as it is, and an exception under the key `EXCEPTION_TAG`. `isinstance` tells them apart:
+behind the test, the variable holds the one or the other.
 """
 
 from __future__ import annotations
@@ -19,8 +19,7 @@ from littlehorse.durable.compiler.lower.scopes import Variable
 from littlehorse.durable.compiler.lower.value import Value
 from littlehorse.durable.compiler.waits.branches import when
 from littlehorse.durable.values.types import Kind, Type
-
-_KEY = "$exception"
+from littlehorse.spec_extensions import EXCEPTION_TAG
 
 
 def is_fatal(error: Expr) -> Expr:
@@ -40,14 +39,14 @@ def capture(code: Lowering, run: Callable[[], Value], on_failure: Callable[[Expr
         when(code, is_fatal(error.expr), lambda: throw(code, error.expr))
     else:
         on_failure(error.expr)
-    code.assign(outcome.expr.data, call("dict", literal(_KEY), error.expr))
+    code.assign(outcome.expr.data, call("dict", literal(EXCEPTION_TAG), error.expr))
     code.join(ended)
     return outcome
 
 
 def exception_of(outcome: Expr) -> Expr:
     """Returns the failure in an outcome; NULL for a result."""
-    found = call("getitem", outcome, literal(_KEY))
+    found = call("getitem", outcome, literal(EXCEPTION_TAG))
     return call("if", call("ok", found), found, NULL)._replace(may_fail=False)
 
 

@@ -1,4 +1,4 @@
-"""Lowers `asyncio.TaskGroup`. A task is stored as the number of its thread, whose output is its outcome."""
+"""Lowers `asyncio.TaskGroup`. A task is stored with the number of its thread, whose output is its outcome."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ from littlehorse.durable.compiler.waits.exception_groups import group_of
 from littlehorse.durable.compiler.waits.exclusion import exclusive
 from littlehorse.durable.values.types import STATIC, Kind, Type
 from littlehorse.model import wf_spec_pb2
+from littlehorse.spec_extensions import TASK_TAG
 
 _MESSAGE = "unhandled errors in a TaskGroup"
 
@@ -69,14 +70,15 @@ class _Group:
         deferred = defer(code, arguments["coro"], holder=self._frame)
         if "name" in arguments:
             code.hold(code.value(arguments["name"]))
-        # The block learns of a failure only by its cancellation, which a task that succeeds anyway puts off (03/E-1007).
+        # The block learns of a failure only by its cancellation. A task that succeeds anyway delays it (03/E-1007).
         throw_unless(code, call("not", variable(self._scope.is_raised)), RuntimeError("TaskGroup is shutting down"))
         if not code.path.edges:
             return NO_VALUE
         name, outcome = self._branches.add(deferred, lambda run: outcomes.capture(code, run, self._on_failure))
         number = self._branches.start(name, deferred)
         code.assign(self._numbers, call("append", variable(self._numbers), number))
-        return Value(number, Type(Kind.TASK, outcome.type.args, self._place), outcome.shares)
+        stored = call("dict", literal(TASK_TAG), number)._replace(may_fail=False)
+        return Value(stored, Type(Kind.TASK, outcome.type.args, self._place), outcome.shares)
 
     def _on_failure(self, error: Expr) -> None:
         code = self._code
@@ -136,7 +138,8 @@ def _unstructured(code: Lowering, node: ast.Call) -> Value:
 def _result(code: Lowering, task: Value, node: ast.Call) -> Value:
     if getattr(node.func, "attr", "") != "result" or node.args or node.keywords or task.type.cls in code.open_groups:
         raise code.refusal("a workflow can only take the result() of a task, behind the block of its TaskGroup", node)
-    wait = wf_spec_pb2.WaitForThreadsNode(thread_list=code.assignment(call("list", task.expr)))
+    number = call("getitem", task.expr, literal(TASK_TAG))
+    wait = wf_spec_pb2.WaitForThreadsNode(thread_list=code.assignment(call("list", number)))
     outputs = add_step(code, exclusive(wf_spec_pb2.Node(wait_for_threads=wait)))
     outcome = call("getitem", outputs, literal(0))._replace(may_fail=False)
     error = outcomes.exception_of(outcome)
