@@ -11,8 +11,10 @@ from typing import Any, Protocol
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.client.values import to_request_value
+from littlehorse.client.workflow_call import checked_input
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.options import TaskOptions, whole_seconds
+from littlehorse.durable.values.passing import is_checked
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
 from littlehorse.type_hints import value_writer
@@ -125,6 +127,10 @@ class JobCall:
         if missing := [keyword for keyword in keywords if keyword not in values]:
             raise TypeError(f"{name} needs its input {', '.join(missing)}")
         annotations = {parameter.name: parameter.annotation for parameter in parameters}
+        if isinstance(self.task, TaskDefinition) and not self.task.is_external:
+            for keyword in keywords:
+                if is_checked(annotations.get(keyword)) and not isinstance(values[keyword], VariableValue):
+                    checked_input(values[keyword], annotations[keyword], keyword)
         inputs = {
             input.name: _to_value(values[keyword], annotations.get(keyword, Any), input)
             for keyword, input in zip(keywords, declared, strict=True)

@@ -7,11 +7,10 @@ from typing import Any
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.durable.definitions import WorkflowDefinition
-from littlehorse.durable.values.arguments import Floats, received
-from littlehorse.durable.values.passing import entry_check
+from littlehorse.durable.values.passing import Passage, is_checked
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
-from littlehorse.type_hints import from_typed_value, type_definition, value_writer
+from littlehorse.type_hints import type_definition, value_writer
 from littlehorse.worker.task_definition import input_name
 
 AnyWorkflow = str | WorkflowDefinition[..., Any]
@@ -42,17 +41,18 @@ def inputs_of_call(
     inputs = {}
     for name, value in bound.arguments.items():
         parameter = workflow.signature.parameters[name]
-        annotation = parameter.annotation
-        try:
-            value = received(value, annotation, Floats.OUTSIDE_JSON)
-            if check := entry_check(annotation):
-                check(value)
-            written = value_writer(annotation, type_definition(annotation))(value)
-            from_typed_value(written, annotation)  # the server does not check the fields of a JSON object
-        except (SerdeException, ValueError, TypeError) as error:
-            raise InvalidRequest(f"{name} cannot be sent: {error}") from error
-        inputs[input_name(parameter)] = written
+        inputs[input_name(parameter)] = checked_input(value, parameter.annotation, name)
     return inputs
+
+
+def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:
+    """Returns an argument of a decorated function. Raises InvalidRequest unless it would arrive unchanged."""
+    try:
+        if is_checked(annotation):
+            return Passage(annotation, "the argument").send(value)
+        return value_writer(annotation, type_definition(annotation))(value)
+    except (SerdeException, ValueError, TypeError) as error:
+        raise InvalidRequest(f"{name} cannot be sent: {error}") from error
 
 
 def require_clear_options(workflow: WorkflowDefinition[..., Any], positional: Sequence[Any], has_inputs: bool) -> None:

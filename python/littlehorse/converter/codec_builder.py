@@ -34,6 +34,9 @@ from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.utils import unwrap_annotation
 
+SEPARATE_MEMBERS = 'give each type a field of its own, or each record a tag such as `kind: Literal["refund"]`'
+"""The way out of a union whose members look the same."""
+
 _SINGLE_VALUES: dict[Any, TypeCodec] = {
     str: JsonCodec(VariableType.STR, str),
     int: JsonCodec(VariableType.INT, int),
@@ -89,14 +92,13 @@ class _Builder:
         codec = self.codec(annotation)
         for path, union in self._unions:  # checked last, because it requires the fields of all classes
             if union.is_ambiguous():
-                raise UnsupportedAnnotation(
-                    "this union is not supported: values of two of its types can look the same", path
-                )
+                reason = "this union is not supported: values of two of its types can look the same"
+                raise UnsupportedAnnotation(f"{reason}; {SEPARATE_MEMBERS}", path)
         return codec
 
     def codec(self, annotation: Any) -> TypeCodec:
         """Returns the codec of a nested annotation, where `Any` and `object` are supported, too."""
-        plain = _unwrapped(annotation)
+        plain = unwrapped(annotation)
         origin, arguments = get_origin(plain), get_args(plain)
         if plain is Any or plain is object or plain is types.NoneType:
             return _ANYTHING
@@ -184,7 +186,7 @@ class _Builder:
             del self._unions[count:]
 
 
-def _unwrapped(annotation: Any) -> Any:
+def unwrapped(annotation: Any) -> Any:
     """Returns the type inside Annotated, Optional, NewType, type aliases and field qualifiers."""
     while True:
         plain = unwrap_annotation(annotation)

@@ -156,6 +156,10 @@ def _check_field(name: str, schema: Any) -> None:
             (name,),
         )
     if schema.get("format") == "password":
-        raise UnsupportedAnnotation("secrets are not supported: pydantic writes them as asterisks", (name,))
+        raise UnsupportedAnnotation(
+            "secrets are not supported: pydantic writes them as asterisks. Use str, and mask the parameter or the "
+            "result; or let the task read the secret itself",
+            (name,),
+        )
     for part in (schema.get("items"), schema.get("additionalProperties"), *schema.get("anyOf", ())):
         _check_field(name, part)

@@ -33,7 +33,13 @@ from littlehorse.durable.options import (
     whole_seconds,
 )
 from littlehorse.durable.values.arguments import Floats, received, with_received_arguments
-from littlehorse.durable.values.passing import entry_check
+from littlehorse.durable.values.direct_calls import (
+    as_one_run,
+    check_arguments,
+    check_task_result,
+    check_workflow_result,
+)
+from littlehorse.durable.values.passing import Passage, is_checked
 from littlehorse.limit import Limit
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
@@ -139,7 +145,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
 
     In a deployed workflow, awaiting a call is a step that a worker executes. Any other call runs the function as plain
     Python, once and without a timeout; a function without `async` runs in a thread. Both pass copies of the arguments
-    and of the result, in the classes of their annotations.
+    and of the result, in the classes of their annotations, and reject the same values.
     """
 
     def __init__(self, function: Callable[..., Any], options: _TaskArguments, is_external: bool) -> None:
@@ -164,9 +170,11 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
             raise NotImplementedError(f"{self.name} is an external task: only a deployed workflow or a job can run it")
         await asyncio.sleep(0)  # as in a run, other branches continue during every task
         call = with_direct_context(partial(self.function, *args, **kwargs), self.__signature__, self.name)
+        check_arguments(call, self.__signature__, self.__name__)
         call = with_received_arguments(call, self.__signature__, Floats.EVERYWHERE)
         result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
         result = await result if inspect.isawaitable(result) else result
+        check_task_result(result, self.signature.return_annotation, self.__name__)
         return cast(R, received(result, self.signature.return_annotation, Floats.OUTSIDE_JSON))
 
     @cached_property
@@ -174,8 +182,9 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         """The function for workers and for the registration of the TaskDef."""
         implementation = _Implementation(self.function)
         update_wrapper(implementation, self.function, updated=())
-        check = entry_check(self.signature.return_annotation)
-        vars(implementation).update(definition=self, __signature__=self.__signature__, _lh_check_result=check)
+        result = self.signature.return_annotation
+        writer = Passage(result, f"the result of {self.__name__}").result_writer if is_checked(result) else None
+        vars(implementation).update(definition=self, __signature__=self.__signature__, _lh_result_writer=writer)
         return implementation
 
     def task_functions(self) -> Mapping[str, Callable[..., Any]]:
@@ -218,10 +227,15 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
             raise ValueError(f"{function_name(function)} has no parameter or variable {', '.join(unknown)}")
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
-        call = with_received_arguments(partial(self.function, *args, **kwargs), self.signature, Floats.OUTSIDE_JSON)
+        given = partial(self.function, *args, **kwargs)
+        check_arguments(given, self.signature, self.__name__)
+        call = with_received_arguments(given, self.signature, Floats.OUTSIDE_JSON)
 
         async def run() -> R:
-            return cast(R, received(await call(), self.signature.return_annotation, Floats.NOWHERE))
+            with as_one_run():
+                result = await call()
+                check_workflow_result(result, self.signature.return_annotation, self.__name__)
+            return cast(R, received(result, self.signature.return_annotation, Floats.NOWHERE))
 
         run.__qualname__ = self.__qualname__  # for the warning about a missing `await`
         return run()

@@ -10,8 +10,10 @@ from google.protobuf.message import Message
 
 from littlehorse.admin.client import rpc_on
 from littlehorse.config import LHConfig
+from littlehorse.converter import UnsupportedAnnotation
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.values.unions import require_distinct_members
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.limit import Limit
 from littlehorse.model import (
@@ -81,6 +83,7 @@ class Deployment:
         used, self.tasks = self.tasks, {}
         for definition in listed:
             if isinstance(definition, TaskDefinition):
+                _require_distinct_members(definition)
                 _require_same(self.tasks.setdefault(definition.name, definition), definition)
         self.tasks = used | self.tasks
 
@@ -147,6 +150,15 @@ def deploy(*definitions: AnyDefinition, config: LHConfig | None = None) -> None:
     finally:
         if config is None:
             effective.close()
+
+
+def _require_distinct_members(task: AnyTask) -> None:
+    """Raises DeploymentError for a union that the compiler refuses, in a task that may only run as a job."""
+    try:
+        for annotation in (task.result_type, *(each.annotation for each in task.signature.parameters.values())):
+            require_distinct_members(annotation)
+    except UnsupportedAnnotation as error:
+        raise DeploymentError(f"{task.name}: {error}") from error
 
 
 def _require_same(first: AnyDefinition, second: AnyDefinition) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
+from functools import partial
 from inspect import Parameter, Signature
 from types import NoneType
 from typing import Any
@@ -64,8 +65,9 @@ class LHTask:
         _check_inputs(task_def, inputs)
         _check_result(task_def, signature.return_annotation)
         self.inputs = TaskArguments(inputs, task_def)
-        self._write_result = value_writer(signature.return_annotation, task_def.return_type.return_type)
-        self._check_output = getattr(callable, "_lh_check_result", None)  # set by `littlehorse.durable.task`
+        # `littlehorse.durable.task` sets a writer that also checks each result.
+        writer = getattr(callable, "_lh_result_writer", None) or partial(value_writer, signature.return_annotation)
+        self._write_result: Callable[[Any], VariableValue] = writer(task_def.return_type.return_type)
         self._function = TaskFunction(callable, parameters, hooks, processes)
         remember_task(task_def.id.name, KnownTask(callable, min(len(inputs), len(task_def.input_vars))))
 
@@ -98,14 +100,13 @@ class LHTask:
         Raises SerdeException, TypeError or ValueError if it cannot be converted.
         """
         try:
-            if self._check_output is not None:
-                self._check_output(result)
             return self._write_result(result)
         except Exception as error:
             if not self.task_def.return_type.return_type.masked:
                 raise
             kind = type(error).__name__  # the message may quote the value
-            raise SerdeException(f"The masked result cannot be converted ({kind})") from None
+            texts = (f"The masked result cannot be converted ({kind})", getattr(error, "consequence", ""))
+            raise SerdeException(". ".join(filter(None, texts))) from None
 
     async def call(
         self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt | None = None

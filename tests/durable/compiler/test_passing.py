@@ -50,7 +50,7 @@ def module_with(body: str, annotation: str, made: str, folder: Path, parameters:
 @pytest.mark.parametrize(
     ("annotation", "body", "reason"),
     [
-        ("datetime", "return await show(EVENING)", "the parameter value of show would arrive in UTC"),
+        ("datetime", "return await show(EVENING)", "the parameter value of show: it would arrive in UTC"),
         ("datetime", "return await child(datetime(2026, 3, 1))", "but has no time zone: use astimezone"),
         ("dict[str, Any]", "return await show({'price': Decimal(3)})", "Decimal would arrive changed: name its type"),
         ("dict[str, Any]", "return await show({'n': 1, 'all': ['', date.today()]})", "date would arrive changed"),
@@ -80,8 +80,13 @@ def test_a_task_of_another_program_gets_the_types_of_the_contract(tmp_path: Path
 @pytest.mark.parametrize(
     ("annotation", "made", "call", "reason"),
     [
-        ("datetime", "datetime.now(UTC)", "await show((await make()).astimezone(WEST))", "show would arrive in UTC"),
-        ("dict[str, datetime]", "{}", "await child({'a': datetime.now(WEST)})", "child would arrive in UTC"),
+        (
+            "datetime",
+            "datetime.now(UTC)",
+            "await show((await make()).astimezone(WEST))",
+            "show: it would arrive in UTC",
+        ),
+        ("dict[str, datetime]", "{}", "await child({'a': datetime.now(WEST)})", "child: it would arrive in UTC"),
         ("datetime | None", "EVENING", "repr(await make())", "has another time zone"),
         ("list[datetime]", "[datetime(2026, 3, 1)]", "repr(await make())", "has no time zone"),
         ("Visit", "Visit(datetime.now(ZoneInfo('Asia/Tokyo')))", "repr(await make())", "only the offset"),
@@ -93,7 +98,7 @@ def test_a_task_of_another_program_gets_the_types_of_the_contract(tmp_path: Path
             "await show(dict([('a', 1), ('b', date.today())]) | {})",
             "this date would arrive changed",
         ),
-        ("Open", "Open(price=Decimal(3))", "repr(await make())", "Open would be another value"),
+        ("Open", "Open(price=Decimal(3))", "repr(await make())", "at price: Any stands for JSON data"),
     ],
 )
 async def test_a_change_that_only_the_value_shows_fails_the_run(

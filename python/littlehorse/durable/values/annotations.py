@@ -28,9 +28,11 @@ from littlehorse.durable.values.types import (
     Kind,
     Type,
     container,
+    has_kind,
     is_plain,
     join,
 )
+from littlehorse.durable.values.unions import require_distinct_members
 from littlehorse.lh_struct import is_lh_struct
 
 TEXT_CLASSES = (Decimal, datetime, date, time, timedelta, UUID, bytes)
@@ -97,6 +99,7 @@ def _of_class(cls: Any, enclosing: tuple[type, ...]) -> Type:
         return Type(Kind.ROW, tuple(type_of(hints.get(name, Any), (*enclosing, cls)) for name in cls._fields), cls)
     is_model = is_pydantic_model(cls) and not cls.__pydantic_root_model__
     if (is_model or dataclasses.is_dataclass(cls)) and not is_lh_struct(cls):
+        require_distinct_members(cls)
         return Type(Kind.RECORD, cls=cls)
     instead = "a dataclass or a pydantic model"
     if issubclass(cls, (dict, abc.MutableSequence)):
@@ -117,16 +120,42 @@ def fields_of(cls: Any) -> dict[str, Type]:
     decorators, config = cls.__pydantic_decorators__, cls.model_config
     options = ("serialize_by_alias", "use_enum_values", "json_encoders", "ser_json_timedelta", "ser_json_temporal")
     has_own_form = decorators.field_serializers or decorators.model_serializers or any(map(config.get, options))
-    return {name: ANY if has_own_form else _model_field(hints[name]) for name in cls.model_fields}
+    return {
+        name: ANY if has_own_form or field.exclude else _model_field(hints[name])
+        for name, field in cls.model_fields.items()
+    }
 
 
 def _model_field(annotation: Any) -> Type:
     if any(mark in repr(annotation) for mark in ("Serializer", "bytes", "timedelta")):
         return ANY
     try:
-        return type_of(annotation)
+        type = type_of(annotation)
+        if has_kind(type, Kind.UNION):
+            codec_for(annotation)  # refuses a union whose members only pydantic can tell apart
+        return type
     except UnsupportedAnnotation:
         return ANY
+
+
+def classes_in(*types: Type) -> set[Any]:
+    """Returns the classes of the records that values of these types can hold, at any depth."""
+    found, pending = set(), list(types)
+    while pending:
+        type = pending.pop()
+        pending += type.args
+        if type.kind is Kind.RECORD and type.cls not in found and (fields := known_fields(type.cls)):
+            found.add(type.cls)
+            pending += fields.values()
+    return found
+
+
+def known_fields(cls: Any) -> dict[str, Type]:
+    """Returns the fields of a record; none if a run can only pass it on as a whole."""
+    try:
+        return fields_of(cls)
+    except UnsupportedAnnotation:
+        return {}
 
 
 def type_of_value(value: Any) -> Type:

@@ -55,7 +55,8 @@ def received(value: Any, annotation: Any, floats: Floats) -> Any:
 
 
 def _received(value: Any, codec: TypeCodec, floats: Floats, is_native: bool) -> Any:
-    is_native = is_native and codec.definition.primitive_type not in (VariableType.JSON_OBJ, VariableType.JSON_ARR)
+    if codec.definition.HasField("primitive_type"):
+        is_native = is_native and codec.definition.primitive_type not in (VariableType.JSON_OBJ, VariableType.JSON_ARR)
     part = partial(_received, floats=floats, is_native=is_native)
     if isinstance(value, Enum) and isinstance(codec, JsonCodec) and isinstance(value, codec.kinds):
         return part(value.value, codec)

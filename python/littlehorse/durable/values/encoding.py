@@ -6,17 +6,29 @@ or a list.
 
 from __future__ import annotations
 
-import dataclasses
+import functools
 import json
-from collections.abc import Callable
-from datetime import datetime, time, timedelta, timezone
-from typing import Any, Protocol
+from datetime import datetime, timedelta, timezone
+from typing import Any, Protocol, cast
 from zoneinfo import ZoneInfo
 
 from littlehorse.converter import UnsupportedAnnotation, codec_for
-from littlehorse.converter.json_values import is_pydantic_model, to_json_value
-from littlehorse.durable.values.annotations import TEXT_CLASSES, annotation_of, class_of, fields_of, type_of_value
+from littlehorse.converter.codec import item_from_json
+from littlehorse.converter.json_values import is_pydantic_model, is_record, to_json_value
+from littlehorse.converter.records import ObjectCodec
+from littlehorse.durable.values.annotations import (
+    TEXT_CLASSES,
+    annotation_of,
+    class_of,
+    classes_in,
+    fields_of,
+    known_fields,
+    type_of,
+    type_of_value,
+)
+from littlehorse.durable.values.losses import Unstorable, lost_in_text, not_json, require_no_loss
 from littlehorse.durable.values.types import ANY, JSON, NUMBERS, SETS, Kind, Type
+from littlehorse.durable.values.unions import field_annotations, has_validators
 from littlehorse.spec_extensions import TYPE_TAG
 
 TAG = TYPE_TAG
@@ -25,10 +37,6 @@ _STANDARD_CLASSES: dict[str, Any] = {
     cls.__name__: cls for cls in (*TEXT_CLASSES, bool, int, float, str, list, tuple, set, frozenset, dict, type(None))
 }
 _INTS = range(-(2**63), 2**63)
-
-
-class Unstorable(ValueError):
-    """A value that does not have its type, or that has no stored form."""
 
 
 class Names(Protocol):
@@ -84,7 +92,7 @@ class Encoding:
                 return self.encode(value, Type(Kind.LIST, (JSON,)) if cls is list else _JSON_OBJECT)
             raise Unstorable(not_json(f"this {cls.__qualname__}"))
         if kind is Kind.UNION or (cls is expected.cls and is_pydantic_model(cls)):
-            return checked_json(value, codec_for(annotation_of(expected)).from_json)
+            return checked_json(value, annotation_of(expected))
         elif cls is class_of(expected) and (kind is not Kind.ROW or len(value) == len(expected.args)):
             return self._encode_instance(value, expected)
         raise Unstorable(f"a value of the class {cls.__qualname__} is where the annotations promise {expected}")
@@ -96,7 +104,7 @@ class Encoding:
             extras = (name for name in getattr(value, "__dict__", ()) if name not in fields)
             if extra := next((name for name in extras if not hasattr(expected.cls, name)), None):
                 raise Unstorable(f"{expected} has the attribute {extra}, which is not a field")
-            return {name: self.encode(getattr(value, name), field) for name, field in fields.items()}
+            return {name: self._encode_field(value, name, field) for name, field in fields.items()}
         if kind is Kind.DICT:
             keys = (self.encode(key, args[0]) for key in value)
             texts = (key if isinstance(key, str) else json.dumps(key) for key in keys)
@@ -107,8 +115,15 @@ class Encoding:
             items = [self.encode(item, args[0]) for item in value]
             # Sorted, because the order of a set differs between processes, and a deployment must be repeatable.
             return sorted(items, key=repr) if kind in SETS else items
-        require_fixed_offset(value)
+        if reason := lost_in_text(value):
+            raise Unstorable(reason)
         return value.value if kind is Kind.ENUM else to_json_value(value)
+
+    def _encode_field(self, record: Any, name: str, expected: Type) -> Any:
+        try:
+            return self.encode(getattr(record, name), expected)
+        except Unstorable as error:
+            raise Unstorable(f"{type(record).__qualname__}.{name}: {error}") from error
 
     def _encode_any(self, value: Any) -> Any:
         cls = type(value)
@@ -186,33 +201,50 @@ def _has_number_values(key: Type) -> bool:
     return key.kind is Kind.ENUM and all(isinstance(member.value, int) for member in key.cls)
 
 
-def require_fixed_offset(value: Any) -> None:
-    """Raises Unstorable for a time whose zone its offset does not describe."""
-    if isinstance(value, (datetime, time)) and value.tzinfo is not None and value.tzinfo.utcoffset(None) is None:
-        raise Unstorable(f"only the offset of the time zone {value.tzinfo} would be stored: use astimezone(UTC)")
-
-
-def not_json(what: object) -> str:
-    """Returns the reason why values of a type cannot be where Any is declared."""
-    return f"Any stands for JSON data, so {what} would arrive changed: name its type, or convert it"
-
-
-def checked_json(value: Any, read: Callable[[Any], Any]) -> Any:
-    """Returns the form that the converter gives a value, if it reads that as the same value."""
+def checked_json(value: Any, annotation: Any) -> Any:
+    """Returns the form that the converter gives a value, if it reads that as the same value. Raises Unstorable."""
+    what = f"a value of {type(value).__qualname__}"
     try:
         data = to_json_value(value)
-        again = read(data)
+        again = codec_for(annotation).from_json(data)
     except (TypeError, ValueError) as error:
-        raise Unstorable(str(error)) from error
-    is_same = _content(again) == _content(value)
-    if type(again) is not type(value) or not is_same:
-        raise Unstorable(
-            f"this {type(value).__qualname__} would be another value after it was stored. Its constructor and "
-            "validators must leave a valid value as it is, and all of its data must be in fields that are written"
-        )
+        raise Unstorable(f"{what} cannot be stored: {error}") from error
+    require_no_loss(value, again, annotation, what, must_be_equal=True)
+    require_stored_fields(again, annotation, what)
     return data
 
 
-def _content(value: Any) -> Any:
-    """Returns what is compared of a value. A dataclass may be declared without equality."""
-    return dataclasses.astuple(value) if dataclasses.is_dataclass(value) and not isinstance(value, type) else value
+def require_stored_fields(value: Any, annotation: Any, what: str) -> None:
+    """Raises Unstorable for a field that only the code of its class restores, since a run reads it without that."""
+    try:
+        classes = _classes_with_validators(type_of(annotation))
+    except UnsupportedAnnotation:  # no workflow can read such a value
+        return
+    pending = [value] if classes else []
+    while pending:
+        part = pending.pop()
+        if isinstance(part, (dict, list, tuple, set, frozenset)):
+            pending += part.values() if isinstance(part, dict) else part
+        elif is_record(part):
+            cls: Any = type(part)
+            fields = {name: getattr(part, name) for name, field in known_fields(cls).items() if field != ANY}
+            pending += fields.values()
+            if cls in classes:
+                _require_fields_in_json(part, fields, what)
+
+
+def _require_fields_in_json(record: Any, fields: dict[str, Any], what: str) -> None:
+    cls = type(record)
+    data, codec, annotations = to_json_value(record), cast(ObjectCodec, codec_for(cls)), field_annotations(cls)
+    for name, value in fields.items():
+        place = f"{what}, at {cls.__qualname__}.{name}"
+        try:
+            stored = item_from_json(codec.fields[name], data[name], name) if name in data else value
+        except ValueError as error:
+            raise Unstorable(f"{place}: {error}") from error
+        require_no_loss(value, stored, annotations[name], place)
+
+
+@functools.lru_cache(maxsize=1024)
+def _classes_with_validators(type: Type) -> set[Any]:
+    return set(filter(has_validators, classes_in(type)))

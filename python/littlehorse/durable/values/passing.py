@@ -1,51 +1,157 @@
-"""Checks that values arrive unchanged in another program.
-
-Its converter calls the constructors and validators of records, reads Any as JSON data, and a TIMESTAMP as UTC.
-"""
+"""Checks that a value arrives unchanged in another program: writes it, reads it as the receiver does, and compares."""
 
 from __future__ import annotations
 
-import functools
-from collections.abc import Callable, Iterable
-from datetime import datetime, time, timedelta
-from enum import Enum
+import contextlib
+import json
+from collections.abc import Callable, Iterator
+from datetime import datetime
+from inspect import Signature
+from types import NoneType
 from typing import Any
 
-from littlehorse.converter import UnsupportedAnnotation, codec_for
-from littlehorse.converter.json_values import is_pydantic_model, is_record
-from littlehorse.durable.values.annotations import fields_of, type_of
-from littlehorse.durable.values.encoding import Unstorable, checked_json, not_json, require_fixed_offset
-from littlehorse.durable.values.types import JSON, STR, Kind, Type
+from littlehorse.converter import UnsupportedAnnotation, codec_for, json_text
+from littlehorse.converter.codec_builder import unwrapped
+from littlehorse.converter.json_values import is_record
+from littlehorse.durable.values.annotations import type_of
+from littlehorse.durable.values.arguments import Floats, received
+from littlehorse.durable.values.differences import differences
+from littlehorse.durable.values.encoding import checked_json, require_stored_fields
+from littlehorse.durable.values.losses import Unstorable, lost_in_timestamp, require_no_loss
+from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_enums_pb2 import VariableType
-from littlehorse.model.type_definition_pb2 import TypeDefinition
+from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+from littlehorse.type_hints import has_type, value_writer
 
 _CONTAINERS = (list, tuple, set, frozenset)
+_SCALARS = (str, int, float, bool)
+_INT_AS_DOUBLE = ("int", VariableType.DOUBLE)
+_CONVERSION_ERRORS = (SerdeException, TypeError, ValueError, RecursionError)
 
 
-def classes_in(*types: Type) -> set[Any]:
-    """Returns the classes of the records that values of these types can hold, at any depth."""
-    found, pending = set(), list(types)
-    while pending:
-        type = pending.pop()
-        pending += type.args
-        if type.kind is Kind.RECORD and type.cls not in found and (fields := _known_fields(type.cls)):
-            found.add(type.cls)
-            pending += fields.values()
-    return found
+class RejectedResult(Unstorable):
+    """A result that a task cannot pass on."""
+
+    consequence = "The task has had its effect, and `lh rescue` would execute it again"
+
+    def __str__(self) -> str:
+        return f"{super().__str__()}. {self.consequence}"
 
 
-def _known_fields(cls: Any) -> dict[str, Type]:
-    """Returns the fields of a record; none if a run can only pass it on as a whole."""
+def is_checked(annotation: Any) -> bool:
+    """Returns whether an annotation determines how its values are read."""
     try:
-        return fields_of(cls)
-    except UnsupportedAnnotation:
-        return {}
+        return annotation not in (Signature.empty, None, NoneType) and bool(codec_for(annotation))
+    except UnsupportedAnnotation:  # a deployment refuses it
+        return False
+
+
+class Passage:
+    """The way of the values of an annotation, for which `is_checked`, to their receiver. `what` names them."""
+
+    def __init__(self, annotation: Any, what: str) -> None:
+        self._annotation, self._what = annotation, what
+        self._codec, self._plain = codec_for(annotation), unwrapped(annotation)
+        self._is_any = self._plain is Any or self._plain is object
+        self._definition = TypeDefinition() if self._is_any else self._codec.definition
+        self._write = value_writer(annotation, self._definition)
+
+    def send(self, value: Any) -> VariableValue:
+        """Returns an input, or the result of a task, as a value of the contract. Raises Unstorable."""
+        if self._is_any:
+            self.check_json(value)
+            return self._write(value)
+        with contextlib.suppress(*_CONVERSION_ERRORS):  # the second attempt reports them
+            written = self._write(value)
+            if value is None or (type(value) is self._plain and self._plain in _SCALARS):
+                return written
+            if not (any(_misfits(value, written, self._definition)) or differences(value, self._codec.read(written))):
+                require_stored_fields(value, self._annotation, self._what)
+                return written
+        return self._send_converted(value)
+
+    def _send_converted(self, value: Any) -> VariableValue:
+        with self._converting("cannot be stored"):
+            converted = received(value, self._annotation, Floats.OUTSIDE_JSON)
+            written = self._write(converted)
+        for cls in _misfits(converted, written, self._definition):
+            raise Unstorable(
+                f"{self._what} is declared as {self._declared()}, but has a value of the class {cls.__qualname__}: "
+                "convert it, or change the annotation"
+            )
+        with self._converting("could not be read by its receiver"):
+            arrived = self._codec.read(written)
+        for each in (value, converted):
+            require_no_loss(each, arrived, self._annotation, self._what)
+        require_stored_fields(arrived, self._annotation, self._what)
+        return written
+
+    def check_json(self, value: Any) -> None:
+        """Raises Unstorable unless a value can be passed as JSON, like the result of a run."""
+        if value is None or (type(value) is float and self._codec.matches(value)):
+            return
+        with self._converting("cannot be stored"):
+            data = json.loads(json_text(value))
+        with self._converting("could not be read by its receiver"):
+            arrived = self._codec.from_json(data)
+        require_no_loss(value, arrived, self._annotation, self._what)
+        require_stored_fields(arrived, self._annotation, self._what)
+
+    def _declared(self) -> str:
+        try:
+            return str(type_of(self._annotation))
+        except UnsupportedAnnotation:
+            return str(self._plain)
+
+    @contextlib.contextmanager
+    def _converting(self, failure: str) -> Iterator[None]:
+        try:
+            yield
+        except _CONVERSION_ERRORS as error:
+            raise Unstorable(f"{self._what} {failure}: {error}") from error
+
+    def send_result(self, value: Any) -> VariableValue:
+        """Like `send`, for the result of a task. Raises RejectedResult."""
+        try:
+            return self.send(value)
+        except Unstorable as error:
+            raise RejectedResult(error) from None
+
+    def result_writer(self, declared: TypeDefinition) -> Callable[[Any], VariableValue]:
+        """Returns `send_result` for a TaskDef that declares a type, which may be that of an earlier annotation."""
+        unmasked = TypeDefinition()
+        unmasked.CopyFrom(declared)
+        unmasked.ClearField("masked")
+        if unmasked == self._definition:
+            return self.send_result
+        write_declared = value_writer(self._annotation, declared)
+
+        def write(value: Any) -> VariableValue:
+            self.send_result(value)
+            return write_declared(value)
+
+        return write
+
+
+def _misfits(value: Any, written: VariableValue, definition: TypeDefinition) -> Iterator[type]:
+    """Yields the classes of the parts of a value that were written as another type of the contract."""
+    case = written.WhichOneof("value")
+    if case == "array":
+        item_type = definition.inline_array_def.array_type
+        for item, written_item in zip(value, written.array.items, strict=True):
+            yield from _misfits(item, written_item, item_type)
+    elif case == "map":
+        for (key, item), entry in zip(value.items(), written.map.entries, strict=True):
+            yield from _misfits(key, entry.key, definition.inline_map_def.key_type)
+            yield from _misfits(item, entry.value, definition.inline_map_def.value_type)
+    elif case and (not has_type(written, definition) or (case, definition.primitive_type) == _INT_AS_DOUBLE):
+        yield type(value)
 
 
 def passed(value: Any) -> Any:
     """Returns a value that leaves a run. Raises Unstorable if the converter would read a record in it differently."""
     if is_record(value):
-        checked_json(value, codec_for(type(value)).from_json)
+        checked_json(value, type(value))
     elif isinstance(value, (dict, *_CONTAINERS)):
         for item in value.values() if isinstance(value, dict) else value:
             passed(item)
@@ -68,90 +174,8 @@ def _has_timestamps(definition: TypeDefinition) -> bool:
 def require_utc(value: Any, what: str = "the value") -> None:
     """Raises Unstorable unless a datetime, or each one in a container, is in UTC. `what` names its place."""
     if isinstance(value, datetime):
-        if value.tzinfo is None or value.tzinfo.utcoffset(None) != timedelta(0):
-            zone = "no time zone" if value.tzinfo is None else "another time zone"
-            raise Unstorable(
-                f"{what} would arrive in UTC, but has {zone}: use astimezone(UTC), "
-                "or pass the datetime as a field of a dataclass, which keeps its offset"
-            )
+        if reason := lost_in_timestamp(value):
+            raise Unstorable(f"{what}: {reason}")
     elif isinstance(value, (dict, *_CONTAINERS)):
         for item in (*value, *value.values()) if isinstance(value, dict) else value:
             require_utc(item, what)
-
-
-def entry_check(annotation: Any) -> Callable[[Any], None] | None:
-    """Returns a check that raises Unstorable if a value would change on entering a run; None if none can."""
-    try:
-        expected = type_of(annotation)
-        is_utc = has_timestamps(annotation)
-    except UnsupportedAnnotation:  # no workflow can use such a value
-        return None
-
-    def check(value: Any) -> None:
-        if is_utc:
-            require_utc(value)
-        _check_entry(expected, value)
-
-    return check if _may_change(expected) else None
-
-
-@functools.lru_cache(maxsize=1024)
-def _may_change(type: Type) -> bool:
-    return type.kind in (Kind.RECORD, Kind.JSON) or type.cls in (datetime, time) or any(map(_may_change, type.args))
-
-
-def _check_json(value: Any) -> None:
-    if isinstance(value, dict):
-        for key, item in value.items():
-            if not isinstance(key, str) or isinstance(key, Enum):
-                raise Unstorable(not_json(f"a key of the class {type(key).__qualname__}"))
-            _check_json(item)
-    elif isinstance(value, list):
-        for item in value:
-            _check_json(item)
-    elif value is not None and (not isinstance(value, (str, int, float)) or isinstance(value, Enum)):
-        raise Unstorable(not_json(f"this {type(value).__qualname__}"))
-
-
-def _check_entry(expected: Type, value: Any) -> None:
-    parts: Iterable[tuple[Type, Any]] = ()
-    if expected.kind is Kind.JSON or (expected.args == (STR, JSON) and type(value) is dict):
-        _check_json(value)
-    elif expected.kind is Kind.TEXT:
-        require_fixed_offset(value)
-    elif expected.kind is Kind.UNION:
-        exact = [member for member in expected.args if member.cls is type(value)]
-        parts = ((member, value) for member in exact or expected.args)
-    elif expected.kind is Kind.RECORD and isinstance(value, expected.cls):
-        if (cls := type(value)) is not expected.cls:
-            raise Unstorable(f"this {cls.__qualname__} would arrive as {expected}: name its class in the annotation")
-        if is_pydantic_model(cls) and (_has_own_rules(cls) or getattr(value, "__pydantic_extra__", None)):
-            checked_json(value, codec_for(cls).from_json)
-        parts = ((field, getattr(value, name, None)) for name, field in _known_fields(cls).items())
-    elif expected.kind is Kind.DICT and isinstance(value, dict):
-        parts = ((expected.args[1], item) for item in value.values())
-    elif expected.kind is Kind.ROW and isinstance(value, _CONTAINERS):
-        parts = zip(expected.args, value, strict=False)
-    elif expected.args and isinstance(value, _CONTAINERS):
-        parts = ((expected.args[0], item) for item in value)
-    for part, item in parts:
-        if _may_change(part):
-            _check_entry(part, item)
-
-
-@functools.lru_cache(maxsize=1024)
-def _has_own_rules(model: Any) -> bool:
-    """Returns whether a model or a part of it has validators, serializers, private attributes, or fields that are
-    excluded or written by their aliases."""
-    pending = [model.__pydantic_core_schema__]
-    while pending:
-        part = pending.pop()
-        if isinstance(part, dict):
-            if str(part.get("type")).startswith("function-") or any(
-                map(part.get, ("post_init", "custom_init", "serialization_exclude", "serialize_by_alias"))
-            ):
-                return True
-            pending += (item for key, item in part.items() if key not in ("metadata", "default"))
-        elif isinstance(part, (list, tuple)):
-            pending += part
-    return False

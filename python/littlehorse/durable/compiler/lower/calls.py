@@ -23,10 +23,10 @@ from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.steps import Operation, add_wait, compute
 from littlehorse.durable.compiler.lower.value import NO_VALUE, UNKNOWN, Value, known
 from littlehorse.durable.compiler.parse.changes import changed_parameters
-from littlehorse.durable.compiler.parse.records import has_generated_init
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.values.annotations import fields_of, type_of
 from littlehorse.durable.values.types import Kind
+from littlehorse.durable.values.unions import has_generated_init
 from littlehorse.model import wf_spec_pb2
 
 

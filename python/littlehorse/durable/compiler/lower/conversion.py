@@ -20,9 +20,10 @@ from littlehorse.durable.compiler.lower.scopes import Frame
 from littlehorse.durable.compiler.lower.steps import builtin, compute
 from littlehorse.durable.compiler.lower.value import NO_VALUE, NONE_VALUE, UNKNOWN, Share, Value, plain
 from littlehorse.durable.compiler.parse.records import constructor_may_change, reads_unset_fields
-from littlehorse.durable.values.annotations import class_of, type_of, type_of_value
-from littlehorse.durable.values.encoding import TAG, Unstorable, not_json
-from littlehorse.durable.values.passing import classes_in, has_timestamps, require_utc
+from littlehorse.durable.values.annotations import class_of, classes_in, type_of, type_of_value
+from littlehorse.durable.values.encoding import TAG
+from littlehorse.durable.values.losses import Unstorable, not_json
+from littlehorse.durable.values.passing import has_timestamps, require_utc
 from littlehorse.durable.values.types import (
     ANY,
     JSON,

@@ -21,7 +21,8 @@ from littlehorse.durable.compiler.parse.source import Source
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.durable.steps import UserCode
-from littlehorse.durable.values.encoding import Encoding, Unstorable
+from littlehorse.durable.values.encoding import Encoding
+from littlehorse.durable.values.losses import Unstorable
 from littlehorse.durable.values.types import JSON, Kind, Type
 from littlehorse.model import wf_spec_pb2
 from littlehorse.model.common_enums_pb2 import VariableType

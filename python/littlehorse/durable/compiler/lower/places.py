@@ -10,6 +10,7 @@ import ast
 from collections.abc import Sequence
 from typing import Any
 
+from littlehorse.converter.json_values import is_pydantic_model
 from littlehorse.durable.compiler.expression import call, literal
 from littlehorse.durable.compiler.lower import access, aliases, hooks, results, variables
 from littlehorse.durable.compiler.lower.conversion import as_declared, convert, guarded, merge, storable
@@ -17,7 +18,7 @@ from littlehorse.durable.compiler.lower.flow import Change
 from littlehorse.durable.compiler.lower.jumps import unbind
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.operators import NAMES, binary, require_order
-from littlehorse.durable.compiler.lower.steps import builtin, compute, compute_change
+from littlehorse.durable.compiler.lower.steps import Operation, builtin, compute, compute_change
 from littlehorse.durable.compiler.lower.value import NONE_VALUE, Known, Value, known, plain
 from littlehorse.durable.compiler.parse.names import has_effects
 from littlehorse.durable.compiler.parse.records import validation_may_change
@@ -25,9 +26,11 @@ from littlehorse.durable.values.annotations import fields_of
 from littlehorse.durable.values.types import (
     ANY,
     NEVER,
+    STR,
     Kind,
     Type,
     container,
+    has_kind,
     is_plain,
     item_type,
     join,
@@ -125,14 +128,20 @@ def _with_field(code: Lowering, record: Value, name: str, value: Value, node: as
         return record
     if record.type.kind is not Kind.RECORD:
         raise code.refusal(f"a workflow cannot assign attributes of {record.type}: build a new value instead", node)
-    if fields_of(record.type.cls).get(name, ANY) == ANY:
+    if (field := fields_of(record.type.cls).get(name)) is None:
         raise access.missing(code, record.type.cls, name, node)
+    if field == ANY:
+        raise code.refusal(f"only pydantic can write {record.type}.{name}: use model_copy(update=...) instead", node)
     if validation_may_change(record.type.cls, name):
         raise code.refusal(
             f"a run validates {record.type} whenever it reads it, which may change {name}: build a new one instead",
             node,
         )
-    value = as_declared(code, value, fields_of(record.type.cls)[name], f"{record.type}.{name}")
+    value = as_declared(code, value, field, f"{record.type}.{name}")
+    if is_pydantic_model(record.type.cls) and has_kind(field, Kind.UNION):  # a step checks which member pydantic reads
+        update = Value(call("dict", literal(name), value.expr), Type(Kind.DICT, (STR, field)))
+        copied = compute(code, Operation("method", "model_copy"), [record], record.type, {"update": update})
+        return Value(copied.expr, record.type)
     return Value(call("setitem", record.expr, literal(name), value.expr), record.type)
 
 

@@ -15,7 +15,7 @@ from littlehorse.durable.compiler.lower.lowering import HAS_RETURNED, MAIN, Lowe
 from littlehorse.durable.compiler.lower.value import NO_VALUE, Value
 from littlehorse.durable.compiler.parse.records import attribute_beside_fields
 from littlehorse.durable.steps import BUILT_IN_TASK, task_of_workflow
-from littlehorse.durable.values.passing import classes_in
+from littlehorse.durable.values.annotations import classes_in
 from littlehorse.durable.values.types import ANY, BOOL, Kind, Type, has_kind
 from littlehorse.model import wf_spec_pb2
 from littlehorse.model.common_wfspec_pb2 import TaskNode

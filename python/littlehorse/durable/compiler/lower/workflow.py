@@ -17,7 +17,7 @@ from littlehorse.durable.compiler.lower.scopes import position_of
 from littlehorse.durable.compiler.lower.value import NONE_VALUE, Value
 from littlehorse.durable.compiler.parse.names import COMPREHENSIONS
 from littlehorse.durable.options import RESULT
-from littlehorse.durable.values.encoding import Unstorable
+from littlehorse.durable.values.losses import Unstorable
 from littlehorse.durable.values.types import BOOL, NEVER, NONE, join
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import wf_spec_pb2

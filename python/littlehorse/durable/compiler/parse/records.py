@@ -11,14 +11,10 @@ from littlehorse.converter.json_values import is_pydantic_model
 from littlehorse.durable.compiler.parse.changes import changed_parameters
 from littlehorse.durable.compiler.parse.names import assigned_names, parameter_names
 from littlehorse.durable.compiler.parse.source import source_of
+from littlehorse.durable.values.unions import has_generated_init
 
 _TEXT_OPTIONS = ("str_strip_whitespace", "str_to_lower", "str_to_upper")
 _TEXT_CONSTRAINTS = ("strip_whitespace", "to_lower", "to_upper")
-
-
-def has_generated_init(cls: Any) -> bool:
-    """Returns whether `dataclass` has written the `__init__` of a class."""
-    return getattr(getattr(cls.__init__, "__code__", None), "co_filename", "") == "<string>"
 
 
 def constructor_may_change(cls: Any) -> bool:

@@ -1,0 +1,121 @@
+"""Finds the unions in pydantic models of which a member can never be read back, since another one has the same JSON.
+
+The converter checks all other unions. A union that loses only some values, such as `Decimal | str`, is common in
+models, and is left to the check of each value.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import itertools
+import types
+import typing
+from collections.abc import Iterator
+from enum import Enum
+from typing import Any, get_args, get_origin
+
+from littlehorse.converter import UnsupportedAnnotation
+from littlehorse.converter.codec_builder import SEPARATE_MEMBERS, hints_of, unwrapped
+from littlehorse.converter.json_values import is_pydantic_model
+
+
+def members_of(annotation: Any) -> list[Any]:
+    """Returns the members of a union without their metadata; for any other annotation, that one."""
+    plain = unwrapped(annotation)
+    if get_origin(plain) in (typing.Union, types.UnionType):
+        return [member for each in get_args(plain) for member in members_of(each)]
+    return [plain]
+
+
+def field_annotations(cls: Any) -> dict[str, Any]:
+    """Returns the annotations of the fields of a record; none if it is no record, or if they cannot be resolved."""
+    if is_pydantic_model(cls):
+        return {name: field.annotation for name, field in cls.model_fields.items()}
+    try:
+        return hints_of(cls) if isinstance(cls, type) and dataclasses.is_dataclass(cls) else {}
+    except UnsupportedAnnotation:  # the converter reports it, unless the dataclass is a part of a model
+        return {}
+
+
+def has_generated_init(cls: Any) -> bool:
+    """Returns whether `dataclass` has written the `__init__` of a class."""
+    return getattr(getattr(cls.__init__, "__code__", None), "co_filename", "") == "<string>"
+
+
+def has_own_constructor(cls: Any) -> bool:
+    """Returns whether the constructor of a dataclass does more than to assign its fields."""
+    return not has_generated_init(cls) or hasattr(cls, "__post_init__")
+
+
+def unions_in(annotation: Any) -> Iterator[list[Any]]:
+    """Yields the members of an annotation, and those of the items of its containers."""
+    pending, seen = [annotation], []
+    while pending:
+        if (each := pending.pop()) not in seen:  # an alias may contain itself
+            seen.append(each)
+            yield (members := members_of(each))
+            pending += (item for it in members if get_origin(it) is not typing.Literal for item in get_args(it))
+
+
+@functools.lru_cache(maxsize=1024)
+def _require_distinct_in(record: Any) -> None:
+    pending, seen = [(record, False)], {record}
+    while pending:
+        cls, is_inside_own_rules = pending.pop()
+        fields = field_annotations(cls)
+        has_rules = is_inside_own_rules or (bool(fields) and _may_choose_members(cls))
+        for name, annotation in fields.items():
+            for members in unions_in(annotation):
+                for first, second in itertools.combinations(members, 2) if not has_rules else ():
+                    if _look_the_same(first, second):
+                        raise UnsupportedAnnotation(
+                            f"{cls.__name__}.{name} can hold {first.__name__} and {second.__name__}, which look the "
+                            f"same in JSON, so that one would arrive as the other: {SEPARATE_MEMBERS}"
+                        )
+                records = {each for each in members if isinstance(each, type)} - seen
+                seen |= records
+                pending += ((each, has_rules) for each in sorted(records, key=repr))
+
+
+def require_distinct_members(annotation: Any) -> None:
+    """Raises UnsupportedAnnotation if a record in an annotation has a union that loses one of its members."""
+    for member in itertools.chain.from_iterable(unions_in(annotation)):
+        if isinstance(member, type):
+            _require_distinct_in(member)
+
+
+@functools.lru_cache(maxsize=1024)
+def has_validators(cls: Any) -> bool:
+    """Returns whether code of a record's class runs when it is read."""
+    if not is_pydantic_model(cls):
+        return has_own_constructor(cls) or hasattr(cls, "__pydantic_validator__")
+    has_constructor = cls.__pydantic_post_init__ or cls.__pydantic_custom_init__
+    return bool(has_constructor) or "'function-" in repr(cls.__pydantic_core_schema__)
+
+
+def _may_choose_members(cls: Any) -> bool:
+    """Returns whether code of the user may decide which class the fields get, or they keep no members of enums."""
+    if has_validators(cls) or not is_pydantic_model(cls):
+        return has_validators(cls)
+    return "'tagged-union'" in repr(cls.__pydantic_core_schema__) or bool(cls.model_config.get("use_enum_values"))
+
+
+def _look_the_same(first: Any, second: Any) -> bool:
+    if not (isinstance(first, type) and isinstance(second, type)) or first is second:
+        return False
+    if issubclass(first, Enum) and issubclass(second, Enum):
+        values = [member.value for member in first]
+        return len(second) > 0 and all(member.value in values for member in second)
+    return (form := _form(first)) is not None and form == _form(second)
+
+
+def _form(cls: Any) -> object:
+    """Returns all that decides which data a record accepts; None if it is no record, or has code for that."""
+    if not (is_pydantic_model(cls) or dataclasses.is_dataclass(cls)) or has_validators(cls):
+        return None
+    if not is_pydantic_model(cls):
+        return field_annotations(cls) or None
+    return cls.model_config, {
+        name: (field.annotation, field.metadata, field.validation_alias) for name, field in cls.model_fields.items()
+    }
