@@ -210,16 +210,12 @@ def checked_json(value: Any, annotation: Any) -> Any:
     except (TypeError, ValueError) as error:
         raise Unstorable(f"{what} cannot be stored: {error}") from error
     require_no_loss(value, again, annotation, what, must_be_equal=True)
-    require_stored_fields(again, annotation, what)
+    require_stored_fields(again, classes_with_validators(annotation), what)
     return data
 
 
-def require_stored_fields(value: Any, annotation: Any, what: str) -> None:
-    """Raises Unstorable for a field that only the code of its class restores, since a run reads it without that."""
-    try:
-        classes = _classes_with_validators(type_of(annotation))
-    except UnsupportedAnnotation:  # no workflow can read such a value
-        return
+def require_stored_fields(value: Any, classes: set[Any], what: str) -> None:
+    """Raises Unstorable for a field that only the code of one of the classes restores: a run reads it without."""
     pending = [value] if classes else []
     while pending:
         part = pending.pop()
@@ -243,6 +239,14 @@ def _require_fields_in_json(record: Any, fields: dict[str, Any], what: str) -> N
         except ValueError as error:
             raise Unstorable(f"{place}: {error}") from error
         require_no_loss(value, stored, annotations[name], place)
+
+
+def classes_with_validators(annotation: Any) -> set[Any]:
+    """Returns the classes of the records in an annotation whose own code runs when they are read."""
+    try:
+        return _classes_with_validators(type_of(annotation))
+    except UnsupportedAnnotation:  # no workflow can read such a value
+        return set()
 
 
 @functools.lru_cache(maxsize=1024)

@@ -119,7 +119,8 @@ def _is_conversion(found: Difference, members: Sequence[Any]) -> bool:
     if isinstance(before, Enum):
         return not (_is_any(members) or _names(members, before) or isinstance(after, Enum)) and before.value == after
     if isinstance(before, int) and type(after) in (int, float, Decimal):
-        return bool(before == after)
+        is_declared_as_float = type(after) is float and not _names(members, before)
+        return bool((float(before) if is_declared_as_float else before) == after)
     if _names(members, before):
         return False
     if isinstance(before, dict if _is_any(members) else Mapping) and type(after) is dict:

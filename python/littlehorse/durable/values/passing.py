@@ -6,6 +6,7 @@ import contextlib
 import json
 from collections.abc import Callable, Iterator
 from datetime import datetime
+from functools import cached_property
 from inspect import Signature
 from types import NoneType
 from typing import Any
@@ -16,7 +17,7 @@ from littlehorse.converter.json_values import is_record
 from littlehorse.durable.values.annotations import type_of
 from littlehorse.durable.values.arguments import Floats, received
 from littlehorse.durable.values.differences import differences
-from littlehorse.durable.values.encoding import checked_json, require_stored_fields
+from littlehorse.durable.values.encoding import checked_json, classes_with_validators, require_stored_fields
 from littlehorse.durable.values.losses import Unstorable, lost_in_timestamp, require_no_loss
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_enums_pb2 import VariableType
@@ -56,6 +57,10 @@ class Passage:
         self._definition = TypeDefinition() if self._is_any else self._codec.definition
         self._write = value_writer(annotation, self._definition)
 
+    @cached_property
+    def _validated(self) -> set[Any]:
+        return classes_with_validators(self._annotation)
+
     def send(self, value: Any) -> VariableValue:
         """Returns an input, or the result of a task, as a value of the contract. Raises Unstorable."""
         if self._is_any:
@@ -66,7 +71,7 @@ class Passage:
             if value is None or (type(value) is self._plain and self._plain in _SCALARS):
                 return written
             if not (any(_misfits(value, written, self._definition)) or differences(value, self._codec.read(written))):
-                require_stored_fields(value, self._annotation, self._what)
+                require_stored_fields(value, self._validated, self._what)
                 return written
         return self._send_converted(value)
 
@@ -83,7 +88,7 @@ class Passage:
             arrived = self._codec.read(written)
         for each in (value, converted):
             require_no_loss(each, arrived, self._annotation, self._what)
-        require_stored_fields(arrived, self._annotation, self._what)
+        require_stored_fields(arrived, self._validated, self._what)
         return written
 
     def check_json(self, value: Any) -> None:
@@ -95,7 +100,7 @@ class Passage:
         with self._converting("could not be read by its receiver"):
             arrived = self._codec.from_json(data)
         require_no_loss(value, arrived, self._annotation, self._what)
-        require_stored_fields(arrived, self._annotation, self._what)
+        require_stored_fields(arrived, self._validated, self._what)
 
     def _declared(self) -> str:
         try:
