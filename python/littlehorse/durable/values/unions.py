@@ -28,6 +28,7 @@ def members_of(annotation: Any) -> list[Any]:
     return [plain]
 
 
+@functools.lru_cache(maxsize=1024)
 def field_annotations(cls: Any) -> dict[str, Any]:
     """Returns the annotations of the fields of a record; none if it is no record, or if they cannot be resolved."""
     if is_pydantic_model(cls):
