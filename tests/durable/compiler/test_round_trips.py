@@ -28,7 +28,7 @@ pytestmark = pytest.mark.anyio
 MODELS = """
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import Annotated
+from typing import Annotated, Generic, TypeVar
 from pydantic import Field, HttpUrl, PlainSerializer, field_validator, model_validator
 
 TOKYO = ZoneInfo("Asia/Tokyo")
@@ -48,6 +48,11 @@ class Chosen(BaseModel):
     def choose(self):
         self.item = (Twin if self.is_twin else Pay)(amount=self.item.amount)
         return self
+T = TypeVar("T")
+class Page(BaseModel, Generic[T]):
+    items: list[T]
+class Plain(BaseModel, use_enum_values=True):
+    color: Color = Color.RED
 class Defaults(BaseModel):
     rate: float = 1
     names: Sequence[str] = ()
@@ -164,6 +169,8 @@ async def test_an_error_names_the_place_and_the_cause(field: str, made: str, err
         ("list[Decimal | str]", "Box(it=[Decimal(1), 'none'])"),
         ("Chosen", "Box(it=Chosen(is_twin=True, item=Twin(amount=1)))"),
         ("Defaults", "Box(it=Defaults())"),
+        ("Plain", "Box(it=Plain())"),
+        ("Page[Decimal]", "Box.model_construct(it=Page(items=[Decimal(1)]))"),
         ("dict[str, Any]", "Box(it={'a': defaultdict(list, b=[1])})"),
     ],
 )

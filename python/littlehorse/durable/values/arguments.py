@@ -68,7 +68,9 @@ def _received(value: Any, codec: TypeCodec, floats: Floats, is_native: bool) -> 
     if isinstance(codec, FloatCodec):
         return codec.from_json(value) if floats is Floats.EVERYWHERE else value
     if isinstance(codec, ListCodec) and isinstance(value, _COLLECTIONS):
-        return codec.make([part(item, codec.element) for item in value])
+        items = [part(item, codec.element) for item in value]
+        with contextlib.suppress(TypeError):  # a converted record in a set may have no hash
+            return codec.make(items)
     if isinstance(codec, TupleCodec) and isinstance(value, (list, tuple)) and len(value) == len(codec.elements):
         return codec.make(list(map(part, value, codec.elements)))
     if isinstance(codec, DictCodec) and isinstance(value, Mapping):

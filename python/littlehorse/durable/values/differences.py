@@ -51,7 +51,7 @@ def differences(before: Any, after: Any) -> Sequence[Difference]:
 
 def _in_content(before: Any, after: Any) -> Sequence[Difference]:
     parts: Iterable[tuple[Any, Any, Any]]
-    if (names := field_names(type(before))) is not None and type(before) is type(after):  # type: ignore[arg-type]
+    if (names := field_names(type(before))) is not None and has_same_origin(before, after):  # type: ignore[arg-type]
         parts = _attributes(before, after, names)
     elif isinstance(before, SEQUENCES) and isinstance(after, SEQUENCES) and len(before) == len(after):
         parts = zip(range(len(before)), before, after, strict=True)
@@ -68,6 +68,15 @@ def _in_content(before: Any, after: Any) -> Sequence[Difference]:
         for each in differences(one, other):
             found.append(each._replace(path=(Step(before, key), *each.path)))
     return found
+
+
+def has_same_origin(before: Any, after: Any) -> bool:
+    """Returns whether two values have the same class, apart from the type arguments of a generic model."""
+    return type(before) is type(after) or _origin(type(before)) is _origin(type(after))
+
+
+def _origin(cls: type) -> type:
+    return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") or cls
 
 
 def is_equal(before: Any, after: Any) -> bool:

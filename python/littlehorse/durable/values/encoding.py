@@ -230,7 +230,7 @@ def require_stored_fields(value: Any, classes: set[Any], what: str) -> None:
 
 
 def _require_fields_in_json(record: Any, fields: dict[str, Any], what: str) -> None:
-    cls = type(record)
+    cls: Any = type(record)
     data, codec, annotations = to_json_value(record), cast(ObjectCodec, codec_for(cls)), field_annotations(cls)
     for name, value in fields.items():
         place = f"{what}, at {cls.__qualname__}.{name}"

@@ -22,6 +22,7 @@ from littlehorse.durable.values.differences import (
     Difference,
     Step,
     differences,
+    has_same_origin,
     is_equal,
 )
 from littlehorse.durable.values.unions import field_annotations, has_own_constructor, members_of
@@ -83,7 +84,7 @@ def _annotations_of_part(members: Sequence[Any], step: Step) -> list[Any]:
     """Returns the annotations that a part may have, given the members of the union that its owner has."""
     owner, key = step
     if is_record(owner):
-        return [field_annotations(type(owner)).get(key, Any)]
+        return [field_annotations(owner.__class__).get(key, Any)]
     found = []
     for member in members:
         arguments = get_args(member)
@@ -113,10 +114,14 @@ def _names(members: Sequence[Any], value: Any) -> bool:
 
 
 def _is_conversion(found: Difference, members: Sequence[Any]) -> bool:
-    _, before, after = found
-    if type(before) is type(after) or is_record(before) or after is None or after is MISSING:
+    path, before, after = found
+    if type(before) is type(after) or after is None or after is MISSING:
         return False
+    if is_record(before):
+        return has_same_origin(before, after) and not _names(members, before)
     if isinstance(before, Enum):
+        if any(getattr(step.owner, "model_config", {}).get("use_enum_values") for step in path):  # a default
+            return bool(before.value == after)
         return not (_is_any(members) or _names(members, before) or isinstance(after, Enum)) and before.value == after
     if isinstance(before, int) and type(after) in (int, float, Decimal):
         is_declared_as_float = type(after) is float and not _names(members, before)
