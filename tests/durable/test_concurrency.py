@@ -1,6 +1,7 @@
 """Runs with branches, timeouts and children have the result, the exception and the effects that CPython has."""
 
 import asyncio
+import gc
 from collections.abc import Iterator
 from typing import Any
 
@@ -28,6 +29,8 @@ PROGRAMS = [
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     with site_with(PROGRAMS, tmp_path_factory.mktemp("concurrency")) as found:
         yield found
+    # Exceptions keep coroutines that CPython never started. Their warning would fail whichever test collects them.
+    gc.collect()
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
