@@ -1,4 +1,4 @@
-"""Decides which servers of a cluster store which run shard, and gives a server the replicas that it shall have.
+"""Decides which servers of a cluster store which run shard, and gives each server its planned replicas.
 
 ```text
 placement_registry.py  servers of each shard, in metadata    copies.py            number of copies, in metadata

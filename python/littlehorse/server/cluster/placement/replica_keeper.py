@@ -1,4 +1,4 @@
-"""Gives this server the replicas that it shall have, and deletes those that have left their groups.
+"""Gives this server its planned replicas, and deletes those that have left their groups.
 
 ```text
 planned ──► copy of the leader's store, in rounds ──► shards/N ──► begin the log ──► delete shards/N.remote ──► run
