@@ -13,6 +13,7 @@ WIRE := .venv-wire
 LOCUST := .venv-locust
 STAMPS := $(VENV)/stamps
 WEB := python/littlehorse/dashboard/web
+PROVIDER := tests/support/openid_provider
 PY := $(VENV)/bin/python
 PROTOS := $(wildcard proto/littlehorse/*.proto proto/admin/*.proto proto/internal/*.proto)
 RUST := $(shell find rust -name '*.rs' -o -name 'Cargo.toml' -o -name 'protoc.sh')
@@ -178,12 +179,12 @@ status: build ## print which RPCs of the contract are built, from the route tabl
 	@$(PY) tools/status.py
 
 clean: ## remove all built files
-	rm -rf $(VENV) $(WIRE) $(LOCUST) $(WEB)/node_modules .tools target dist bench/out loadtest/out
+	rm -rf $(VENV) $(WIRE) $(LOCUST) $(WEB)/node_modules $(PROVIDER)/node_modules .tools target dist bench/out loadtest/out
 
 # --- parts of the tiers of tests -------------------------------------------------------------------------------------
 # Everything that the tests need. Published clients are downloaded while the extension compiles.
 ready:
-	@$(MAKE) --no-print-directory -j 5 build $(WIRE)/stamp $(STAMPS)/browser $(STAMPS)/java $(STAMPS)/web
+	@$(MAKE) --no-print-directory -j 5 build $(WIRE)/stamp $(STAMPS)/browser $(STAMPS)/java $(STAMPS)/web $(STAMPS)/provider
 
 check-rust: build
 	cargo test --locked --workspace --quiet --lib --test machine -- --skip control::
@@ -293,6 +294,11 @@ $(STAMPS)/java: tests/java/pom.xml | $(STAMPS)/prerequisites
 $(STAMPS)/web: $(WEB)/package-lock.json | $(STAMPS)/prerequisites
 	@if command -v npm >/dev/null; then \
 		echo "== the packages of the dashboard's source"; npm ci --prefix $(WEB) --silent --no-audit --no-fund && touch $@; fi
+
+# Without npm, the tests with a real OpenID provider are skipped.
+$(STAMPS)/provider: $(PROVIDER)/package-lock.json | $(STAMPS)/prerequisites
+	@if command -v npm >/dev/null; then \
+		echo "== an OpenID provider for tests"; npm ci --prefix $(PROVIDER) --silent --no-audit --no-fund && touch $@; fi
 
 $(STAMPS)/fuzz: requirements/fuzz.txt $(STAMPS)/requirements
 	@$(PY) -m pip install --quiet --disable-pip-version-check -r requirements/fuzz.txt
