@@ -163,3 +163,33 @@ async def a_branch_keeps_its_turn_after_it_releases_a_lock() -> None:
 async def a_timeout_does_not_end_a_computation() -> str:
     async with asyncio.timeout(0.001):
         return await compute()
+
+
+@workflow
+async def waiting_for_no_branch_lets_no_other_run() -> list[str]:
+    nothing: list[int] = []
+    order: list[str] = []
+
+    async def first() -> None:
+        squares = await asyncio.gather(*[square(it) for it in nothing])
+        outcomes = await asyncio.gather(*[square(it) for it in nothing], return_exceptions=True)
+        limited = await each((square(it) for it in nothing), at_once=2)
+        await asyncio.gather()
+        async with asyncio.TaskGroup() as group:
+            for it in nothing:
+                group.create_task(square(it))
+        order.append(f"first {len(squares) + len(outcomes) + len(limited)}")
+
+    async def second() -> None:
+        order.append("second")
+
+    await asyncio.gather(first(), second())
+    return order
+
+
+@workflow
+async def an_empty_gather_has_no_results_of_an_earlier_round() -> list[list[int]]:
+    rounds: list[list[int]] = []
+    for size in [0, 2, 0, 1]:
+        rounds.append(await asyncio.gather(*[square(it + 2) for it in range(size)]))
+    return rounds

@@ -139,7 +139,8 @@ async def each(calls: Iterable[Coroutine[Any, Any, T]], /, *, at_once: int) -> l
     After the first exception, no further call begins. Those that have begun run to their end, and then that exception
     is raised. Raises ValueError if `at_once` is less than 1.
     """
-    waiting, failures = enumerate(list(calls)), list[Exception]()
+    listed = list(calls)
+    waiting, failures = enumerate(listed), list[Exception]()
     results: dict[int, T] = {}
 
     async def work() -> None:
@@ -153,7 +154,7 @@ async def each(calls: Iterable[Coroutine[Any, Any, T]], /, *, at_once: int) -> l
         if at_once < 1:
             raise ValueError("at_once must be at least 1")
         async with asyncio.TaskGroup() as group:
-            for _ in range(at_once):
+            for _ in range(min(at_once, len(listed))):
                 group.create_task(work())
     finally:
         for _, call in waiting:

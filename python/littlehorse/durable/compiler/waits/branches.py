@@ -84,9 +84,16 @@ def wait_for_condition(code: Lowering, condition: Expr, title: str = "") -> None
 
 
 def wait_for_threads(code: Lowering, numbers: Expr, title: str) -> Expr:
-    """Waits for a list of threads, and returns the list of their outputs. Raises the earliest failure at once."""
+    """Waits for a list of threads, and returns the list of their outputs. Raises the earliest failure at once.
+
+    An empty list is not waited for: in asyncio, no other task runs at that place, and no cancellation arrives.
+    """
+    has_threads = literal(bool(numbers.args)) if numbers.op == "list" else call("bool", numbers)
+    without_threads = code.branch(has_threads)
     node = wf_spec_pb2.WaitForThreadsNode(thread_list=code.assignment(numbers))
-    return add_wait(code, wf_spec_pb2.Node(wait_for_threads=node), title)
+    outputs = add_wait(code, wf_spec_pb2.Node(wait_for_threads=node), title)
+    code.join(without_threads)
+    return call("if", has_threads, outputs, literal([]))
 
 
 def wait_through_cancellations(
