@@ -299,8 +299,11 @@ def test_a_function_is_shown_with_its_arguments_and_its_result(
     text = lh(f"describe wf-run {run.id}").out
     for shown in ("task net ", "in arguments = *****", "in argument 1 = 238", "in rate = 19", "out 200"):
         assert shown in text
-    assert "python-step" not in text
-    assert "987654321" not in text
+    listed = lh(f"list task-runs {run.id}").out
+    guid = next(line.split()[0] for line in listed.splitlines() if line.endswith(" 200"))
+    one = lh(f"get task-run {run.id}/{guid}").out
+    assert re.search(r"argument 1 +238\nrate +19\n", one)
+    assert not re.search("python-step|987654321", text + listed + one)
 
 
 class RoomTaken(Exception):
@@ -371,4 +374,7 @@ def test_values_and_branches_are_shown_as_python_has_them(
         assert shown in text
     view = Browser(dashboard.url).view("run", id=run.id)
     assert [thread["status"] for thread in view["threads"]] == ["COMPLETED", "COMPLETED", "EXCEPTION", "ERROR"]
-    assert not re.search(r"\$python|\$exception|waits for thread [23].*COMPLETED", f"{text}\n{json.dumps(view)}")
+    raw = [lh(it).out for it in (f"list variables {run.id}", f"get variable {run.id}/0/local")]
+    assert all("2027-03-20T09:00:00 Europe/Berlin" in it for it in raw)
+    everything = "\n".join([text, json.dumps(view), *raw, lh(f"list task-runs {run.id}").out])
+    assert not re.search(r"\$python|\$exception|waits for thread [23].*COMPLETED", everything)

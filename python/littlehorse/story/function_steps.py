@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+from copy import copy
 from dataclasses import replace
 from typing import Any
 
-from littlehorse.model import VariableValue
+from littlehorse.model import TaskRun, VariableValue, VarNameAndVal
 from littlehorse.spec_extensions import COMPUTING_TASK
-from littlehorse.story.model import Attempt, NamedValue, Task
+from littlehorse.story.generated_names import queue_title
+from littlehorse.story.model import NamedValue, Task
 from littlehorse.story.python_values import readable
 from littlehorse.utils import extract_value, to_variable_value
 
@@ -16,10 +18,29 @@ from littlehorse.utils import extract_value, to_variable_value
 def as_call(task: Task, title: str) -> Task:
     """Returns a computing task under the title of its step, with arguments and result; any other task as it is."""
     inputs = {input.name: input.value for input in task.inputs}
-    if not task.name.endswith(COMPUTING_TASK) or inputs.keys() != {"operation", "values"}:
+    if not _is_computing(task.name, inputs):
         return task
-    attempts = tuple(map(_with_result, task.attempts))
+    attempts = tuple(it if it.output is None else replace(it, output=_result(it.output)) for it in task.attempts)
     return replace(task, name=title, task_def=task.name, inputs=_arguments(**inputs), attempts=attempts)
+
+
+def task_run_as_call(run: TaskRun) -> TaskRun:
+    """Does the same for a TaskRun, whose title is that of its queue."""
+    inputs = {input.var_name: input.value for input in run.input_variables}
+    if not _is_computing(run.task_def_id.name, inputs):
+        return run
+    shown = copy(run)
+    shown.task_def_id.name = queue_title(run.task_def_id.name)
+    del shown.input_variables[:]
+    shown.input_variables.extend(VarNameAndVal(var_name=it.name, value=it.value) for it in _arguments(**inputs))
+    for attempt in shown.attempts:
+        if attempt.HasField("output"):
+            attempt.output.CopyFrom(_result(attempt.output) or VariableValue())
+    return shown
+
+
+def _is_computing(task_def: str, inputs: dict[str, VariableValue]) -> bool:
+    return task_def.endswith(COMPUTING_TASK) and inputs.keys() == {"operation", "values"}
 
 
 def _arguments(operation: VariableValue, values: VariableValue) -> tuple[NamedValue, ...]:
@@ -31,8 +52,8 @@ def _arguments(operation: VariableValue, values: VariableValue) -> tuple[NamedVa
     return tuple(map(NamedValue, (*names, *keywords), (readable(to_variable_value(it)) for it in given)))
 
 
-def _with_result(attempt: Attempt) -> Attempt:
-    output: Any = None if attempt.output is None else extract_value(attempt.output)
-    if not isinstance(output, dict):  # none yet, or masked
-        return attempt
-    return replace(attempt, output=readable(to_variable_value(output["value"])) if "value" in output else None)
+def _result(output: VariableValue) -> VariableValue | None:
+    content: Any = extract_value(output)
+    if not isinstance(content, dict):  # masked
+        return output
+    return readable(to_variable_value(content["value"])) if "value" in content else None

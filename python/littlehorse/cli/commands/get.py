@@ -96,7 +96,7 @@ def variable(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     text, thread, name = id_parts(arguments.id, "WFRUN/THREAD/NAME")
     variable_id = VariableId(wf_run_id=parse_wf_run_id(text), thread_run_number=id_number(thread), name=name)
     reply = connection.call("GetVariable", variable_id)
-    return CommandResult(reply, show.variable(reply))
+    return CommandResult(reply, show.variable(reply, fetch_program(connection.call, reply.wf_spec_id)))
 
 
 def wf_spec(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

@@ -32,8 +32,10 @@ from littlehorse.model import (
 )
 from littlehorse.run_ids import run_name
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.function_steps import task_run_as_call
 from littlehorse.story.generated_names import is_generated, is_internal, is_python, named_variables, without_edges
 from littlehorse.story.program import Program, thread_title, variable_title
+from littlehorse.story.python_values import readable
 from littlehorse.story.step_order import nodes_in_order
 
 
@@ -128,7 +130,7 @@ def node_run(run: NodeRun, program: Program | None = None) -> list[Table | Field
 def task_runs(runs: Iterable[TaskRun]) -> Table:
     """TaskRuns, one per row, with the result of the last attempt."""
     table = Table(["TASK RUN", "TASK DEF", "STATUS", "ATTEMPTS", "SCHEDULED", "RESULT"])
-    for run in runs:
+    for run in map(task_run_as_call, runs):
         result = result_text(run.attempts[-1]) if run.attempts else ""
         table.rows.append(
             [
@@ -145,6 +147,7 @@ def task_runs(runs: Iterable[TaskRun]) -> Table:
 
 def task_run(run: TaskRun) -> list[Table | FieldList]:
     """One TaskRun with its inputs and attempts."""
+    run = task_run_as_call(run)
     facts = [
         ("TaskRun", f"{run_name(run.id.wf_run_id)}/{run.id.task_guid}"),
         ("TaskDef", run.task_def_id.name),
@@ -177,18 +180,22 @@ def variables(found: Iterable[Variable], program: Program | None = None) -> Tabl
     table = Table(["THREAD", "NAME", "VALUE"])
     for variable in found:
         if (name := variable_title(program, variable.id.name)) is not None:
-            table.rows.append([str(variable.id.thread_run_number), name, value_text(variable.value)])
+            table.rows.append([str(variable.id.thread_run_number), name, _value(variable, program)])
     return table
 
 
-def variable(found: Variable) -> list[Table | FieldList]:
+def _value(variable: Variable, program: Program | None) -> str:
+    return value_text(readable(variable.value) if program else variable.value)
+
+
+def variable(found: Variable, program: Program | None = None) -> list[Table | FieldList]:
     """One Variable."""
     return [
         FieldList(
             [
                 ("Variable", f"{run_name(found.id.wf_run_id)}/{found.id.thread_run_number}/{found.id.name}"),
                 ("Type", (found.value.WhichOneof("value") or "null").upper()),
-                ("Value", value_text(found.value)),
+                ("Value", _value(found, program)),
                 ("Created", time_text(found.created_at)),
                 ("WfSpec", wf_spec_id(found.wf_spec_id)),
             ]
