@@ -54,7 +54,9 @@ class Browser:
                     connection.putheader(name.replace("_", "-"), value)
             connection.endheaders(body)
             reply = connection.getresponse()
-            return Response(reply.status, {name.lower(): value for name, value in reply.getheaders()}, reply.read())
+            # The first of several headers with one name counts.
+            received = {name.lower(): value for name, value in reversed(reply.getheaders())}
+            return Response(reply.status, received, reply.read())
         finally:
             connection.close()
 

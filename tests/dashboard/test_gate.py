@@ -6,10 +6,9 @@ import socket
 
 import pytest
 
-from littlehorse.dashboard import parse_dashboard_address
-from littlehorse.dashboard.listener import Dashboard
-from littlehorse.dashboard.request_checks import BODY_BYTES_MAX
+from littlehorse.dashboard.listener import Dashboard, serve
 from littlehorse.model import WfRunId
+from littlehorse.web.guard import BODY_BYTES_MAX
 from tests.dashboard.conftest import Browser
 from tests.support.driver import Client
 
@@ -20,7 +19,7 @@ RUN = {"wfSpecName": "order", "id": "never-started", "variables": {}}
 def test_other_host_names_are_refused(browser: Browser, host: str) -> None:
     """A foreign name that resolves to loopback belongs to another page (DNS rebinding)."""
     response = browser.request("GET", "/api/view/now", host=host)
-    assert response.status == 421
+    assert response.status == (421 if host else 400)
     assert b"failures" not in response.body
 
 
@@ -41,7 +40,7 @@ def test_a_tunnel_may_have_another_port(browser: Browser, host: str) -> None:
         ({"content_type": "text/plain"}, 415),
         ({"content_type": ""}, 415),
         ({"content_length": str(BODY_BYTES_MAX + 1)}, 413),
-        ({"content_length": "-1"}, 411),
+        ({"content_length": "-1"}, 400),
         ({"content_length": "", "transfer_encoding": "chunked"}, 411),
     ],
 )
@@ -103,7 +102,7 @@ def test_bytes_of_another_protocol_are_refused(dashboard: Dashboard) -> None:
 @pytest.mark.parametrize(
     "address", ["0.0.0.0:8080", "192.168.0.1:8080", "[::]:8080", "example.com:80", "8080", "on", ""]
 )
-def test_the_dashboard_listens_on_loopback_only(address: str) -> None:
-    """This dashboard has no login."""
+def test_the_dashboard_listens_on_loopback_only(address: str, unused_address: str) -> None:
+    """Other addresses need TLS and logins."""
     with pytest.raises(ValueError, match=r"other machines|neither"):
-        parse_dashboard_address(address)
+        serve(address, unused_address)

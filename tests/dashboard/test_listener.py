@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import re
 import socket
 import subprocess
 import sys
+import time
 from typing import Any
 
 import pytest
 
-from littlehorse import http_server
-from littlehorse.dashboard import ServerTarget, listener, serving
+from littlehorse.dashboard import ServerTarget
 from littlehorse.dashboard.listener import serve
+from littlehorse.web import http_listener, supervisor
+from littlehorse.web.settings import WebSettings
+from littlehorse.web.supervisor import supervising
 from tests.dashboard.conftest import Browser
 from tests.support.driver import ServerProcess, eventually
 
@@ -33,22 +37,19 @@ def test_a_server_starts_without_permission_for_the_dashboard_port(
 ) -> None:
     """No port at all causes a warning, and nothing is raised."""
 
-    def refuse(*_: object) -> None:
+    def refuse(*_: object, **__: object) -> None:
         raise PermissionError(1, "no sockets here")
 
-    monkeypatch.setattr(listener._Http, "server_bind", refuse)
+    monkeypatch.setattr(socket, "create_server", refuse)
     assert serve("127.0.0.1:0", unused_address) is None
     assert "no sockets here" in caplog.text
 
 
-def test_a_server_with_any_port_has_a_dashboard_on_any_port(
-    unused_address: str, caplog: pytest.LogCaptureFixture
-) -> None:
-    """The log has its address, and it stops with the server."""
+def test_the_dashboard_of_a_server_stops_with_it(unused_address: str, caplog: pytest.LogCaptureFixture) -> None:
+    """The log has its address."""
     caplog.set_level(logging.INFO)
-    with serving(ServerTarget(unused_address), None, "127.0.0.1:0") as dashboard:
+    with supervising(WebSettings(ServerTarget(unused_address), "127.0.0.1:0")) as dashboard:
         assert dashboard is not None
-        assert not dashboard.url.endswith(":8080/")
         assert Browser(dashboard.url).request("GET", "/").status == 200
     assert f"The dashboard is at {dashboard.url}" in caplog.text
     with pytest.raises(ConnectionRefusedError):
@@ -63,8 +64,8 @@ def test_a_failure_of_the_dashboard_does_not_stop_the_server(
     def break_down(*_: object) -> None:
         raise AttributeError("a mistake of ours")
 
-    monkeypatch.setattr(listener, "serve", break_down)
-    with serving(ServerTarget(unused_address), None, "127.0.0.1:0") as dashboard:
+    monkeypatch.setattr(supervisor, "open_socket", break_down)
+    with supervising(WebSettings(ServerTarget(unused_address), "127.0.0.1:0")) as dashboard:
         assert dashboard is None
     assert "a mistake of ours" in caplog.text
 
@@ -104,7 +105,8 @@ def test_the_own_server_needs_no_proxy(
 
 def test_connections_are_bounded(unused_address: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """An excess connection gets 503, and succeeds after another one was closed."""
-    monkeypatch.setattr(listener, "CONNECTIONS_MAX", 1)
+    monkeypatch.setattr(http_listener, "CONNECTIONS_MAX", 1)
+    monkeypatch.setattr(http_listener, "EVICTION_SECONDS", 3600)
     dashboard = serve("127.0.0.1:0", unused_address)
     assert dashboard is not None
     browser = Browser(dashboard.url)
@@ -112,7 +114,15 @@ def test_connections_are_bounded(unused_address: str, monkeypatch: pytest.Monkey
     with socket.create_connection((host, int(port)), timeout=30) as first:
         first.sendall(b"GET /nothing HTTP/1.1\r\nHost: localhost\r\n\r\n")
         assert first.recv(12) == b"HTTP/1.1 404"
-        assert browser.request("GET", "/nothing").status == 503
+        with socket.create_connection((host, int(port)), timeout=30) as second:
+            assert second.recv(12) == b"HTTP/1.1 503"
+
+    def is_served() -> bool:
+        with contextlib.suppress(ConnectionError):  # it was refused before it had sent its request
+            return browser.request("GET", "/nothing").status == 404
+        return False
+
+    eventually(is_served, "there is room again")
     dashboard.close()
 
 
@@ -132,31 +142,21 @@ def test_a_lack_of_file_descriptors_causes_no_busy_loop(
     unused_address: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A connection that cannot be accepted stays in the queue; the dashboard waits before it tries again."""
-    monkeypatch.setattr(http_server, "_PAUSE_SECONDS", 0.01)
-    pauses: list[float | None] = []
+    monkeypatch.setattr(http_listener, "PAUSE_SECONDS", 0.05)
+    accept, refusals = socket.socket.accept, list[float]()
+
+    def refuse_three_times(listening: socket.socket) -> Any:
+        if len(refusals) == 3:
+            return accept(listening)
+        refusals.append(time.monotonic())
+        raise OSError(24, "Too many open files")
+
+    monkeypatch.setattr(socket.socket, "accept", refuse_three_times)
     dashboard = serve("127.0.0.1:0", unused_address)
     assert dashboard is not None
-    http = dashboard._http
-    accept, refusals = http.socket.accept, [OSError(24, "Too many open files")] * 3
-
-    class Socket:
-        """The listening socket of a process that lacks file descriptors three times."""
-
-        def __getattr__(self, name: str) -> Any:
-            return getattr(real, name)
-
-        def accept(self) -> Any:
-            if refusals:
-                raise refusals.pop()
-            return accept()
-
-    real = http.socket
-    monkeypatch.setattr(http, "socket", Socket())
-    monkeypatch.setattr(http._pause, "wait", pauses.append)
     assert Browser(dashboard.url).request("GET", "/nothing").status == 404
-    monkeypatch.undo()
     dashboard.close()
-    assert pauses == [0.01] * 3
+    assert refusals[2] - refusals[0] >= 0.09
     assert "Too many open files" in caplog.text
 
 
@@ -175,4 +175,5 @@ def test_it_serves_a_remote_server(server: ServerProcess) -> None:
 def test_every_server_has_a_dashboard(server: ServerProcess) -> None:
     """`lh server start` needs no flag; the address is in the log, as `ready` stays the only output for programs."""
     url = eventually(lambda: re.search(r"The dashboard is at (http://\S+)", server.log()), "the log names it")[1]
+    assert not url.endswith(":8080/")
     assert Browser(url).request("GET", "/api/view/workflows").status == 200

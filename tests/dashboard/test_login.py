@@ -17,9 +17,10 @@ import pytest
 import requests
 
 from littlehorse.dashboard.listener import Dashboard, serve
-from littlehorse.dashboard.logins import cookie, require_same_origin
 from littlehorse.dashboard.response import RequestError
 from littlehorse.model import PutTenantRequest, ServerACLs
+from littlehorse.web.logins.cookies import cookie
+from littlehorse.web.logins.routes import require_same_origin
 from tests.dashboard.conftest import Browser, Response, wait_until_loaded
 from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
 from tests.security.certificates import Authority
@@ -135,13 +136,18 @@ def test_a_login_at_the_provider(locked: Dashboard, provider: OpenIdProvider) ->
         assert (callback.netloc, callback.path) == (browser.host, "/login")
         return cookie_in(login), f"{callback.path}?{callback.query}"
 
+    def problem_after(callback: str, own: str) -> str:
+        login = browser.request("GET", "/api/login", cookie=cookie_in(browser.request("GET", callback, cookie=own)))
+        assert login.json["name"] == ""
+        return str(login.json["problem"])
+
     provider.expires_in = 5
     own, back = authorize()
-    assert browser.request("GET", back, cookie="").status == 400
+    assert "another browser" in problem_after(back, "")
     own, back = authorize()
     response = browser.request("GET", back, cookie=own, sec_fetch_site="cross-site")
     assert (response.status, response.headers["location"]) == (303, locked.url)
-    assert browser.request("GET", back, cookie=own).status == 400
+    assert "Try again" in problem_after(back, own)
     ann = cookie_in(response)
     assert browser.request("GET", "/api/login", cookie=ann).json["name"] == "ann"
     assert browser.request("GET", "/api/view/access", cookie=ann).status == 200
@@ -149,7 +155,7 @@ def test_a_login_at_the_provider(locked: Dashboard, provider: OpenIdProvider) ->
     provider.expires_in = 3600
     provider.login_error = {"error": "access_denied", "error_description": "not today"}
     own, back = authorize()
-    assert "not today" in browser.request("GET", back, cookie=own).json["message"]
+    assert "not today" in problem_after(back, own)
     provider.login_error = {}
 
 

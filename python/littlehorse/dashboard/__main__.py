@@ -8,10 +8,12 @@ import signal
 import sys
 import threading
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
-from littlehorse.dashboard.address import DEFAULT_ADDRESS, ServerTarget, parse_dashboard_address
-from littlehorse.dashboard.listener import serve
+from littlehorse.dashboard.address import ServerTarget
+from littlehorse.dashboard.listener import serve_with
+from littlehorse.web.arguments import add_web_arguments, web_settings_of
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -29,26 +31,24 @@ def main(arguments: Sequence[str]) -> int:
         type=Path,
         help="connect over TLS; PEM file of the authority that signed the server's certificate",
     )
-    parser.add_argument(
-        "--listen",
-        metavar="HOST:PORT",
-        type=_parse_address,
-        default=DEFAULT_ADDRESS,
-        help="address for browsers (default: %(default)s)",
-    )
+    add_web_arguments(parser)
     parser.add_argument(
         "--name",
         metavar="HOST",
         action="append",
         default=[],
-        help="name of a proxy in front of the dashboard",
+        help="name of a proxy on this machine that checks users by itself",
     )
     options = parser.parse_args(arguments)
     logging.basicConfig(stream=sys.stderr, level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     stop_requested = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop_requested.set())
-    dashboard = serve(options.listen, ServerTarget(options.server, options.ca_cert), options.name)
+    try:
+        settings = web_settings_of(options, ServerTarget(options.server, options.ca_cert))
+        dashboard = serve_with(replace(settings, names=tuple(options.name)))
+    except ValueError as error:
+        parser.error(str(error))
     if dashboard is None:
         return 1
     print(f"dashboard {dashboard.url}", flush=True)
@@ -56,13 +56,6 @@ def main(arguments: Sequence[str]) -> int:
         pass
     dashboard.close()
     return 0
-
-
-def _parse_address(text: str) -> str:
-    try:
-        return parse_dashboard_address(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from error
 
 
 if __name__ == "__main__":

@@ -1,66 +1,56 @@
-"""Starts the HTTP/1.1 listener of the dashboard. Its errors never affect the server in the same process."""
+"""Serves the dashboard and the HTTP API in threads of the present process. A server uses a child process instead."""
 
 from __future__ import annotations
 
-import logging
+import contextlib
 from collections.abc import Collection
 
-from littlehorse.dashboard.address import ADDRESS, OFF, ServerTarget, parse_dashboard_address
-from littlehorse.dashboard.http_handler import Handler
-from littlehorse.dashboard.pages import DashboardApi
-from littlehorse.http_server import HttpServer
-
-logger = logging.getLogger(__name__)
-
-# A browser opens up to six connections, regardless of its tabs. Each occupies a thread while it is open.
-CONNECTIONS_MAX = 64
+from littlehorse.dashboard.address import OFF, ServerTarget, parse_dashboard_address
+from littlehorse.dashboard.response import RequestError
+from littlehorse.dashboard.server_channel import ServerChannel
+from littlehorse.web.application import start_listener
+from littlehorse.web.http_listener import HttpListener
+from littlehorse.web.listening_socket import open_socket, url_of
+from littlehorse.web.server_access import OPEN_SERVER, check_demands_tokens
+from littlehorse.web.settings import WebSettings
 
 
 class Dashboard:
-    """A running listener. It serves in threads of its own until it is closed."""
+    """A running listener."""
 
-    def __init__(self, http: _Http, pages: DashboardApi) -> None:
-        self._http = http
-        self._pages = pages
-        self.url = http.url
-        http.start()
+    def __init__(self, listener: HttpListener, url: str) -> None:
+        self._listener = listener
+        self.url = url
 
     def close(self) -> None:
         """Stops listening. Unfinished responses are aborted."""
-        self._http.close()
-        self._pages.close()
+        self._listener.close()
 
 
 def serve(address: str, server: str | ServerTarget, names: Collection[str] = ()) -> Dashboard | None:
-    """Serves the dashboard of a server; returns None if `address` is `off` or no port is available.
+    """Serves the dashboard of a server to this machine; see `serve_with`.
 
-    A `server` given as HOST:PORT is called without TLS. System errors are logged, never raised, so that they cannot
-    stop the server. If the port of `address` is in use, another free port is used, and the log names it. `names` are
-    the host names of proxies in front of the dashboard.
+    A `server` given as HOST:PORT is called without TLS. `names` are the host names of proxies in front of it.
     """
-    if address == OFF:
+    target = server if isinstance(server, ServerTarget) else ServerTarget(server)
+    return serve_with(WebSettings(target, parse_dashboard_address(address), names=tuple(names)))
+
+
+def serve_with(settings: WebSettings) -> Dashboard | None:
+    """Starts to serve; returns None if the address is `off` or no port is available, as the log says.
+
+    Raises ValueError if the settings are incomplete, or would let other machines in without authentication.
+    """
+    if settings.listen == OFF:
         return None
-    match = ADDRESS.fullmatch(parse_dashboard_address(address))
-    assert match is not None
-    host, port = match["v6"] or match["host"], int(match["port"])
-    pages = DashboardApi(server if isinstance(server, ServerTarget) else ServerTarget(server))
-    for candidate in dict.fromkeys((port, 0)):
-        try:
-            dashboard = Dashboard(_Http(host, candidate, pages, names), pages)
-        except (OSError, RuntimeError) as error:  # RuntimeError: no thread can be started
-            logger.warning("The dashboard cannot listen on %s port %d: %s", host, candidate, error)
-            continue
-        if candidate != port:
-            logger.warning("Port %d is taken, so the dashboard is at %s", port, dashboard.url)
-        return dashboard
-    logger.warning("There is no dashboard until the next start; everything else works")
-    return None
-
-
-class _Http(HttpServer):
-    """The HTTP server, with the attributes that `Handler` uses."""
-
-    def __init__(self, host: str, port: int, pages: DashboardApi, names: Collection[str]) -> None:
-        self.pages = pages
-        self.names = [name.lower() for name in (host, *names)]
-        super().__init__("dashboard", host, port, Handler, CONNECTIONS_MAX)
+    settings.check("--")
+    if settings.is_published:
+        # If the server does not answer yet, requests are refused until it has passed this check.
+        with contextlib.closing(ServerChannel(settings.server)) as channel, contextlib.suppress(RequestError):
+            if not check_demands_tokens(channel):
+                raise ValueError(OPEN_SERVER)
+    listening = open_socket(settings)
+    if listening is None:
+        return None
+    url = url_of(listening, settings)
+    return Dashboard(start_listener(settings, listening), url)

@@ -21,9 +21,6 @@ class ServerChannel:
 
     def __init__(self, target: ServerTarget) -> None:
         self._target = target
-        # A server that listens on all interfaces is reachable on the loopback address.
-        host, _, port = target.address.rpartition(":")
-        self._address = f"{ {'0.0.0.0': '127.0.0.1', '[::]': '[::1]'}.get(host, host) }:{port}"
         self._lock = threading.Lock()
         self._connected: tuple[grpc.Channel, Any, AdminClient] | None = None
         self._is_closed = False
@@ -34,15 +31,11 @@ class ServerChannel:
             if self._is_closed:
                 raise RequestError(503, "UNAVAILABLE", "The dashboard is stopping.")
             if self._connected is None:
-                # With a subchannel pool of its own, because workers in this process may use the same address.
-                options = [
-                    ("grpc.max_receive_message_length", REPLY_BYTES_MAX),
-                    ("grpc.use_local_subchannel_pool", 1),
-                    # Limits the time until a server that was unavailable for long is found again.
-                    ("grpc.max_reconnect_backoff_ms", 1000),
-                    *channel_options(self._address),
-                ]
-                channel = _channel(self._address, self._target, options)
+                address, credentials, options = channel_arguments(self._target)
+                if credentials is None:
+                    channel = grpc.insecure_channel(address, options)
+                else:
+                    channel = grpc.secure_channel(address, credentials, options)
                 self._connected = channel, LittleHorseStub(channel), AdminClient(channel)
             return self._connected
 
@@ -54,19 +47,28 @@ class ServerChannel:
                 self._connected[0].close()
 
 
-def _channel(address: str, target: ServerTarget, options: list[tuple[str, Any]]) -> grpc.Channel:
-    """Creates a channel, which connects on first use. Raises RequestError if the certificate cannot be read."""
-    if target.credentials is not None:
-        return grpc.secure_channel(address, target.credentials, options)
-    if target.certificate is None:
-        return grpc.insecure_channel(address, options)
+def channel_arguments(target: ServerTarget) -> tuple[str, grpc.ChannelCredentials | None, list[tuple[str, Any]]]:
+    """Returns the address, credentials and options of a channel. Raises RequestError if a file cannot be read."""
+    # A server that listens on all interfaces is reachable on the loopback address.
+    host, _, port = target.address.rpartition(":")
+    address = f"{ {'0.0.0.0': '127.0.0.1', '[::]': '[::1]'}.get(host, host) }:{port}"
+    options: list[tuple[str, Any]] = [
+        ("grpc.max_receive_message_length", REPLY_BYTES_MAX),
+        # A subchannel pool of its own, because workers in this process may use the same address.
+        ("grpc.use_local_subchannel_pool", 1),
+        # Limits the time until a server that was unavailable for long is found again.
+        ("grpc.max_reconnect_backoff_ms", 1000),
+        *channel_options(address),
+    ]
+    if target.credentials is not None or target.certificate is None:
+        return address, target.credentials, options
     try:
         content = target.certificate.read_bytes()
     except OSError as error:
         raise RequestError(503, "no certificate", f"{target.certificate} cannot be read: {error.strerror}.") from error
     if target.is_own:
         options = [*options, ("grpc.ssl_target_name_override", _certificate_name(content))]
-    return grpc.secure_channel(address, grpc.ssl_channel_credentials(content), options)
+    return address, grpc.ssl_channel_credentials(content), options
 
 
 def _certificate_name(certificate: bytes) -> str:

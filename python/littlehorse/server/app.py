@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from typing import NoReturn, TextIO
 
-from littlehorse import dashboard
 from littlehorse.server.cluster.bootstrap import configured_servers
 from littlehorse.server.cluster.resync import Resync
 from littlehorse.server.errors import EngineFailed, ServerExpelled, StartError
@@ -25,6 +24,7 @@ from littlehorse.server.server import Server, describe_error, health_handlers
 from littlehorse.server.settings.config import ServerConfig, resolve_settings
 from littlehorse.server.settings.setting_sources import InvalidSetting
 from littlehorse.server.storage import file_permissions
+from littlehorse.web.supervisor import supervising
 
 logger = logging.getLogger(__name__)
 
@@ -136,10 +136,10 @@ def _start(server: Server) -> str:
 
 
 def _dashboard(server: Server, config: ServerConfig) -> contextlib.AbstractContextManager[object]:
-    """Serves the dashboard beside a server. Without a login it shows what the principal `anonymous` may see."""
-    target = server.dashboard_target
-    if target is not None:
-        return dashboard.serving(target, config.dashboard, config.listen)
+    """Runs the web process beside a server. Without a login it shows what the principal `anonymous` may see."""
+    settings = server.web_settings
+    if settings is not None:
+        return supervising(settings)
     if config.dashboard != "off":
         logger.info(
             "There is no dashboard: the server knows its callers by certificates only, and browsers do not show it any"

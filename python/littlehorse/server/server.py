@@ -11,9 +11,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 
-from littlehorse import dashboard
 from littlehorse.admin.admin_pb2 import ClusterStatusRequest
-from littlehorse.dashboard.address import DEFAULT_ADDRESS, OFF
 from littlehorse.server import engine
 from littlehorse.server.backup.archive_service import ArchiveService
 from littlehorse.server.backup.backup_list import BackupList
@@ -57,12 +55,14 @@ from littlehorse.server.server_jobs import create_jobs
 from littlehorse.server.services import Services
 from littlehorse.server.settings.config import ServerConfig, default_threads
 from littlehorse.server.settings.listeners import Listener, listeners_of, unused_settings
+from littlehorse.server.settings.web_process import check_web_settings, link_url, web_settings_of
 from littlehorse.server.storage import atomic_replace, data_copy, orphan_tables
 from littlehorse.server.storage.data_dir import create, resolve_data_dir, unclean_holder
 from littlehorse.server.storage.doctor import COPIED_IN_USE
 from littlehorse.server.storage.shard_stores import ShardStores
 from littlehorse.shard.scrubber import StoreScrubber
 from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable
+from littlehorse.web.settings import WebSettings
 
 logger = logging.getLogger(__name__)
 
@@ -270,8 +270,6 @@ class Server:
 
     def _create_services(self, definitions: Definitions) -> Services:
         """Returns the services that exist before the engine runs."""
-        given = self._config.dashboard
-        dashboard_address = DEFAULT_ADDRESS if given in (None, OFF) else given
         return Services(
             self._engine,
             engine.keys,
@@ -282,7 +280,7 @@ class Server:
             BackupList(self._config.data_dir),
             upload_backup=self._backups.upload,
             wake_jobs=self._wake_jobs,
-            dashboard_url=f"http://{dashboard_address}/",
+            dashboard_url=link_url(self._config),
             metadata_store=self._replicas.metadata_store,
         )
 
@@ -372,11 +370,9 @@ class Server:
             self._resync.problems = []
 
     @property
-    def dashboard_target(self) -> dashboard.ServerTarget | None:
-        """Address that the dashboard calls, with tokens if required; None if every listener needs a certificate."""
-        listeners = [listener for listener in self._listeners if listener.client_ca is None]
-        chosen = next((listener for listener in listeners if listener.is_plain), next(iter(listeners), None))
-        return None if chosen is None else dashboard.ServerTarget(chosen.address, chosen.certificate, is_own=True)
+    def web_settings(self) -> WebSettings | None:
+        """The settings of the web process of a running server; None if it has none."""
+        return web_settings_of(self._config, self._listeners)
 
     def health(self) -> Health:
         """Returns the handlers for probes and Prometheus."""
@@ -475,6 +471,7 @@ def _configured_listeners(config: ServerConfig) -> Sequence[Listener]:
     """Returns the listeners, and logs settings that none of them uses. Raises StartError."""
     try:
         listeners = listeners_of(config)
+        check_web_settings(config, listeners)
     except ValueError as error:
         raise StartError(f"{error}.", is_permanent=True) from error
     if idle := ", ".join(unused_settings(config, listeners)):

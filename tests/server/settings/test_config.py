@@ -68,7 +68,6 @@ def test_flags() -> None:
         ("--max-connections 0", "is not a number from 1"),
         ("--drain-seconds -1", "expected one argument|is not a number of seconds"),
         ("--drain-seconds soon", "is not a number of seconds"),
-        ("--dashboard 0.0.0.0:8080", "can be reached from other machines"),
         ("--dashboard 8080", "is neither HOST:PORT"),
         ("--oauth-introspect-url login.example.com/introspect", "is not a URL such as https://"),
         ("--nonsense", "unrecognized arguments"),

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import quote
 
 from littlehorse.cli.display.terminal import one_line
 from littlehorse.cli.errors import CliError
@@ -30,12 +31,13 @@ class Refused(CliError):
 
 @dataclass(frozen=True, slots=True)
 class IdentityProvider:
-    """An OpenID provider, called as a public client, which has no secret. All methods raise CliError."""
+    """An OpenID provider, called as a client with or without a secret. All methods raise CliError."""
 
     issuer: str
     client_id: str
     # Provider metadata of OpenID Connect Discovery 1.0.
     about: dict[str, Any] = field(repr=False)
+    client_secret: str | None = field(default=None, repr=False)
 
     @classmethod
     def discover(cls, issuer: str, client_id: str) -> IdentityProvider:
@@ -63,7 +65,16 @@ class IdentityProvider:
         """Returns an Authlib session for these endpoints."""
         from authlib.integrations.requests_client import OAuth2Session
 
-        return OAuth2Session(client_id=self.client_id, token_endpoint_auth_method="none", **options)
+        secret, method = self.client_secret, "none"
+        if secret is not None:
+            offered = self.about.get("token_endpoint_auth_methods_supported") or ["client_secret_basic"]
+            # Providers disagree on whether the header is escaped, so text that needs it goes into the form if it may.
+            is_plain = all(quote(text, safe="") == text for text in (self.client_id, secret))
+            if "client_secret_post" in offered and not (is_plain and "client_secret_basic" in offered):
+                method = "client_secret_post"
+            else:
+                secret, method = quote(secret, safe=""), "client_secret_basic"
+        return OAuth2Session(self.client_id, secret, token_endpoint_auth_method=method, **options)
 
     def token(self, session: Any = None, **request: Any) -> dict[str, Any]:
         """Requests a token from the token endpoint; returns its response."""

@@ -1,4 +1,4 @@
-"""`lh dashboard`: serves the dashboard of any server on this machine, with the rights of the user."""
+"""`lh dashboard`: serves the dashboard of any server, with the rights of the user or to other users."""
 
 from __future__ import annotations
 
@@ -6,15 +6,19 @@ import argparse
 import secrets
 import sys
 import time
+from dataclasses import replace
 
+import grpc
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.cli.access.connection import Connection, credentials
+from littlehorse.cli.access.connection import Connection, credentials, read_certificates
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.errors import CliError
-from littlehorse.dashboard import DEFAULT_ADDRESS, ServerTarget, parse_dashboard_address
-from littlehorse.dashboard.listener import serve
+from littlehorse.dashboard import ServerTarget
+from littlehorse.dashboard.listener import serve_with
+from littlehorse.web.arguments import add_web_arguments, web_settings_of
+from littlehorse.web.settings import WebSettings
 
 # Without letters and digits that are easily confused.
 LETTERS = "ABCDEFGHJKLMNPQRSTUVWXYZ23456789"
@@ -25,30 +29,24 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh dashboard`."""
     parser.description = (
         "Serve the dashboard of the server on this machine until Ctrl-C. The dashboard calls the server with your "
-        "certificate or login. Its page therefore asks for a code that only you see."
+        "certificate or login. Its page therefore asks for a code that only you see. With --issuer, or for other "
+        "machines, each user logs in instead, and has their own rights."
     )
-    parser.add_argument(
-        "--listen", metavar="HOST:PORT", type=_parse_address, default=DEFAULT_ADDRESS, help="default: %(default)s"
-    )
+    add_web_arguments(parser)
 
 
 def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Serves the dashboard until Ctrl-C."""
-    settings = connection.settings
-    is_authenticated = settings.client_cert is not None or settings.has_token
-    code = "".join(secrets.choice(LETTERS) for _ in range(CODE_LENGTH)) if is_authenticated else ""
-    target = ServerTarget(
-        settings.address,
-        credentials=credentials(settings) if settings.is_tls else None,
-        tenant=settings.tenant or "",
-        code=code,
-    )
-    dashboard = serve(arguments.listen, target)
+    try:
+        settings = _settings(connection, arguments)
+        dashboard = serve_with(settings)
+    except ValueError as error:
+        raise CliError(f"The dashboard cannot start: {str(error).removesuffix('.')}.") from error
     if dashboard is None:
         raise CliError(f"The dashboard cannot listen on {arguments.listen}: choose another address with --listen.")
-    text = f"The dashboard of {settings.address} is at {dashboard.url}" + (
-        f" and asks for the code {code}" if code else ""
-    )
+    text = f"The dashboard of {settings.server.address} is at {dashboard.url}"
+    text += f" and, for browsers, at {settings.url}" if settings.url else ""
+    text += f" and asks for the code {settings.server.code}" if settings.server.code else ""
     try:
         print(Screen.of(sys.stdout).finish(visible(text)), flush=True)
         while True:
@@ -61,8 +59,14 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     return CommandResult(Struct(), [], "The dashboard has stopped.")
 
 
-def _parse_address(text: str) -> str:
-    try:
-        return parse_dashboard_address(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from error
+def _settings(connection: Connection, arguments: argparse.Namespace) -> WebSettings:
+    """Returns the settings of the dashboard. One that other users log in to never has the rights of this user."""
+    own = connection.settings
+    settings = web_settings_of(arguments, ServerTarget(own.address, tenant=own.tenant or ""))
+    if settings.is_published or settings.provider is not None:
+        trust = grpc.ssl_channel_credentials(read_certificates(own)[0]) if own.is_tls else None
+        return replace(settings, server=replace(settings.server, credentials=trust))
+    is_authenticated = own.client_cert is not None or own.has_token
+    code = "".join(secrets.choice(LETTERS) for _ in range(CODE_LENGTH)) if is_authenticated else ""
+    server = replace(settings.server, credentials=credentials(own) if own.is_tls else None, code=code)
+    return replace(settings, server=server)

@@ -16,9 +16,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from littlehorse.dashboard import parse_dashboard_address
 from littlehorse.server.settings import legacy_variables
 from littlehorse.server.settings.cluster_settings import CLUSTER_SETTINGS, REPLACE_AFTER_SECONDS
+from littlehorse.server.settings.dashboard_settings import DASHBOARD, DASHBOARD_SETTINGS
 from littlehorse.server.settings.identity_settings import (
     ALL_ADDRESSES,
     DEFAULT_LISTENERS,
@@ -101,11 +101,7 @@ SETTINGS: tuple[Setting, ...] = (
         "How long calls in progress may continue after SIGTERM before the server ends them. The rest of the stop "
         "takes a moment more, and Docker kills after 10 seconds.",
     ),
-    Setting(
-        "dashboard", "HOST:PORT", None, parse_dashboard_address, "address",
-        "Address of the dashboard, on this machine only, or off. Unset = 127.0.0.1:8080, or any free port if that is "
-        "taken or --listen has port 0.",
-    ),
+    DASHBOARD,
     Setting(
         "health", "HOST:PORT", None, parse_address_or_off, "address",
         "Address for probes and Prometheus, which need no login there, or off. Unset = port 1822 of the host in "
@@ -135,6 +131,7 @@ SETTINGS: tuple[Setting, ...] = (
         "opens only with this flag.",
     ),
     CONFIG,
+    *DASHBOARD_SETTINGS,
     *IDENTITY_SETTINGS,
     *CLUSTER_SETTINGS,
 )  # fmt: skip
@@ -162,6 +159,9 @@ class ServerConfig:
     audit_log: Path | None
     movable_clock: bool
     config: Path | None
+    dashboard_url: str | None = None
+    dashboard_tls_cert: Path | None = None
+    dashboard_tls_key: Path | None = None
     tls_cert: Path | None = None
     tls_key: Path | None = None
     client_ca: Path | None = None

@@ -1,19 +1,18 @@
 """Rejects requests of other sites before they are processed, so that another page in the browser cannot use this API.
 
-The listener accepts connections of this machine only, and browsers report the origin of a request. Logins identify
-users.
+Browsers report the host and the origin of a request. Logins identify users.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
-from email.message import Message
+
+from starlette.datastructures import Headers
 
 from littlehorse.dashboard.response import RequestError
 
 # Pages of another origin can only send it after a CORS preflight request, which is never granted.
 OWN_HEADER = "X-Littlehorse-Dashboard"
-BODY_BYTES_MAX = 1 << 20
 _NAMES = ("localhost", "127.0.0.1", "[::1]")
 
 HEADERS = {
@@ -31,38 +30,44 @@ HEADERS = {
 }
 
 
-def check_host(headers: Message, names: Collection[str]) -> None:
+def host_name(host: str) -> str:
+    """Returns HOST or HOST:PORT without the port, in lower case."""
+    name, _, port = host.rpartition(":")
+    return (name if name and port.isdecimal() else host).lower()
+
+
+def check_host(headers: Headers, names: Collection[str]) -> None:
     """Rejects other names than those of this machine and the given ones, as protection against DNS rebinding."""
     host = headers.get("Host", "")
-    name = host[: host.rfind(":")] if host.rpartition(":")[2].isdecimal() else host
-    if name.lower() not in (*_NAMES, *names):
-        raise RequestError(421, "unknown host", f"This dashboard answers to localhost, not to {host[:100]!r}.")
+    name = host_name(host)
+    if name not in _NAMES and name not in names:
+        raise RequestError(
+            421,
+            "unknown host",
+            f"This dashboard does not answer to {host[:100]!r}. Give the address that browsers use to the server with "
+            "--dashboard-url, or to `lh dashboard` with --url.",
+        )
 
 
-def check_read(headers: Message) -> None:
+def check_read(headers: Headers) -> None:
     """Rejects reads from pages of other sites. They could not read the response, but would cause load."""
     if headers.get("Sec-Fetch-Site", "none") not in ("none", "same-origin"):
         raise RequestError(403, "other origin", "Only pages of this dashboard may send requests.")
 
 
-def check_write(headers: Message) -> int:
-    """Rejects changes that our own page did not send; returns the length of the body."""
+def check_write(headers: Headers, public_url: str | None) -> None:
+    """Rejects changes that our own page did not send. A proxy may have replaced the host of `public_url`."""
     origin = headers.get("Origin", "")
-    if origin.partition("://")[2] != headers.get("Host") or not origin.startswith(("http://", "https://")):
+    host = headers.get("Host")
+    if origin not in (f"http://{host}", f"https://{host}") and not _is_origin_of(origin, public_url):
         raise RequestError(403, "other origin", "The dashboard accepts changes only from its own pages.")
     if headers.get(OWN_HEADER) is None:
         raise RequestError(403, "missing header", f"Changes need the header {OWN_HEADER}.")
     if headers.get("Content-Type", "").partition(";")[0].strip().lower() != "application/json":
         raise RequestError(415, "not json", "Changes must be sent as application/json.")
-    length = headers.get("Content-Length", "")
-    if not length.isdecimal() or headers.get("Transfer-Encoding") is not None:
+    if "Content-Length" not in headers:
         raise RequestError(411, "no length", "Changes need a Content-Length.")
-    if int(length) > BODY_BYTES_MAX:
-        raise RequestError(413, "too large", f"A change may have at most {BODY_BYTES_MAX >> 20} MiB.")
-    return int(length)
 
 
-def cookie_of(header: str, name: str) -> str:
-    """Returns the value of a cookie. Other programs on this machine may have set cookies in any format."""
-    found = (part.strip().partition("=") for part in header.split(";"))
-    return next((value for key, _, value in found if key == name), "")
+def _is_origin_of(origin: str, url: str | None) -> bool:
+    return url is not None and origin == "/".join(url.split("/")[:3])

@@ -1,0 +1,29 @@
+"""Settings of the web process, which serves the dashboard and the HTTP API; `config.SETTINGS` includes them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from littlehorse.dashboard import parse_dashboard_address
+from littlehorse.server.settings.setting import Setting
+from littlehorse.web.settings import parse_public_url
+
+DASHBOARD = Setting(
+    "dashboard", "HOST:PORT", None, parse_dashboard_address, "address",
+    "Address that the dashboard listens on, or off. Unset = 127.0.0.1:8080, or any free port if that is taken or "
+    "--listen has port 0. An address that other machines can reach needs --dashboard-url.",
+)  # fmt: skip
+
+DASHBOARD_SETTINGS: tuple[Setting, ...] = (
+    Setting(
+        "dashboard_url", "URL", None, parse_public_url, "URL",
+        "Address of the dashboard in browsers and in links, with the name and path of a proxy. For other machines it "
+        "needs https, and a server that checks tokens.",
+    ),
+    Setting(
+        "dashboard_tls_cert", "FILE", None, Path, "PEM file",
+        "The dashboard's certificate, followed by the intermediate certificates; not needed behind a proxy with TLS. "
+        "It is read again when it changes.",
+    ),
+    Setting("dashboard_tls_key", "FILE", None, Path, "PEM file", "The private key of that certificate."),
+)  # fmt: skip

@@ -1,0 +1,54 @@
+"""Derives the settings of a server's web process from those of the server."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from littlehorse.dashboard.address import ANY_PORT, DEFAULT_ADDRESS, OFF, ServerTarget
+from littlehorse.server.settings.config import ServerConfig
+from littlehorse.server.settings.listeners import TOKEN, Listener
+from littlehorse.web.settings import WebSettings
+
+
+def web_settings_of(config: ServerConfig, listeners: Sequence[Listener]) -> WebSettings | None:
+    """Returns None if the dashboard is off, or if every listener needs a certificate, which browsers do not pass on.
+
+    Raises ValueError if other machines could use the dashboard without authentication.
+    """
+    if config.dashboard == OFF:
+        return None
+    settings = WebSettings(
+        ServerTarget(""),
+        config.dashboard or (ANY_PORT if config.listen.endswith(":0") else DEFAULT_ADDRESS),
+        config.dashboard_url,
+        certificate=config.dashboard_tls_cert,
+        key=config.dashboard_tls_key,
+        is_server_checked=True,
+    )
+    usable = [listener for listener in listeners if listener.client_ca is None]
+    if settings.is_published:
+        usable = [listener for listener in usable if listener.authentication == TOKEN]
+        if not usable:
+            raise ValueError(
+                f"other machines could use the dashboard at {settings.url or settings.listen} without authentication: "
+                "let the server check tokens (--oauth-issuer or --oauth-introspect-url), on a listener that needs no "
+                "certificate of clients"
+            )
+    chosen = next((listener for listener in usable if listener.is_plain), next(iter(usable), None))
+    if chosen is None:
+        return None
+    return replace(settings, server=ServerTarget(chosen.address, chosen.certificate, is_own=True))
+
+
+def check_web_settings(config: ServerConfig, listeners: Sequence[Listener]) -> None:
+    """Raises ValueError if the web process cannot or must not run with these settings."""
+    if (settings := web_settings_of(config, listeners)) is not None:
+        settings.check("--dashboard-")
+
+
+def link_url(config: ServerConfig) -> str:
+    """Returns the address of the dashboard for links in messages."""
+    scheme = "http" if config.dashboard_tls_cert is None else "https"
+    address = DEFAULT_ADDRESS if config.dashboard in (None, OFF) else config.dashboard
+    return config.dashboard_url or f"{scheme}://{address}/"

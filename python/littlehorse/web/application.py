@@ -1,0 +1,33 @@
+"""Assembles the ASGI application of the web process, and starts to serve it."""
+
+from __future__ import annotations
+
+import socket
+
+from starlette.routing import BaseRoute, Router
+
+from littlehorse.web.dashboard_routes import DashboardRoutes
+from littlehorse.web.guard import Guard
+from littlehorse.web.http_listener import HttpListener
+from littlehorse.web.server_access import ServerAccess
+from littlehorse.web.settings import WebSettings
+from littlehorse.web.tls import Certificate
+
+
+def start_listener(settings: WebSettings, listening: socket.socket) -> HttpListener:
+    """Serves on the socket until the listener is closed. Raises ValueError if the certificate cannot be used."""
+    certificate = Certificate(settings.certificate, settings.key) if settings.certificate and settings.key else None
+    server = ServerAccess(settings)
+    dashboard = DashboardRoutes(settings, server.shared, listening.getsockname()[1])
+    routes = Router(_mounts(server), redirect_slashes=False, default=dashboard)
+
+    async def close() -> None:
+        await server.close()
+        dashboard.close()
+
+    return HttpListener(Guard(routes, server), listening, certificate, close)
+
+
+def _mounts(server: ServerAccess) -> list[BaseRoute]:
+    """Returns the applications beside the dashboard."""
+    return []

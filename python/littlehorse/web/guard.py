@@ -1,0 +1,177 @@
+"""Checks the host, size and speed of every request before its route gets it, and adds the headers of all responses."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+import uuid
+from email.utils import formatdate
+from functools import lru_cache
+from http import HTTPStatus
+from urllib.parse import urlsplit
+
+import grpc
+from starlette.datastructures import Headers
+from starlette.requests import ClientDisconnect
+from starlette.responses import RedirectResponse, Response
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from littlehorse.dashboard import response as dashboard
+from littlehorse.dashboard.response import RequestError, as_json, error_response, server_error_response
+from littlehorse.web import request_checks
+from littlehorse.web.server_access import ServerAccess
+
+logger = logging.getLogger(__name__)
+
+API_PATH = "/v1"
+BODY_BYTES_MAX = 1 << 20
+# Enough for the largest body at 400 kbit/s.
+BODY_SECONDS = 20.0
+# Of the bodies of all requests in progress. Parsed, they take several times as much.
+BODIES_BYTES_MAX = 32 << 20
+# Bodies up to this size are always accepted, so that large ones cannot keep out forms and starts.
+SMALL_BODY_BYTES = 16 << 10
+# A request can outlast its connection, so the limit of connections does not cover this.
+REQUESTS_MAX = 1024
+_HEADERS = [
+    (name.lower().encode(), value.encode())
+    for name, value in (request_checks.HEADERS | {"Cache-Control": "no-store"}).items()
+]
+_BUSY = "Too many requests are in progress; try again in a moment."
+
+
+class Guard:
+    """The ASGI application in front of all routes. It converts their exceptions to responses."""
+
+    def __init__(self, routes: ASGIApp, server: ServerAccess) -> None:
+        self._routes = routes
+        self._server = server
+        settings = server.settings
+        public = urlsplit(settings.url or "")
+        hosts = (settings.listen, public.netloc, *settings.names)
+        self._names = {request_checks.host_name(host) for host in hosts if host}
+        self._prefix = public.path.removesuffix("/")
+        self._requests = 0
+        self._body_bytes = 0
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serves one request."""
+        has_responded = False
+
+        async def send_with_headers(message: Message) -> None:
+            nonlocal has_responded
+            if message["type"] == "http.response.start":
+                has_responded = True
+                own = list(message.get("headers", ()))
+                names = {name for name, _ in own}
+                added = [header for header in _HEADERS if header[0] not in names]
+                message = {**message, "headers": [*own, *added, (b"date", _date(int(time.time())))]}
+            await send(message)
+
+        self._requests += 1
+        try:
+            await self._serve(scope, receive, send_with_headers)
+        except ClientDisconnect:
+            logger.debug("A client disconnected during its request")
+        except Exception as error:
+            if has_responded:
+                raise
+            await _response_of(error, scope)(scope, receive, send_with_headers)
+        finally:
+            self._requests -= 1
+
+    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
+        # Some proxies remove their path from requests, and others do not.
+        if self._prefix and scope["path"].startswith(f"{self._prefix}/"):
+            scope["path"] = scope["path"].removeprefix(self._prefix)
+            scope["raw_path"] = scope["raw_path"].removeprefix(self._prefix.encode())
+        elif self._prefix and scope["path"] == self._prefix:
+            # The addresses in the page are relative to its folder.
+            await RedirectResponse(f"{self._prefix}/", 308)(scope, receive, send)
+            return
+        headers = Headers(scope=scope)
+        request_checks.check_host(headers, self._names)
+        if "transfer-encoding" in headers and not _is_for_api(scope):
+            raise RequestError(411, "no length", "Changes need a Content-Length.")
+        if self._requests > REQUESTS_MAX:
+            raise RequestError(503, "busy", _BUSY)
+        await self._server.require_authenticating_server()
+        reserved = self._reserve(headers)
+        try:
+            pending = [{"type": "http.request", "body": await _read_body(receive), "more_body": False}]
+
+            async def receive_body() -> Message:
+                return pending.pop() if pending else await receive()
+
+            await self._routes(scope, receive_body, send)
+        finally:
+            self._body_bytes -= reserved
+
+    def _reserve(self, headers: Headers) -> int:
+        """Reserves memory for the body; returns its bytes. Raises RequestError."""
+        length = BODY_BYTES_MAX if "transfer-encoding" in headers else int(headers.get("content-length", 0))
+        _check_size(length)
+        if length <= SMALL_BODY_BYTES:
+            return 0
+        if self._body_bytes + length > BODIES_BYTES_MAX:
+            raise RequestError(503, "busy", _BUSY)
+        self._body_bytes += length
+        return length
+
+
+async def _read_body(receive: Receive) -> bytes:
+    """Returns the whole body. Raises RequestError or ClientDisconnect."""
+    body = bytearray()
+    try:
+        async with asyncio.timeout(BODY_SECONDS):
+            while (message := await receive())["type"] == "http.request":
+                body += message.get("body", b"")
+                _check_size(len(body))
+                if not message.get("more_body"):
+                    return bytes(body)
+    except TimeoutError as error:
+        raise RequestError(408, "too slow", f"The body did not arrive within {BODY_SECONDS:.0f} seconds.") from error
+    raise ClientDisconnect
+
+
+def _is_for_api(scope: Scope) -> bool:
+    return f"{scope['path']}/".startswith(f"{API_PATH}/")
+
+
+def _check_size(length: int) -> None:
+    if length > BODY_BYTES_MAX:
+        raise RequestError(413, "too large", f"The body of a request may have at most {BODY_BYTES_MAX >> 20} MiB.")
+
+
+@lru_cache(maxsize=1)
+def _date(seconds: int) -> bytes:
+    return formatdate(seconds, usegmt=True).encode()
+
+
+def to_asgi(reply: dashboard.Response) -> Response:
+    """Converts a response of the dashboard."""
+    content_type = {} if reply.status == 304 else {"Content-Type": reply.content_type}
+    return Response(reply.body, reply.status, content_type | reply.headers)
+
+
+def _response_of(error: Exception, scope: Scope) -> Response:
+    """Returns the response for an exception; under `API_PATH` in the form of RFC 9457."""
+    if isinstance(error, grpc.RpcError):
+        return to_asgi(server_error_response(error))
+    if not isinstance(error, RequestError):
+        number = uuid.uuid4().hex[:8]
+        logger.error("The dashboard failed at %r (%s)", scope["path"][:200], number, exc_info=error)
+        error = RequestError(500, "internal", f"An internal error occurred; see {number} in the server's log.")
+    status = error.status
+    if _is_for_api(scope):
+        problem = {"type": "about:blank", "title": HTTPStatus(status).phrase, "status": status, "detail": str(error)}
+        response = Response(as_json(problem), status, media_type="application/problem+json")
+    else:
+        response = to_asgi(error_response(status, error.reason, str(error)))
+    # A client that waits for `100 Continue` never sends its body, so its next request would be read as that body.
+    if status == 408 or "expect" in Headers(scope=scope):
+        response.headers["Connection"] = "close"
+    if status == 503:
+        response.headers["Retry-After"] = "1"
+    return response

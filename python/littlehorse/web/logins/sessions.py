@@ -1,0 +1,71 @@
+"""Keeps the sessions of browsers in memory."""
+
+from __future__ import annotations
+
+import secrets
+import threading
+import time
+from collections import OrderedDict
+from dataclasses import dataclass, field
+
+from littlehorse.dashboard.pages import Viewer
+
+# An unused session ends after this time, so that a login lasts for a working day.
+IDLE_SECONDS = 12 * 3600.0
+# Each takes some 20 KB, and the definitions that its pages have shown.
+SESSIONS_MAX = 10_000
+# So that one user cannot end the sessions of the others.
+SESSIONS_PER_USER_MAX = 100
+
+
+@dataclass(slots=True)
+class _Session:
+    viewer: Viewer
+    used: float = field(default_factory=time.monotonic)
+
+
+class Sessions:
+    """The viewer of each session. At a limit, the session that was unused longest ends."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._sessions: OrderedDict[str, _Session] = OrderedDict()
+
+    def viewer(self, session: str) -> Viewer | None:
+        """Returns the viewer of a session; None if the session does not exist or has expired."""
+        with self._lock:
+            self._remove_expired()
+            found = self._sessions.get(session)
+            if found is None:
+                return None
+            found.used = time.monotonic()
+            self._sessions.move_to_end(session)
+            return found.viewer
+
+    def create(self, viewer: Viewer) -> str:
+        """Creates a session; returns its id, a secret that only the browser and this process have."""
+        session = secrets.token_urlsafe(32)
+        with self._lock:
+            own = [name for name, found in self._sessions.items() if found.viewer.name == viewer.name]
+            if len(own) >= SESSIONS_PER_USER_MAX:
+                del self._sessions[own[0]]
+            elif len(self._sessions) >= SESSIONS_MAX:
+                self._sessions.popitem(last=False)
+            self._sessions[session] = _Session(viewer)
+        return session
+
+    def replace(self, session: str, viewer: Viewer) -> None:
+        """Gives a session another viewer, unless it has ended."""
+        with self._lock:
+            if session in self._sessions:
+                self._sessions[session].viewer = viewer
+
+    def end(self, session: str) -> None:
+        """Ends a session, if it exists."""
+        with self._lock:
+            self._sessions.pop(session, None)
+
+    def _remove_expired(self) -> None:
+        limit = time.monotonic() - IDLE_SECONDS
+        while self._sessions and next(iter(self._sessions.values())).used <= limit:
+            self._sessions.popitem(last=False)
