@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 from collections.abc import Mapping
@@ -72,9 +73,13 @@ class LoginStore:
             return ""
         return "renewed automatically" if token.data.get("refresh_token") else expiry_text(token.data)
 
-    def save(self, token: dict[str, Any]) -> AccessToken:
-        """Stores a token in the format of the published command line. Raises CliError."""
-        names = ("access_token", "token_type", "refresh_token")
+    def save(self, token: dict[str, Any], *, uses_id_token: bool = False) -> AccessToken:
+        """Stores a token in the format of the published command line. Raises CliError.
+
+        With `uses_id_token`, the ID token takes the place of the access token, now and after each renewal.
+        """
+        token = _with_id_token(token) if uses_id_token else token
+        names = ("access_token", "token_type", "refresh_token", "uses_id_token")
         found = {name: token[name] for name in names if token.get(name)}
         if token.get("expires_at"):
             found["expiry"] = datetime.fromtimestamp(float(token["expires_at"]), UTC).isoformat()
@@ -114,7 +119,7 @@ class LoginStore:
             found = provider.token(grant_type="refresh_token", refresh_token=refresh_token)
         except Refused as refusal:
             raise CliError(f"Your login has ended: log in again with `lh login`. {refusal}") from refusal
-        return self.save({"refresh_token": refresh_token, **found})
+        return self.save({"refresh_token": refresh_token, **found}, uses_id_token="uses_id_token" in token.data)
 
 
 class LoginCredentials(OAuthCredentialsProvider):
@@ -127,6 +132,15 @@ class LoginCredentials(OAuthCredentialsProvider):
     def access_token(self) -> AccessToken:
         """See `LoginStore.access_token`."""
         return self._login.access_token()
+
+
+def _with_id_token(token: dict[str, Any]) -> dict[str, Any]:
+    """Replaces the access token and its expiry by those of the ID token, which the server verifies."""
+    try:
+        claims = json.loads(base64.urlsafe_b64decode(token["id_token"].split(".")[1] + "=="))
+        return token | {"access_token": token["id_token"], "expires_at": float(claims["exp"]), "uses_id_token": True}
+    except (LookupError, ValueError, TypeError, AttributeError) as error:
+        raise CliError("The provider has sent no ID token: log in again with `lh login`.") from error
 
 
 def _expires_soon(token: AccessToken) -> bool:

@@ -43,6 +43,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default=[],
         help="request more scopes than openid, e.g. offline_access if the provider renews logins only with it",
     )
+    parser.add_argument(
+        "--id-token",
+        action="store_true",
+        help="send the ID token to the server, for providers whose access tokens it cannot verify",
+    )
 
 
 def login(arguments: argparse.Namespace) -> CommandResult:
@@ -60,7 +65,7 @@ def login(arguments: argparse.Namespace) -> CommandResult:
         token = _by_code(provider, scope)
     else:
         token = _by_browser(provider, scope, settings.login.callback_port)
-    settings.login.save(token)
+    settings.login.save(token, uses_id_token=arguments.id_token)
     facts = [
         ("Provider", settings.login.issuer),
         ("Login", settings.login.until()),
