@@ -344,6 +344,9 @@ def schedule_row(record: bytes, /) -> tuple[bytes, int, tuple[int, str] | None] 
 def schedule_key(tenant: str, id: str, /) -> bytes:
     """Returns the key of the record of the ScheduledWfRun with this id."""
 
+def node_key(tenant: str, node_run_id: bytes, /) -> bytes:
+    """Returns the key of the record that a NodeRun has once it has left the record of its run."""
+
 def run_key(tenant: str, wf_run_id: bytes, /) -> bytes:
     """Returns the key of the record of the WfRun with this serialized WfRunId."""
 

@@ -416,7 +416,7 @@ def scene(tmp_path: Path) -> Iterator[Scene]:
 def test_both_paths_give_the_same(scene: Scene) -> None:
     """Released programs find the keys that they know, and the content of the typed response."""
     rows = scene.rows()
-    assert {row.rpc for row in rows} == SERVICE.methods_by_name.keys() - WATCH_RPCS.keys()
+    assert {row.rpc for row in rows} == SERVICE.methods_by_name.keys() - WATCH_RPCS.keys() - {"GetCallerProfile"}
     for row in rows:
         replies: list[Any] = []
 

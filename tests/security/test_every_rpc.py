@@ -42,6 +42,8 @@ ADMIN_RPCS: dict[str, tuple[str, str] | None] = {
 # Those without a path for a Struct, most of which Rust handles.
 WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("FollowWfRun", "GetPermitWait", "GetWfRunHistory", "GetWfRunMoment"), ("ACL_WORKFLOW", "READ")),
+    **dict.fromkeys(("GetInboxTask", "SearchInbox"), ("ACL_USER_TASK", "READ")),
+    "ChangeInboxTask": ("ACL_USER_TASK", "RUN"),
     "ListLimitUse": ("ACL_TASK", "READ"),
     **dict.fromkeys(("SetCopies", "TestNotificationChannel"), None),
     "GetWfSpecSource": ("ACL_WORKFLOW", "READ"),

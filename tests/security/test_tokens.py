@@ -12,7 +12,7 @@ import pytest
 
 from littlehorse.client_interceptors import OAuthCredentialsProvider
 from littlehorse.server.errors import RpcError
-from littlehorse.server.introspection import Introspection, principal_of
+from littlehorse.server.tokens.introspection import Introspection, principal_of
 from tests.security.callers import Callers
 from tests.security.provider import HOUR, Provider
 from tests.support.driver import ServerProcess

@@ -11,6 +11,7 @@ search/                 reads of all shards
 cluster/                resharding/ → local_member.py → placement/ → transfer/ → membership/
 monitoring/             logs, metrics, probes; server.py registers the problems of the other parts
 storage/                data directory, open stores, doctor, salvage
+tokens/                 verifies and introspects bearer tokens
 settings/, data_services.py, definitions.py, engine.py, ports.py
 ```
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from littlehorse.admin.admin_pb2 import CallerProfile
 from littlehorse.server.definitions import Definitions
 from littlehorse.server.engine_port import EnginePort, KeyLayout, RunStore
 
@@ -19,6 +20,12 @@ class Call:
     principal: str
     # Whether the request came as a `google.protobuf.Struct`, as those of older programs do.
     uses_struct: bool = False
+    profile: CallerProfile = field(default_factory=CallerProfile)
+
+    @property
+    def principals(self) -> Sequence[str]:
+        """Ids of the stored principals whose rights the caller has: `principal`, or those of its groups (08/P-12)."""
+        return self.profile.principals or [self.principal]
 
 
 def wall_clock_ms() -> int:

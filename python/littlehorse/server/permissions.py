@@ -6,10 +6,12 @@ from google.protobuf.message import Message
 
 from littlehorse.model import ACL_ALL_RESOURCES, ALL_ACTIONS, Principal
 from littlehorse.server.data_services import Call, DataServices
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, StoredDefinition
 from littlehorse.server.errors import Code, RpcError
 
 ANONYMOUS = "anonymous"
+# Beginning of the id of a principal that stands for a group or role (08/P-12).
+GROUP_PREFIX = "group:"
 
 
 def is_admin(principal: Principal) -> bool:
@@ -20,13 +22,31 @@ def is_admin(principal: Principal) -> bool:
     )
 
 
+def principals_of(services: DataServices, call: Call) -> list[StoredDefinition]:
+    """Returns the principals whose rights a caller has, as they are stored now; admins come first."""
+    found = (services.definitions.get(Kind.PRINCIPAL, CLUSTER_SCOPE, name) for name in call.principals)
+    return sorted(filter(None, found), key=lambda stored: not is_admin(Principal.FromString(stored.value)))
+
+
+def granting_principal(services: DataServices, call: Call, rpc: str, request: Message) -> StoredDefinition:
+    """Returns a principal by which the caller may send this request. Raises PERMISSION_DENIED."""
+    refusal = RpcError(Code.PERMISSION_DENIED, f"Missing permissions: Principal '{call.principal}' no longer exists.")
+    for stored in principals_of(services, call):
+        try:
+            services.engine.check_grant(stored.value, call.tenant, rpc, request.SerializeToString())
+        except RpcError as error:
+            if error.code != Code.PERMISSION_DENIED:
+                raise
+            refusal = error
+        else:
+            return stored
+    raise refusal
+
+
 def has_grant(services: DataServices, call: Call, rpc: str, request: Message) -> bool:
     """Returns whether the caller may send this request of another RPC."""
-    stored = services.definitions.get(Kind.PRINCIPAL, CLUSTER_SCOPE, call.principal)
-    if stored is None:
-        return False
     try:
-        services.engine.check_grant(stored.value, call.tenant, rpc, request.SerializeToString())
+        granting_principal(services, call, rpc, request)
     except RpcError as error:
         if error.code != Code.PERMISSION_DENIED:
             raise

@@ -1,7 +1,7 @@
 """Interfaces that Python implements for the extension: stores, cold handlers, listeners, identity providers."""
 
 from pathlib import Path
-from typing import Any, NotRequired, Protocol, TypedDict
+from typing import Any, NamedTuple, NotRequired, Protocol, TypedDict
 
 
 class Store(Protocol):
@@ -36,10 +36,13 @@ class Store(Protocol):
 class ColdHandler(Protocol):
     """Handles the infrequent RPCs: those of deployments, searches and administration."""
 
-    def __call__(self, rpc: str, request: bytes, tenant: str, principal: str, uses_struct: bool, /) -> bytes:
+    def __call__(
+        self, rpc: str, request: bytes, tenant: str, principal: str, uses_struct: bool, profile: bytes, /
+    ) -> bytes:
         """Handles the RPC `rpc` (e.g. "PutTaskDef") on a thread for cold handlers and returns the serialized response.
 
         `uses_struct`: a `google.protobuf.Struct` replaces the messages of administrative RPCs.
+        `profile`: the serialized CallerProfile.
         Raises `littlehorse.server.errors.RpcError(code, message)` for an error status; any other exception is a bug.
         """
 
@@ -47,11 +50,24 @@ class ColdHandler(Protocol):
         """Handles the call of another server of the cluster, on a thread for such calls. Errors as above."""
 
 
+class TokenOwner(NamedTuple):
+    """What a valid token proves."""
+
+    name: str
+    """Name of the person, or client id of the program."""
+    expires_at: int
+    """In s since the epoch."""
+    groups: list[str]
+    """Groups and roles, ascending."""
+    display_name: str
+    has_omitted_groups: bool
+
+
 class IdentityProvider(Protocol):
     """Identifies the owner of a bearer token."""
 
-    def __call__(self, token: str, /) -> tuple[str, int]:
-        """Returns the principal's id and the token's expiry (s since the epoch). Called on a thread of its own.
+    def __call__(self, token: str, /) -> TokenOwner:
+        """Returns the owner. Called on a thread of its own.
 
         Raises `littlehorse.server.errors.RpcError`: UNAUTHENTICATED if the token is not valid.
         """

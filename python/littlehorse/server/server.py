@@ -185,16 +185,11 @@ class Server:
 
     def _identity_provider(self) -> IdentityProvider | None:
         """Returns the provider that identifies bearer tokens; None if none is configured."""
-        config = self._config
-        if not (config.oauth_introspect_url and config.oauth_client_id and config.oauth_client_secret):
+        if not self._config.checks_tokens:
             return None
-        from littlehorse.server.introspection import Introspection  # imported here: slow to load and seldom needed
+        from littlehorse.server.tokens.provider import provider_of  # imported here: slow to load and seldom needed
 
-        provider = MonitoredIdentityProvider(
-            Introspection(
-                config.oauth_introspect_url, config.oauth_client_id, config.oauth_client_secret, config.oauth_audience
-            )
-        )
+        provider = MonitoredIdentityProvider(provider_of(self._config))
         self.lifecycle.sources.append(provider.problems)
         return provider
 

@@ -14,6 +14,7 @@ from littlehorse.server.data_services import DataServices
 from littlehorse.server.engine_port import RunStore
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.search.failure_counts import FailureCounts
+from littlehorse.server.search.inbox.listing import SummaryCache
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +37,7 @@ class Services(DataServices):
     dashboard_url: str = "http://127.0.0.1:8080/"
     metadata_store: RunStore | None = None
     failure_counts: FailureCounts = field(default_factory=FailureCounts)
+    inbox_summaries: SummaryCache = field(default_factory=SummaryCache)
 
     def require_cluster(self) -> Membership:
         """Returns `cluster`. Raises UNAVAILABLE while the server is starting."""

@@ -12,6 +12,8 @@ pub enum RejectionCode {
     NotFound = 5,
     /// The object already exists.
     AlreadyExists = 6,
+    /// The object belongs to another user.
+    PermissionDenied = 7,
     /// A record or request limit would be exceeded.
     ResourceExhausted = 8,
     /// The current state does not allow the command.
@@ -33,6 +35,7 @@ impl RejectionCode {
             Self::InvalidArgument,
             Self::NotFound,
             Self::AlreadyExists,
+            Self::PermissionDenied,
             Self::ResourceExhausted,
             Self::FailedPrecondition,
             Self::Aborted,

@@ -18,7 +18,7 @@ impl MachineVersion {
     pub const FIRST: Self = Self(0);
 
     /// Version that this machine stamps its batches with.
-    pub const CURRENT: Self = Self(9);
+    pub const CURRENT: Self = Self(10);
 
     /// Returns the version that a batch was written with.
     pub fn from_stamp(stamp: &Stamp) -> Self {
@@ -261,6 +261,12 @@ impl MachineVersion {
     /// (01/FUN-1).
     pub fn has_functions(self) -> bool {
         self.0 >= 9
+    }
+
+    /// Returns whether users can work on tasks through an inbox. Before version 10, the command for it was rejected
+    /// (06/U-90).
+    pub fn has_inboxes(self) -> bool {
+        self.0 >= 10
     }
 
     /// Returns whether runs can be cancelled. Before version 9, the command for it was rejected (03/E-710).

@@ -156,7 +156,8 @@ fn run(calls: &Mutex<Receiver<ColdRequest>>, handler: &Py<PyAny>) {
 }
 
 fn handle(py: Python<'_>, handler: &Bound<'_, PyAny>, call: &ColdRequest) -> Result<Vec<u8>, Status> {
-    let arguments = (call.rpc, PyBytes::new(py, &call.request), &call.tenant, &call.principal, call.uses_struct);
+    let (request, profile) = (PyBytes::new(py, &call.request), PyBytes::new(py, &call.profile));
+    let arguments = (call.rpc, request, &call.tenant, &call.principal, call.uses_struct, profile);
     let response = handler
         .call1(arguments)
         .and_then(|response| Ok(response.cast::<PyBytes>().map_err(PyErr::from)?.as_bytes().to_vec()));

@@ -9,7 +9,7 @@ use tonic::Status;
 use lh_core::{
     environment,
     frontend::{
-        cold_handler::{IdentityProvider, TokenOwner},
+        cold_handler::{AuthenticatedIdentity, IdentityProvider, TokenClaims, TokenOwner},
         status,
     },
 };
@@ -47,10 +47,16 @@ impl IdentityProvider for PythonIdentityProvider {
     }
 }
 
+/// The fields of `littlehorse.server.ports.TokenOwner`.
+type OwnerFields = (String, i64, Vec<String>, String, bool);
+
 fn owner(py: Python<'_>, introspect: &Py<PyAny>, token: &str) -> Result<TokenOwner, Status> {
-    let result = introspect.call1(py, (token,)).and_then(|result| result.extract::<(String, i64)>(py));
+    let result = introspect.call1(py, (token,)).and_then(|result| result.extract::<OwnerFields>(py));
     match result {
-        Ok((principal, expires_at_s)) => Ok(TokenOwner { principal: principal.into(), expires_at_s }),
+        Ok((name, expires_at_s, groups, display_name, has_omitted_groups)) => {
+            let claims = Some(Arc::new(TokenClaims { display_name, groups, has_omitted_groups }));
+            Ok(TokenOwner { identity: AuthenticatedIdentity { name: name.into(), claims }, expires_at_s })
+        }
         Err(error) => Err(errors::status_of(py, &error).unwrap_or_else(|| {
             // The text of an unexpected error may contain the token, so only its type is logged.
             environment::warn(format_args!("cannot check a token: {}", error.get_type(py)));

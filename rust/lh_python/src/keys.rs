@@ -268,6 +268,15 @@ pub fn run_key<'py>(py: Python<'py>, tenant: &str, wf_run_id: &[u8]) -> PyResult
     Ok(PyBytes::new(py, &key::run(tenant, &id)))
 }
 
+/// Returns the key of the record that the NodeRun with this serialized NodeRunId has once it has left its run's record.
+#[pyfunction]
+#[pyo3(signature = (tenant, node_run_id, /))]
+pub fn node_key<'py>(py: Python<'py>, tenant: &str, node_run_id: &[u8]) -> PyResult<Bound<'py, PyBytes>> {
+    let id = pb::NodeRunId::decode(node_run_id).map_err(|error| PyValueError::new_err(error.to_string()))?;
+    let node_ref = lh_machine::run::NodeRunRef::new(id.thread_run_number, id.position);
+    Ok(PyBytes::new(py, &key::node(tenant, &id.wf_run_id.unwrap_or_default(), node_ref)))
+}
+
 /// Returns the serialized VariableValue, not masked, of a Variable in a run record; `None` if there is no such
 /// Variable.
 #[pyfunction]

@@ -11,7 +11,7 @@ from littlehorse.cli.access.connection import Connection, ConnectionSettings
 from littlehorse.cli.commands import limit
 from littlehorse.cli.display.output import Block, CommandResult, FieldList
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.acls import ACTIONS, EVERYTHING, RESOURCES, describe
+from littlehorse.cli.input.acls import ACTIONS, EVERYTHING, RESOURCES, describe, inbox_acl
 from littlehorse.cli.lookup import find
 from littlehorse.cli.parser import whole_number
 from littlehorse.connection_trouble import common_name
@@ -51,7 +51,9 @@ def add_put_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
     limit.declare_put(kinds, output)
     principal = kinds.add_parser("principal", parents=[output], help="a caller and the rights that it has")
     principal.add_argument(
-        "id", metavar="PRINCIPAL", help="common name of a certificate, id of an OAuth client, user name, or anonymous"
+        "id",
+        metavar="PRINCIPAL",
+        help="common name of a certificate, id of an OAuth client, user name, group:NAME, or anonymous",
     )
     principal.add_argument("--admin", action="store_true", help="grant all rights")
     principal.add_argument(
@@ -62,6 +64,7 @@ def add_put_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
         metavar="RESOURCE:ACTION",
         help=(
             "e.g. workflow:run, all:read, or workflow:run:order-* for names that begin with order-; repeatable. "
+            "inbox, or inbox:GROUP, is the one right that staff need for their user tasks. "
             f"Resources: {', '.join(RESOURCES)}; actions: {', '.join(ACTIONS)}"
         ),
     )
@@ -83,6 +86,10 @@ def _acls(text: str) -> list[ServerACL]:
 
 def _acl(text: str) -> ServerACL:
     resource, _, rest = text.partition(":")
+    if resource == "inbox":
+        if rest.endswith("*"):
+            raise argparse.ArgumentTypeError("`inbox:` needs the exact name of a group")
+        return inbox_acl(rest)
     action, _, name = rest.partition(":")
     resource = resource.lower().removeprefix("acl_").replace("_", "-")
     if resource not in RESOURCES:

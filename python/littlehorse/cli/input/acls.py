@@ -7,6 +7,7 @@ from typing import Any
 
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
+    ACL_USER_TASK,
     ALL_ACTIONS,
     READ,
     RUN,
@@ -34,12 +35,19 @@ _ACTION_WORDS = {
     WRITE_METADATA: "define",
     ALL_ACTIONS: "do all with",
 }
+# An ACL to run the user tasks with this name, or with a group after it, is the right `inbox` (08/A-11).
+INBOX_NAME = "inbox/"
 _NEEDED = re.compile(r"\b(?P<action>[A-Z_]+) over (?P<resource>ACL_[A-Z_]+) is needed")
 
 
 def describe(acls: ServerACLs) -> str:
     """Describes what ACLs allow, e.g. "read everything; run workflows named order-*"."""
     return "; ".join(map(_in_words, acls.acls)) or "none"
+
+
+def inbox_acl(group: str) -> ServerACL:
+    """Returns the right to work on one's own tasks and on those of a group; empty = the groups in the token."""
+    return ServerACL(resources=[ACL_USER_TASK], allowed_actions=[RUN], name=INBOX_NAME + group)
 
 
 def missing_right(refusal: str) -> str | None:
@@ -53,6 +61,8 @@ def missing_right(refusal: str) -> str | None:
 
 
 def _in_words(acl: ServerACL) -> str:
+    if acl == inbox_acl(group := acl.name.removeprefix(INBOX_NAME)):
+        return f"work in the inbox of {f'the group {group}' if group else 'the own groups'}"
     filter = acl.WhichOneof("resource_filter")
     text = getattr(acl, filter) if filter else ""
     if not text and ACL_ALL_RESOURCES in acl.resources and ALL_ACTIONS in acl.allowed_actions:

@@ -28,7 +28,7 @@ def log_access(listeners: Sequence[Listener], services: DataServices) -> None:
         return
     for listener in listeners:
         if listener.is_open:
-            settings = "--client-ca or --oauth-introspect-url"
+            settings = "--client-ca, --oauth-issuer or --oauth-introspect-url"
             if listener.name is not None:
                 settings = f"{listener.name}:MTLS or {listener.name}:OAUTH in --listeners-authentication-map"
             logger.warning(

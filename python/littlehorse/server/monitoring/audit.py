@@ -25,6 +25,7 @@ from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.struct_pb2 import Struct
 from google.rpc import code_pb2
 
+from littlehorse.admin.admin_pb2 import ChangeInboxTaskRequest
 from littlehorse.admin.client import SERVICE
 from littlehorse.admin.struct_form import has_struct_form, to_struct
 from littlehorse.model import CorrelatedEventId
@@ -42,7 +43,7 @@ REFUSALS = ("PERMISSION_DENIED", "UNAUTHENTICATED")
 # Request fields that are logged: they identify objects and callers. All others may contain values of workflows.
 AUDITED_FIELDS = frozenset([
     "id", "name", "wf_run_id", "wfRun_id", "thread_run_number", "skip_current_node", "bulk_delete_wf_run",
-    "user_task_run_id", "user_id", "user_group", "override_claim",
+    "user_task_run_id", "user_id", "user_group", "override_claim", "action",
     "tenant", "principal", "global_acls", "per_tenant_acls", "overwrite", "write_requests_per_second",
     "output_topic_config", "wf_spec_name", "major_version", "revision", "old_wf_spec", "old_wfSpec", "allowed_updates",
     "parent_wf_run_id", "cron_expression", "task_def_id", "task_def_name", "external_event_def_id",
@@ -164,6 +165,8 @@ def _audited_fields(rpc: str, request: bytes, uses_struct: bool) -> dict[str, An
     """Returns the logged fields of a request; none if it cannot be parsed."""
     method = DESCRIPTOR.services_by_name["LittleHorse"].methods_by_name.get(rpc)
     try:
+        if rpc == "ChangeInboxTask":  # its id is one of the contract
+            return _client_fields(ChangeInboxTaskRequest.FromString(request))
         if method is None:
             return _admin_fields(_admin_request(rpc, request, uses_struct))
         return _client_fields(GetMessageClass(method.input_type).FromString(request))

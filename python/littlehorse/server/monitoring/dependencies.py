@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.ports import IdentityProvider
+from littlehorse.server.ports import IdentityProvider, TokenOwner
 
 EXPIRY_NOTICE_SECONDS = 14 * 86_400.0
 """Certificates are reported this long before they expire: many are renewed by hand."""
@@ -57,7 +57,7 @@ class MonitoredIdentityProvider:
         self._provider = provider
         self._problem: str | None = None
 
-    def __call__(self, token: str, /) -> tuple[str, int]:
+    def __call__(self, token: str, /) -> TokenOwner:
         """Implements `littlehorse.server.ports.IdentityProvider`."""
         try:
             found = self._provider(token)

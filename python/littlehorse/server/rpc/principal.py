@@ -29,7 +29,7 @@ from littlehorse.model import (
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
-from littlehorse.server.permissions import ANONYMOUS, is_admin
+from littlehorse.server.permissions import ANONYMOUS, GROUP_PREFIX, granting_principal, is_admin, principals_of
 from littlehorse.server.rpc import cluster_objects
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.search.run_index import time_range
@@ -41,7 +41,8 @@ OF_NO_TENANT = (ACL_TENANT, ACL_PRINCIPAL, ACL_QUOTA)
 
 def put(services: Services, call: Call, request: PutPrincipalRequest) -> Principal:
     """Stores a principal with exactly these ACLs (P-5)."""
-    if not request.id or "/" in request.id or "\\" in request.id:
+    # The names of groups are the provider's: paths, or a domain with a backslash.
+    if not request.id.startswith(GROUP_PREFIX) and (not request.id or "/" in request.id or "\\" in request.id):
         raise invalid(f"{request.id!r} is not a valid id of a Principal: it must not be empty or contain a slash.")
 
     def evaluate() -> MetadataChange[Principal]:
@@ -77,7 +78,7 @@ def delete(services: Services, call: Call, request: DeletePrincipalRequest) -> E
 
     def evaluate() -> MetadataChange[Empty]:
         change = MetadataChange(Empty())
-        if name == call.principal:
+        if list(call.principals) == [name]:
             raise RpcError(Code.PERMISSION_DENIED, "A Principal cannot delete itself.")
         caller = expect_grant(services, call, "DeletePrincipal", request, change)
         before = services.definitions.get(Kind.PRINCIPAL, CLUSTER_SCOPE, name)
@@ -122,17 +123,14 @@ def search(services: Services, _call: Call, request: SearchPrincipalRequest) -> 
 def expect_grant(services: Services, call: Call, rpc: str, request: Message, change: MetadataChange[Any]) -> Principal:
     """Requires a permission of the caller, also at the time of the write. Returns the caller. Raises
     PERMISSION_DENIED."""
-    stored = services.definitions.get(Kind.PRINCIPAL, CLUSTER_SCOPE, call.principal)
-    if stored is None:
-        raise RpcError(Code.PERMISSION_DENIED, f"Missing permissions: Principal '{call.principal}' no longer exists.")
-    services.engine.check_grant(stored.value, call.tenant, rpc, request.SerializeToString())
+    stored = granting_principal(services, call, rpc, request)
     change.expects.setdefault(stored.key, stored.version)
     return Principal.FromString(stored.value)
 
 
 def expect_admin(services: Services, call: Call, change: MetadataChange[Any]) -> None:
     """Requires that the caller is an admin, also at the time of the write. Raises PERMISSION_DENIED."""
-    stored = services.definitions.get(Kind.PRINCIPAL, CLUSTER_SCOPE, call.principal)
+    stored = next(iter(principals_of(services, call)), None)
     if stored is None or not is_admin(Principal.FromString(stored.value)):
         text = "Missing permissions: ALL_ACTIONS over ACL_ALL_RESOURCES is needed, and not in this tenant alone"
         raise RpcError(Code.PERMISSION_DENIED, text)

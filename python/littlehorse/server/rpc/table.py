@@ -48,6 +48,7 @@ from littlehorse.server.rpc.definitions import (
 )
 from littlehorse.server.rpc.definitions.unknown_fields import UnknownFields
 from littlehorse.server.rpc.runs import (
+    inbox,
     node_run,
     scheduled_wf_run,
     search_event,
@@ -156,6 +157,7 @@ ADMIN_TABLE = {
     "EraseWfRuns": RpcEntry(admin.EraseWfRunsRequest, erasure_deletion.erase, is_strict=True),
     "FindWfRunsByValue": RpcEntry(admin.FindWfRunsByValueRequest, erasure_search.find, is_strict=True),
     "GetArchive": RpcEntry(admin.GetArchiveRequest, backup.get_archive),
+    "GetInboxTask": RpcEntry(model.UserTaskRunId, inbox.get),
     "GetLimit": RpcEntry(admin.GetLimitRequest, limit.get),
     "GetRepair": RpcEntry(admin.GetRepairRequest, repair.get),
     "GetWfSpecSource": RpcEntry(admin.GetWfSpecSourceRequest, wf_spec_source.get),
@@ -178,6 +180,7 @@ ADMIN_TABLE = {
     "PutWfSpecSource": RpcEntry(admin.PutWfSpecSourceRequest, wf_spec_source.put),
     "ReadChanges": RpcEntry(admin.ReadChangesRequest, changes.read, is_strict=True),
     "RemoveServer": RpcEntry(admin.RemoveServerRequest, cluster.remove_server),
+    "SearchInbox": RpcEntry(admin.SearchInboxRequest, inbox.search, is_strict=True),
     "SetArchive": RpcEntry(admin.SetArchiveRequest, backup.set_archive, is_strict=True),
     "SetCopies": RpcEntry(admin.SetCopiesRequest, cluster.set_copies),
     "SplitShard": RpcEntry(admin.SplitShardRequest, cluster.split_shard),
@@ -221,7 +224,9 @@ class ColdRpcs:
             raise RpcError(Code.UNAVAILABLE, "The server is starting: try again in a moment.")
         return self.server_calls.handle(rpc, request)
 
-    def __call__(self, rpc: str, request: bytes, tenant: str, principal: str, uses_struct: bool = True, /) -> bytes:
+    def __call__(
+        self, rpc: str, request: bytes, tenant: str, principal: str, uses_struct: bool = True, profile: bytes = b"", /
+    ) -> bytes:
         """Handles `rpc`. Raises RpcError for an error status; any other exception is a bug, which the frontend logs."""
         if self._services is None:
             raise RpcError(Code.UNAVAILABLE, "Server Initializing: try again in a moment.")
@@ -231,8 +236,9 @@ class ColdRpcs:
         message = _parse(rpc, entry, request, uses_struct)
         if rpc in DEFINITION_RPCS:
             self._unknown_fields.check(rpc, message)
+        call = Call(tenant, principal, uses_struct, admin.CallerProfile.FromString(profile))
         try:
-            response = entry.handler(self._services, Call(tenant, principal, uses_struct), message)
+            response = entry.handler(self._services, call, message)
             if uses_struct and has_struct_form(type(response)):
                 response = to_struct(response)
             return response.SerializeToString()

@@ -22,7 +22,9 @@ from littlehorse.server.settings.dashboard_settings import DASHBOARD, DASHBOARD_
 from littlehorse.server.settings.identity_settings import (
     ALL_ADDRESSES,
     DEFAULT_LISTENERS,
+    GROUPS_CLAIMS,
     IDENTITY_SETTINGS,
+    USER_CLAIM,
     list_items,
 )
 from littlehorse.server.settings.setting import (
@@ -165,6 +167,9 @@ class ServerConfig:
     tls_cert: Path | None = None
     tls_key: Path | None = None
     client_ca: Path | None = None
+    oauth_issuer: str | None = None
+    oauth_user_claim: str = USER_CLAIM
+    oauth_groups_claims: str = GROUPS_CLAIMS
     oauth_introspect_url: str | None = None
     oauth_client_id: str | None = None
     oauth_client_secret: str | None = None
@@ -187,6 +192,11 @@ class ServerConfig:
     peer_plain_text: bool = False
     listener_files: Mapping[str, str] = field(default_factory=dict)
     """The variables `LHS_LISTENER_<NAME>_CERT` and `_KEY`."""
+
+    @property
+    def checks_tokens(self) -> bool:
+        """Whether the server has a way to identify bearer tokens."""
+        return bool(self.oauth_issuer or self.oauth_introspect_url)
 
 
 @dataclass(frozen=True, slots=True)

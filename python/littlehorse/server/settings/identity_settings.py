@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.parse import urlsplit
 
+from littlehorse.loopback import is_loopback
 from littlehorse.server.settings.setting import Setting, content_of, parse_switch, parse_url
 
 # Value of `LHS_LISTENERS` if a deployment sets only the maps that describe listeners (08/L-1).
@@ -14,6 +16,27 @@ DEFAULT_LISTENERS = "PLAIN:2023"
 ALL_ADDRESSES = "0.0.0.0"
 LISTENER_FILE = re.compile(r"LHS_LISTENER_([A-Za-z0-9_-]+)_(CERT|KEY)")
 """Variables that name the certificate and key of a listener (08/L-4)."""
+USER_CLAIM = "preferred_username"
+# Where Entra ID, Okta and Keycloak put groups and roles.
+GROUPS_CLAIMS = "groups,roles,realm_access.roles"
+
+
+def is_trusted_url(url: str) -> bool:
+    """Returns whether other machines cannot change what comes from a URL: it has https, or is on this machine."""
+    try:
+        parts = urlsplit(url)
+    except ValueError:
+        return False
+    return parts.scheme == "https" or (parts.scheme == "http" and is_loopback(f"{parts.hostname}:0"))
+
+
+def _parse_issuer(text: str) -> str:
+    if text and not (is_trusted_url(text) and urlsplit(text).hostname):
+        raise ValueError(f"{text!r} is not a URL with https, such as https://login.example.com/realms/shop")
+    if "/.well-known/" in text:
+        raise ValueError(f"{text!r} is the address of a document; the issuer is the part before /.well-known")
+    return text
+
 
 IDENTITY_SETTINGS: tuple[Setting, ...] = (
     Setting(
@@ -26,6 +49,18 @@ IDENTITY_SETTINGS: tuple[Setting, ...] = (
         "client_ca", "FILE", None, Path, "PEM file",
         "Clients must show a certificate that one of these authorities signed; its common name is their principal.",
         {"LHS_CA_CERT": str},
+    ),
+    Setting(
+        "oauth_issuer", "URL", None, _parse_issuer, "URL",
+        "Clients must send a token, and the server verifies it with the keys of this OpenID provider.",
+    ),
+    Setting(
+        "oauth_user_claim", "CLAIM", USER_CLAIM, str, "text",
+        "The claim in such a token that names a person. Users must not be able to choose its value.",
+    ),
+    Setting(
+        "oauth_groups_claims", "CLAIM,...", GROUPS_CLAIMS, str, "list",
+        "The claims that list groups and roles; `a.b` is the field `b` of the claim `a`.",
     ),
     Setting(
         "oauth_introspect_url", "URL", None, parse_url, "URL",
@@ -41,9 +76,9 @@ IDENTITY_SETTINGS: tuple[Setting, ...] = (
         {"LHS_OAUTH_CLIENT_SECRET_FILE": content_of},
     ),
     Setting(
-        "oauth_audience", "NAME", None, str, "text",
-        "Tokens must be for this audience (`aud`); without it, tokens for other applications of the same provider are "
-        "accepted, too.",
+        "oauth_audience", "NAME,...", None, str, "list",
+        "Tokens must be for one of these audiences (`aud`). `--oauth-issuer` needs it; without it, introspection "
+        "accepts tokens for other applications of the same provider, too.",
     ),
     Setting(
         "require_authentication", "on/off", "off", parse_switch, "switch; the flag alone means on",

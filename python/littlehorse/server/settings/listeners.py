@@ -68,13 +68,20 @@ def listeners_of(config: ServerConfig) -> Sequence[Listener]:
     """Returns the configured listeners, at least one. Raises ValueError, which names the setting."""
     found = _named_listeners(config, config.listeners) if config.listeners else [_single_listener(config)]
     missing = [name for name in OAUTH_SETTINGS if not getattr(config, name)]
-    if missing and (len(missing) < len(OAUTH_SETTINGS) or any(listener.authentication == TOKEN for listener in found)):
+    needs_introspection = not config.oauth_issuer and any(listener.authentication == TOKEN for listener in found)
+    if missing and (len(missing) < len(OAUTH_SETTINGS) or needs_introspection):
         raise ValueError(f"{_flag(missing[0])} is missing: the server needs it to check tokens")
+    if config.oauth_issuer and not any(list_items(config.oauth_audience)):
+        raise ValueError(
+            f"{_flag('oauth_issuer')} needs {_flag('oauth_audience')}, too: otherwise the tokens of all other "
+            "applications of the provider would be accepted"
+        )
     open_addresses = [listener.address for listener in found if listener.is_open]
     if config.require_authentication and open_addresses:
         raise ValueError(
             f"anybody who reaches {' and '.join(open_addresses)} could call without authentication, which "
-            "--require-authentication forbids; use --client-ca or --oauth-introspect-url, or listen on 127.0.0.1"
+            "--require-authentication forbids; use --client-ca, --oauth-issuer or --oauth-introspect-url, or listen "
+            "on 127.0.0.1"
         )
     return found
 
@@ -83,8 +90,8 @@ def unused_settings(config: ServerConfig, listeners: Sequence[Listener]) -> Iter
     """Yields security settings that no listener of `LHS_LISTENERS` uses."""
     if config.client_ca and not any(listener.client_ca for listener in listeners):
         yield _flag("client_ca")
-    if config.oauth_introspect_url and not any(listener.authentication == TOKEN for listener in listeners):
-        yield _flag("oauth_introspect_url")
+    if not any(listener.authentication == TOKEN for listener in listeners):
+        yield from (_flag(name) for name in ("oauth_issuer", "oauth_introspect_url") if getattr(config, name))
     encrypted = {listener.name for listener in listeners if listener.certificate}
     for variable in config.listener_files:
         name = LISTENER_FILE.fullmatch(variable)
@@ -98,7 +105,7 @@ def _single_listener(config: ServerConfig) -> Listener:
         if getattr(config, name) and not getattr(config, needed):
             raise ValueError(f"{_flag(name)} needs {_flag(needed)}, too")
     advertised = next((address for _, address in _advertised(config)), None)
-    authentication = TOKEN if config.oauth_introspect_url else CERTIFICATE if config.client_ca else NONE
+    authentication = TOKEN if config.checks_tokens else CERTIFICATE if config.client_ca else NONE
     return Listener(
         address=config.listen,
         advertise=config.advertise or advertised,

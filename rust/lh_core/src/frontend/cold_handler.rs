@@ -20,6 +20,8 @@ pub struct ColdRequest {
     pub tenant: String,
     /// Principal of the caller.
     pub principal: String,
+    /// The serialized `admin.CallerProfile`.
+    pub profile: Vec<u8>,
     /// Receives the serialized response.
     pub reply: oneshot::Sender<Result<Vec<u8>, Status>>,
     /// Memory of the call. It stays reserved while the request waits, even if the caller has disconnected.
@@ -36,10 +38,48 @@ pub trait ColdHandler: Send + Sync {
 /// Owner of a token (08/N-5).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenOwner {
-    /// Id of the Principal.
-    pub principal: Arc<str>,
+    /// Name and groups of the owner.
+    pub identity: AuthenticatedIdentity,
     /// Expiry of the token, in seconds since the epoch.
     pub expires_at_s: i64,
+}
+
+/// What a certificate or a token proves about a caller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuthenticatedIdentity {
+    /// Name of the person or program, and the id of its Principal if it has one.
+    pub name: Arc<str>,
+    /// Further contents of a token; `None` for a certificate.
+    pub claims: Option<Arc<TokenClaims>>,
+}
+
+impl AuthenticatedIdentity {
+    /// Returns the groups and roles of the token.
+    pub fn groups(&self) -> &[String] {
+        self.claims.as_ref().map_or(&[], |claims| &claims.groups)
+    }
+
+    /// Returns whether both have the same name and groups, and hence the same rights.
+    pub fn has_rights_of(&self, other: &Self) -> bool {
+        self.name == other.name && self.groups() == other.groups()
+    }
+}
+
+impl From<&str> for AuthenticatedIdentity {
+    fn from(name: &str) -> Self {
+        Self { name: name.into(), claims: None }
+    }
+}
+
+/// What a token says about its owner, apart from the name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TokenClaims {
+    /// Full name; may be empty.
+    pub display_name: String,
+    /// Groups and roles, ascending.
+    pub groups: Vec<String>,
+    /// Whether the provider has left out groups, because there are too many.
+    pub has_omitted_groups: bool,
 }
 
 /// Finds the owners of tokens.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hyper::body::Incoming;
+use prost::Message;
 use tokio::sync::oneshot;
 use tonic::Status;
 
@@ -32,6 +33,7 @@ pub async fn handle(
         uses_struct: route.uses_struct,
         request,
         principal: caller.principal_id().to_owned(),
+        profile: caller.profile().encode_to_vec(),
         tenant: caller.tenant,
         reply,
         reservation,

@@ -34,6 +34,7 @@ use crate::{
             identity::{AuthOutcome, ConnectionInfo},
             quotas::ChangeKind,
         },
+        cold_handler::AuthenticatedIdentity,
         cold_rpc,
         connection::{body::ResponseBody, frames::FrameReader, listener::ListenerContext},
         hot, limits,
@@ -125,7 +126,12 @@ impl Pipeline {
     }
 
     /// Starts to handle a call of an authenticated caller.
-    fn dispatch(&self, route: &'static Route, id: Option<Arc<str>>, request: Request<Incoming>) -> ResponseFuture {
+    fn dispatch(
+        &self,
+        route: &'static Route,
+        id: Option<AuthenticatedIdentity>,
+        request: Request<Incoming>,
+    ) -> ResponseFuture {
         match self.frontend.authorize(route, id.clone(), request.headers()) {
             Ok(call) => Frontend::dispatch(&self.frontend, call, request, &self.response_sender, &self.connection),
             Err(refusal) => self.reject_with_audit(route, id, refusal, request),
@@ -136,7 +142,7 @@ impl Pipeline {
     fn reject_with_audit(
         &self,
         route: &'static Route,
-        id: Option<Arc<str>>,
+        id: Option<AuthenticatedIdentity>,
         refusal: Status,
         request: Request<Incoming>,
     ) -> ResponseFuture {
@@ -354,11 +360,14 @@ impl Frontend {
     fn authorize(
         &self,
         route: &'static Route,
-        id: Option<Arc<str>>,
+        id: Option<AuthenticatedIdentity>,
         headers: &HeaderMap,
     ) -> Result<AuthorizedCall, Status> {
         let caller = self.parts.identities.caller(id, headers)?;
-        let name_filter = authorization::authorize(route, &caller.principal, &caller.tenant)?;
+        let name_filter = authorization::authorize(route, &caller.principal, &caller.tenant).map_err(|refusal| {
+            let has_omitted_groups = caller.claims.as_ref().is_some_and(|claims| claims.has_omitted_groups);
+            if has_omitted_groups { status::with_omitted_groups(&refusal) } else { refusal }
+        })?;
         if route.is_quota_limited() {
             let kind = if route.is_task_report() { ChangeKind::TaskReport } else { ChangeKind::NewWork };
             self.quota_reporter.charge(&caller, kind)?;

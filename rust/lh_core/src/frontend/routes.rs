@@ -30,6 +30,7 @@ pub enum HotRpc {
     AwaitWorkflowEvent,
     CancelUserTaskRun,
     CancelWfRun,
+    ChangeInboxTask,
     CompleteUserTaskRun,
     CountTaskRun,
     DeleteCorrelatedEvent,
@@ -38,6 +39,7 @@ pub enum HotRpc {
     DeleteWfRun,
     EditUserTaskRunComment,
     FollowWfRun,
+    GetCallerProfile,
     GetCorrelatedEvent,
     GetPermitWait,
     GetScheduledWfRun,
@@ -140,11 +142,17 @@ impl Route {
         matches!(
             self.handler,
             Hot(HotRpc::CompleteUserTaskRun
+                | HotRpc::ChangeInboxTask
                 | HotRpc::SaveUserTaskRunProgress
                 | HotRpc::PutUserTaskRunComment
                 | HotRpc::EditUserTaskRunComment
                 | HotRpc::DeleteUserTaskRunComment)
         )
+    }
+
+    /// Returns whether the right `inbox` can replace the grant (08/A-11).
+    pub fn is_inbox(&self) -> bool {
+        matches!(self.name, "ChangeInboxTask" | "GetInboxTask" | "SearchInbox")
     }
 
     /// Returns whether quotas count the RPC (08/Q-4).
@@ -289,10 +297,11 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 53] = [
+pub const ADMIN_ROUTES: [Route; 57] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CancelWfRun", ADMIN_WRITE, Hot(CancelWfRun), grant(AclWorkflow, Run)),
+    row("ChangeInboxTask", ADMIN_WRITE, Hot(ChangeInboxTask), grant(AclUserTask, Run)),
     row("ChangeRepair", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("ClusterStatus", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CopyForMember", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -308,6 +317,8 @@ pub const ADMIN_ROUTES: [Route; 53] = [
     row("FindWfRunsByValue", READ, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("FollowWfRun", READ, Hot(FollowWfRun), grant(AclWorkflow, Read)),
     row("GetArchive", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
+    row("GetCallerProfile", READ, Hot(GetCallerProfile), NO_GRANT),
+    row("GetInboxTask", READ, Cold, grant(AclUserTask, Read)),
     row("GetLimit", READ, Cold, grant(AclTask, Read)),
     row("GetPermitWait", READ, Hot(GetPermitWait), grant(AclWorkflow, Read)),
     row("GetRepair", READ, Cold, grant(AclWorkflow, Read)),
@@ -337,6 +348,7 @@ pub const ADMIN_ROUTES: [Route; 53] = [
     // Progress is not stored, so it is no write.
     row("ReportProgress", READ, Hot(ReportProgress), grant(AclTask, Run)),
     row("RerunWfRun", ADMIN_WRITE, Hot(RerunWfRun), grant(AclWorkflow, Run)),
+    row("SearchInbox", READ, Cold, grant(AclUserTask, Read)),
     row("SetArchive", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("SetCopies", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("SetVariable", ADMIN_WRITE, Hot(SetVariable), grant(AclWorkflow, Run)),
@@ -348,7 +360,8 @@ pub const ADMIN_ROUTES: [Route; 53] = [
 ];
 
 /// RPCs in Python that no released program calls at [`STRUCT_ADMIN_PATH`].
-const TYPED_ONLY: &[&str] = &["GetWfSpecSource", "PutWfSpecSource", "SetCopies", "TestNotificationChannel"];
+const TYPED_ONLY: &[&str] =
+    &["GetInboxTask", "GetWfSpecSource", "PutWfSpecSource", "SearchInbox", "SetCopies", "TestNotificationChannel"];
 
 /// The RPCs at [`STRUCT_ADMIN_PATH`], except that those in Rust and in [`TYPED_ONLY`] are not available there.
 const STRUCT_ADMIN_ROUTES: [Route; ADMIN_ROUTES.len()] = {
@@ -461,6 +474,7 @@ mod tests {
         let of_tenants = [
             "AcknowledgeCause",
             "CancelWfRun",
+            "ChangeInboxTask",
             "ChangeRepair",
             "CreateRepair",
             "DeleteLimit",

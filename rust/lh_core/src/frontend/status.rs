@@ -91,6 +91,17 @@ pub fn other_user_not_allowed(needed: (AclResource, AclAction), tenant: &str, ca
     ))
 }
 
+/// Adds the likely cause to the refusal of a caller whose token lacks groups.
+pub fn with_omitted_groups(refusal: &Status) -> Status {
+    let cause = "Your identity provider has left your groups out of the token, because they are too many";
+    Status::new(refusal.code(), format!("{}. {cause}", refusal.message()))
+}
+
+/// Returns the status for a caller that has neither an inbox nor the grant for all user tasks (08/A-11).
+pub fn no_inbox(needed: (AclResource, AclAction), tenant: &str) -> Status {
+    Status::permission_denied(format!("{}, or the right `inbox`", missing_permissions(needed, Some(tenant)).message()))
+}
+
 fn grant_text((resource, action): (AclResource, AclAction)) -> String {
     format!("{} over {}", action.as_str_name(), resource.as_str_name())
 }

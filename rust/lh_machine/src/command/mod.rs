@@ -78,6 +78,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::PutExternalEvent(command) => command,
         Kind::PutCheckpoint(command) => command,
         Kind::UserTask(command) => command,
+        Kind::Inbox(command) => command,
         Kind::PutCorrelatedEvent(command) => command,
         Kind::DeleteCorrelatedEvent(command) => command,
         Kind::ReceiveMessage(command) => command,

@@ -7,7 +7,7 @@ import itertools
 import secrets
 import threading
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -102,6 +102,21 @@ class RemoteView:
         """Returns the value of this key, or None."""
         return next((value for _, value in self._read(key, key + b"\0", 1)), None)
 
+    def get_many(self, keys: Sequence[bytes], /) -> Iterator[bytes | None]:
+        """Yields the value of each key, or None, with one call for many keys."""
+        done = 0
+        while done < len(keys):
+            if time.monotonic() > self._until:
+                raise TimeoutError
+            request = ReadViewRequest(view=self._number, keys=keys[done : done + READ_AHEAD_MAX])
+            response = call(self._engine, self._server, request, ReadViewResponse)
+            if not response.keys_read:
+                yield from map(self.get, keys[done:])
+                return
+            values = {entry.key: entry.value for entry in response.entries}
+            yield from map(values.get, keys[done : done + response.keys_read])
+            done += response.keys_read
+
     def scan(self, start: bytes, end: bytes, /) -> Iterator[tuple[bytes, bytes]]:
         """Yields the entries with start <= key < end, ascending; reads them on demand."""
         limit = READ_AHEAD_MIN
@@ -128,6 +143,11 @@ class RemoteView:
         request = ReadViewRequest(view=self._number, start=start, end=end, limit=limit, descending=descending)
         response = call(self._engine, self._server, request, ReadViewResponse)
         return [(entry.key, entry.value) for entry in response.entries]
+
+
+def get_many(view: View, keys: Sequence[bytes]) -> Iterator[bytes | None]:
+    """Yields the value of each key in a view, or None."""
+    return view.get_many(keys) if isinstance(view, RemoteView) else map(view.get, keys)
 
 
 def _is_last(entries: list[tuple[bytes, bytes]], limit: int) -> bool:
@@ -212,6 +232,15 @@ class ViewProvider:
 
 def _read(view: View, request: ReadViewRequest) -> ReadViewResponse:
     response, size = ReadViewResponse(), 0
+    for key in request.keys:
+        response.keys_read += 1
+        if (found := view.get(key)) is not None:
+            response.entries.add(key=key, value=found)
+            size += len(key) + len(found)
+        if size >= RESPONSE_BYTES:
+            break
+    if request.keys:
+        return response
     scan = view.scan_back if request.descending else view.scan
     for key, value in itertools.islice(scan(request.start, request.end), request.limit):
         response.entries.add(key=key, value=value)

@@ -18,6 +18,9 @@ use crate::frontend::{
 /// Grant that a worker needs for its task.
 const TASK_RUN: (AclResource, AclAction) = (AclResource::AclTask, AclAction::Run);
 
+/// Beginning of the name in an ACL that grants an inbox. No definition has a name with a slash (08/A-11).
+const INBOX_NAME: &str = "inbox/";
+
 /// Limits the names that the messages of a call may refer to (08/A-5).
 #[derive(Clone, Debug)]
 pub struct NameFilter {
@@ -68,6 +71,12 @@ pub fn authorize(route: &Route, principal: &Principal, tenant: &str) -> Result<O
         // These RPCs affect all tenants, so all rights in one tenant are not enough.
         return Err(status::missing_permissions(grant, None));
     }
+    if route.is_inbox() {
+        // The handlers compare each task with the profile of the caller.
+        let is_allowed =
+            has_grant_for_all_names(principal, tenant, grant) || inbox_grants(principal, tenant).next().is_some();
+        return if is_allowed { Ok(None) } else { Err(status::no_inbox(grant, tenant)) };
+    }
     let mut needed = grant;
     let mut names = allowed_names(principal, tenant, needed);
     if route.handler == Handler::Hot(HotRpc::RegisterTaskWorker) && !matches!(names, Ok(AllowedNames::All)) {
@@ -95,6 +104,32 @@ pub fn authorize_acting_for_others(principal: &Principal, tenant: &str, caller: 
         Ok(AllowedNames::All) => Ok(()),
         _ => Err(status::other_user_not_allowed(needed, tenant, caller)),
     }
+}
+
+/// Returns whether a principal has a grant in a tenant, whatever the name of the definition is.
+pub fn has_grant_for_all_names(principal: &Principal, tenant: &str, needed: (AclResource, AclAction)) -> bool {
+    matches!(allowed_names(principal, tenant, needed), Ok(AllowedNames::All))
+}
+
+/// Yields the group that each right `inbox` of a principal names; an empty one stands for the groups of the token.
+pub fn inbox_grants<'a>(principal: &'a Principal, tenant: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let granting =
+        acls_in(principal, tenant).iter().filter(|acl| grants(acl, (AclResource::AclUserTask, AclAction::Run)));
+    granting.filter_map(|acl| match &acl.resource_filter {
+        Some(ResourceFilter::Name(name)) => name.strip_prefix(INBOX_NAME),
+        _ => None,
+    })
+}
+
+/// Returns the ACLs that apply in a tenant (08/A-1).
+fn acls_in<'a>(principal: &'a Principal, tenant: &str) -> &'a [ServerAcl] {
+    principal.per_tenant_acls.get(tenant).or(principal.global_acls.as_ref()).map_or(&[], |acls| &acls.acls)
+}
+
+/// Returns whether an ACL has both the resource and the action (08/A-2).
+fn grants(acl: &ServerAcl, (resource, action): (AclResource, AclAction)) -> bool {
+    acl.resources.iter().any(|one| *one == resource as i32 || *one == AclAllResources as i32)
+        && acl.allowed_actions.iter().any(|one| *one == action as i32 || *one == AllActions as i32)
 }
 
 /// Names that a grant covers.
@@ -142,23 +177,19 @@ fn allowed_names(
     tenant: &str,
     needed: (AclResource, AclAction),
 ) -> Result<AllowedNames, Status> {
-    let (resource, action) = needed;
-    let of_tenant = principal.per_tenant_acls.get(tenant);
-    if of_tenant.is_some() && matches!(resource, AclPrincipal | AclTenant | AclQuota) {
+    let (resource, _) = needed;
+    if principal.per_tenant_acls.contains_key(tenant) && matches!(resource, AclPrincipal | AclTenant | AclQuota) {
         return Err(status::only_from_another_tenant(resource, tenant));
     }
     if is_admin(principal) {
         return Ok(AllowedNames::All);
     }
     let mut names = Vec::new();
-    for acl in of_tenant.or(principal.global_acls.as_ref()).iter().flat_map(|acls| &acls.acls) {
-        let grants_resource = acl.resources.iter().any(|one| *one == resource as i32 || *one == AclAllResources as i32);
-        let grants_action = acl.allowed_actions.iter().any(|one| *one == action as i32 || *one == AllActions as i32);
-        if grants_resource && grants_action {
-            match &acl.resource_filter {
-                Some(filter) if !covers_all_names(acl) => names.push(filter.clone()),
-                _ => return Ok(AllowedNames::All),
-            }
+    for acl in acls_in(principal, tenant).iter().filter(|acl| grants(acl, needed)) {
+        match &acl.resource_filter {
+            Some(ResourceFilter::Name(name)) if name.starts_with(INBOX_NAME) => {}
+            Some(filter) if !covers_all_names(acl) => names.push(filter.clone()),
+            _ => return Ok(AllowedNames::All),
         }
     }
     if names.is_empty() {

@@ -20,10 +20,12 @@ use crate::{
             acting_user::AuthenticatedUser,
             audit::{AuditCaller, CallAudit},
             authorization::{self, NameFilter},
+            groups::{self, GROUP_PREFIX},
             quotas::{ChangeKind, Quotas},
             stream_token::StreamToken,
             token_cache::TokenCache,
         },
+        cold_handler::{AuthenticatedIdentity, TokenClaims},
         connection::{listener::ListenerContext, tls::common_name},
         limits,
         routes::Route,
@@ -70,11 +72,11 @@ enum CertificateIdentity {
 /// Result of authentication. Authorization comes later.
 pub enum AuthOutcome {
     /// The authenticated identity; `None` if the call carries none, so that it acts as `anonymous`.
-    Identified(Option<Arc<str>>),
+    Identified(Option<AuthenticatedIdentity>),
     /// The call is rejected with this status.
     Rejected(Status),
     /// The identity provider has to be asked; resolves to the identity.
-    Pending(Pin<Box<dyn Future<Output = Result<Arc<str>, Status>> + Send>>),
+    Pending(Pin<Box<dyn Future<Output = Result<AuthenticatedIdentity, Status>> + Send>>),
 }
 
 impl ConnectionInfo {
@@ -96,7 +98,7 @@ impl ConnectionInfo {
                 AuthOutcome::Identified(None)
             }
             (Authentication::Certificate, CertificateIdentity::Name(name)) => {
-                AuthOutcome::Identified(Some(name.clone()))
+                AuthOutcome::Identified(Some(AuthenticatedIdentity { name: name.clone(), claims: None }))
             }
             (Authentication::Certificate, CertificateIdentity::Unreadable) => {
                 AuthOutcome::Rejected(status::invalid_certificate())
@@ -112,7 +114,7 @@ impl ConnectionInfo {
     /// needs none.
     pub fn stream_token(&self, headers: &HeaderMap, caller: &Caller) -> Option<StreamToken> {
         let Authentication::Token(tokens) = &self.listener.authentication else { return None };
-        Some(StreamToken::new(tokens.clone(), token(headers)?, caller.identity.clone()?, self.address))
+        Some(StreamToken::new(tokens.clone(), token(headers)?, caller.authenticated_identity()?, self.address))
     }
 
     /// Returns the user behind a call with this identity; `None` if the listener does not authenticate callers.
@@ -144,8 +146,12 @@ pub struct Caller {
     pub tenant: String,
     /// Name in the certificate or owner of the token; `None` for `anonymous`.
     pub identity: Option<Arc<str>>,
+    /// Further contents of the token.
+    pub claims: Option<Arc<TokenClaims>>,
     /// The resolved Principal (08/P-3).
     pub principal: Arc<pb::Principal>,
+    /// Ids of the principals of groups whose rights `principal` unites; empty if it is a stored one (08/P-12).
+    pub group_principals: Box<[String]>,
     /// Addresses of all servers; only for RPCs that return them.
     pub worker_hosts: Box<[pb::LhHostInfo]>,
     /// The user behind the call; only for RPCs whose requests name the acting user, on listeners with authentication.
@@ -160,12 +166,26 @@ impl Caller {
         id_of(&self.principal)
     }
 
+    /// Returns the ids of the stored principals whose rights the caller has.
+    pub fn stored_principals(&self) -> impl Iterator<Item = &str> {
+        let own = self.group_principals.is_empty().then(|| self.principal_id());
+        own.into_iter().chain(self.group_principals.iter().map(String::as_str))
+    }
+
+    fn authenticated_identity(&self) -> Option<AuthenticatedIdentity> {
+        Some(AuthenticatedIdentity { name: self.identity.clone()?, claims: self.claims.clone() })
+    }
+
     /// Describes the caller in the audit log.
     pub fn audit_caller(&self, address: IpAddr) -> AuditCaller {
-        let (identity, principal, tenant) =
-            (self.identity.clone(), self.principal_id().to_owned(), self.tenant.clone());
-        AuditCaller { address, identity, principal, tenant }
+        let principal = audit_principal(&self.principal, &self.group_principals);
+        AuditCaller { address, identity: self.identity.clone(), principal, tenant: self.tenant.clone() }
     }
+}
+
+/// Names the principals whose rights a caller has, for the audit log.
+fn audit_principal(principal: &pb::Principal, group_principals: &[String]) -> String {
+    if group_principals.is_empty() { id_of(principal).to_owned() } else { group_principals.join(", ") }
 }
 
 fn id_of(principal: &pb::Principal) -> &str {
@@ -195,10 +215,30 @@ pub struct IdentitySnapshot {
 }
 
 impl IdentitySnapshot {
-    /// Returns the Principal of an authenticated identity, or else [`ANONYMOUS`] (08/P-3). Errors: neither is stored
-    /// yet.
-    fn principal(&self, id: Option<&str>) -> Result<&Arc<pb::Principal>, Status> {
-        id.and_then(|id| self.principals.get(id)).or(self.anonymous.as_ref()).ok_or_else(status::initializing)
+    /// Returns the Principal of an identity, or else one with the rights of its groups together with the ids of their
+    /// principals, or else [`ANONYMOUS`] (08/P-3, P-12). Errors: none of them is stored yet.
+    fn principal(
+        &self,
+        identity: Option<&AuthenticatedIdentity>,
+    ) -> Result<(Arc<pb::Principal>, Box<[String]>), Status> {
+        if let Some(identity) = identity {
+            if let Some(own) = self.principals.get(&*identity.name) {
+                return Ok((own.clone(), Box::default()));
+            }
+            let of_group = |group: &String| self.principals.get(&format!("{GROUP_PREFIX}{group}"));
+            let found: Vec<_> = identity.groups().iter().filter_map(of_group).collect();
+            if !found.is_empty() {
+                let ids = found.iter().map(|principal| id_of(principal).to_owned()).collect();
+                return Ok((Arc::new(groups::unite(&identity.name, &found)), ids));
+            }
+        }
+        Ok((self.anonymous.clone().ok_or_else(status::initializing)?, Box::default()))
+    }
+
+    /// Returns the principal whose quota applies to a caller. Of several groups, that is the first with a quota.
+    fn quota_principal<'a>(&self, caller: &'a Caller) -> &'a str {
+        let of_group = caller.group_principals.iter().find(|id| self.quotas.has_quota(&caller.tenant, id));
+        of_group.map_or(caller.principal_id(), String::as_str)
     }
 }
 
@@ -208,7 +248,7 @@ impl Identities {
 
     /// Resolves the caller with this identity and these headers. The last tenant header counts; without one it is
     /// `default` (08/T-1 to T-3).
-    pub fn caller(&self, identity: Option<Arc<str>>, headers: &HeaderMap) -> Result<Caller, Status> {
+    pub fn caller(&self, identity: Option<AuthenticatedIdentity>, headers: &HeaderMap) -> Result<Caller, Status> {
         let tenant = match tenant_header(headers) {
             None => Self::DEFAULT_TENANT,
             Some(value) => value.to_str().map_err(|_| status::tenant_not_allowed())?.trim(),
@@ -217,11 +257,14 @@ impl Identities {
         if tenant != Self::DEFAULT_TENANT && !snapshot.tenants.contains(tenant) {
             return Err(status::tenant_not_allowed());
         }
-        let principal = snapshot.principal(identity.as_deref())?.clone();
+        let (principal, group_principals) = snapshot.principal(identity.as_ref())?;
+        let (identity, claims) = identity.map_or((None, None), |identity| (Some(identity.name), identity.claims));
         Ok(Caller {
             tenant: tenant.to_owned(),
             identity,
+            claims,
             principal,
+            group_principals,
             worker_hosts: Box::default(),
             authenticated_user: None,
             task_run_filter: None,
@@ -229,12 +272,18 @@ impl Identities {
     }
 
     /// Describes a caller in the audit log that is refused because of its headers.
-    pub fn audit_caller(&self, identity: Option<Arc<str>>, headers: &HeaderMap, address: IpAddr) -> AuditCaller {
+    pub fn audit_caller(
+        &self,
+        identity: Option<AuthenticatedIdentity>,
+        headers: &HeaderMap,
+        address: IpAddr,
+    ) -> AuditCaller {
         let tenant = tenant_header(headers)
             .map_or(Self::DEFAULT_TENANT.into(), |value| String::from_utf8_lossy(value.as_bytes()));
         let tenant = tenant.trim().chars().take(limits::MAX_AUDIT_NAME_CHARS).collect();
-        let principal = self.snapshot().principal(identity.as_deref()).map_or("", |found| id_of(found)).to_owned();
-        AuditCaller { address, identity, principal, tenant }
+        let found = self.snapshot().principal(identity.as_ref());
+        let principal = found.map(|(principal, groups)| audit_principal(&principal, &groups)).unwrap_or_default();
+        AuditCaller { address, identity: identity.map(|identity| identity.name), principal, tenant }
     }
 
     /// Charges a change to the quotas of a caller, see [`Quotas::charge`].
@@ -250,13 +299,13 @@ impl Identities {
             return None;
         }
         let now = Duration::from_nanos(clock.monotonic_ns());
-        snapshot.quotas.charge(&caller.tenant, caller.principal_id(), kind, now, servers)
+        snapshot.quotas.charge(&caller.tenant, snapshot.quota_principal(caller), kind, now, servers)
     }
 
     /// Describes the quotas of a caller for an error message.
     pub fn describe_quotas(&self, caller: &Caller) -> String {
         let snapshot = self.snapshot.read().unwrap_or_else(PoisonError::into_inner);
-        snapshot.quotas.describe(&caller.tenant, caller.principal_id())
+        snapshot.quotas.describe(&caller.tenant, snapshot.quota_principal(caller))
     }
 
     /// Returns how long the polls of a caller have to wait, see [`Quotas::poll_delay`].
@@ -266,7 +315,7 @@ impl Identities {
             return Duration::ZERO;
         }
         let now = Duration::from_nanos(clock.monotonic_ns());
-        snapshot.quotas.poll_delay(&caller.tenant, caller.principal_id(), now, servers)
+        snapshot.quotas.poll_delay(&caller.tenant, snapshot.quota_principal(caller), now, servers)
     }
 
     /// Returns a future that becomes ready when identities change after this call.
@@ -283,11 +332,11 @@ impl Identities {
     /// Checks whether a caller that was authorized before would still be authorized, with the same permissions.
     pub fn recheck_permission(&self, caller: &Caller, route: &Route) -> Result<(), Status> {
         let snapshot = self.snapshot();
-        let principal = snapshot.principal(caller.identity.as_deref())?;
-        if **principal == *caller.principal {
+        let (principal, _) = snapshot.principal(caller.authenticated_identity().as_ref())?;
+        if *principal == *caller.principal {
             return Ok(());
         }
-        match authorization::authorize(route, principal, &caller.tenant)? {
+        match authorization::authorize(route, &principal, &caller.tenant)? {
             None => Ok(()),
             // The open call may use other names than the new ACLs allow, so the client has to start it again.
             Some(_) => Err(status::permissions_changed()),

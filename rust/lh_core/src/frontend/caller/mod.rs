@@ -3,8 +3,10 @@
 pub mod acting_user;
 pub mod audit;
 pub mod authorization;
+pub mod groups;
 pub mod identity;
 pub mod identity_update;
+pub mod profile;
 pub mod quota_reporter;
 pub mod quotas;
 pub mod request_names;

@@ -116,6 +116,11 @@ impl Quotas {
         self.of_caller(tenant, principal).map(|quota| quota.charge(kind, now, &servers)).max()
     }
 
+    /// Returns whether a principal has a quota of its own in a tenant.
+    pub fn has_quota(&self, tenant: &str, principal: &str) -> bool {
+        self.by_id.contains_key(&(tenant.to_owned(), Some(principal.to_owned())))
+    }
+
     /// Describes the quotas of a caller for an error message.
     pub fn describe(&self, tenant: &str, principal: &str) -> String {
         let rate = |id: Option<&str>| self.by_id.get(&(tenant.to_owned(), id.map(str::to_owned)));

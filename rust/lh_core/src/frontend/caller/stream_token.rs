@@ -13,13 +13,15 @@ use tonic::Status;
 
 use crate::frontend::{
     caller::{identity::AuthOutcome, token_cache::TokenCache},
+    cold_handler::AuthenticatedIdentity,
     limits, status,
 };
 
 /// The token that a stream was opened with.
 ///
 /// A token that is revoked ends the stream. One that expires is succeeded by any newer token that the same principal
-/// uses at the same address: published workers get a new token for their next call, but reconnect only after a minute.
+/// uses at the same address, with the same groups: published workers get a new token for their next call, but reconnect
+/// only after a minute.
 pub struct StreamToken {
     shared: Arc<StreamTokenParts>,
     /// Time on the monotonic clock until which no check is needed.
@@ -33,7 +35,7 @@ type TokenCheck = Pin<Box<dyn Future<Output = Result<Duration, Status>> + Send>>
 struct StreamTokenParts {
     tokens: Arc<TokenCache>,
     token: String,
-    principal: Arc<str>,
+    identity: AuthenticatedIdentity,
     address: IpAddr,
     /// Expiry of the token in seconds since the epoch.
     expires_at_s: i64,
@@ -41,9 +43,9 @@ struct StreamTokenParts {
 
 impl StreamToken {
     /// Remembers a token that was just authenticated.
-    pub fn new(tokens: Arc<TokenCache>, token: &str, principal: Arc<str>, address: IpAddr) -> Self {
+    pub fn new(tokens: Arc<TokenCache>, token: &str, identity: AuthenticatedIdentity, address: IpAddr) -> Self {
         let expires_at_s = tokens.expiry_of(token).unwrap_or(i64::MAX);
-        let shared = Arc::new(StreamTokenParts { tokens, token: token.to_owned(), principal, address, expires_at_s });
+        let shared = Arc::new(StreamTokenParts { tokens, token: token.to_owned(), identity, address, expires_at_s });
         Self { shared, checked_until: Duration::ZERO, check: None }
     }
 
@@ -66,12 +68,15 @@ impl StreamTokenParts {
     async fn check(self: Arc<Self>) -> Result<Duration, Status> {
         let tokens = &self.tokens;
         let expires_at_s = if tokens.remaining_time(self.expires_at_s).is_zero() {
-            tokens.newest_expiry(&self.principal, self.address).ok_or_else(status::token_expired)?
+            tokens.newest_expiry(&self.identity, self.address).ok_or_else(status::token_expired)?
         } else {
-            match tokens.authenticate(&self.token, self.address) {
-                AuthOutcome::Identified(_) => {}
+            let identity = match tokens.authenticate(&self.token, self.address) {
+                AuthOutcome::Identified(identity) => identity,
                 AuthOutcome::Rejected(refusal) => return Err(refusal),
-                AuthOutcome::Pending(owner) => drop(owner.await?),
+                AuthOutcome::Pending(owner) => Some(owner.await?),
+            };
+            if !identity.is_some_and(|identity| identity.has_rights_of(&self.identity)) {
+                return Err(status::permissions_changed());
             }
             self.expires_at_s
         };

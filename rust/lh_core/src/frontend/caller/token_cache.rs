@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 use crate::{
     frontend::{
         caller::identity::AuthOutcome,
-        cold_handler::{IdentityProvider, TokenOwner},
+        cold_handler::{AuthenticatedIdentity, IdentityProvider, TokenOwner},
         limits, status,
     },
     ports::{Clock, ShardError},
@@ -105,7 +105,7 @@ impl TokenCache {
                 AuthOutcome::Pending(Box::pin(async move {
                     let outcome = receiver.wait_for(Option::is_some).await.ok().and_then(|outcome| outcome.clone());
                     let owner = outcome.unwrap_or_else(|| Err(status::identity_provider_unavailable()))?;
-                    cache.check_expiry(&owner).map(|()| owner.principal)
+                    cache.check_expiry(&owner).map(|()| owner.identity)
                 }))
             }
         }
@@ -121,22 +121,22 @@ impl TokenCache {
         Duration::from_millis((expires_at_s.saturating_mul(1_000) - self.clock.wall_ms()).max(0) as u64)
     }
 
-    /// Returns when the last token expires that this principal has used at this address within
+    /// Returns when the last token expires that this identity has used at this address within
     /// [`limits::TOKEN_SUCCESSION_TIME`], in seconds since the epoch; `None` if there is no valid one.
-    pub fn newest_expiry(&self, principal: &str, address: IpAddr) -> Option<i64> {
+    pub fn newest_expiry(&self, identity: &AuthenticatedIdentity, address: IpAddr) -> Option<i64> {
         let now = self.now();
         let entries = self.lock();
         let of_principal = entries.values().filter(|entry| entry.address == Some(address)).filter_map(|entry| {
             let cached = entry.cached_owner.as_ref()?;
             let is_recent = now < cached.confirmed_at + limits::TOKEN_SUCCESSION_TIME;
-            (is_recent && &*cached.owner.principal == principal).then_some(cached.owner.expires_at_s)
+            (is_recent && cached.owner.identity.has_rights_of(identity)).then_some(cached.owner.expires_at_s)
         });
         of_principal.max().filter(|expires_at_s| !self.remaining_time(*expires_at_s).is_zero())
     }
 
     fn to_outcome(&self, owner: &TokenOwner) -> AuthOutcome {
         match self.check_expiry(owner) {
-            Ok(()) => AuthOutcome::Identified(Some(owner.principal.clone())),
+            Ok(()) => AuthOutcome::Identified(Some(owner.identity.clone())),
             Err(refusal) => AuthOutcome::Rejected(refusal),
         }
     }
@@ -267,7 +267,7 @@ mod tests {
         }
 
         fn respond(&self, principal: &str, expires_at_s: i64) {
-            self.responses.send(Ok(TokenOwner { principal: principal.into(), expires_at_s })).unwrap();
+            self.responses.send(Ok(TokenOwner { identity: principal.into(), expires_at_s })).unwrap();
         }
 
         async fn authenticate(&self) -> Result<String, Code> {
@@ -280,7 +280,7 @@ mod tests {
                 AuthOutcome::Rejected(refusal) => Err(refusal),
                 AuthOutcome::Pending(owner) => owner.await,
             };
-            found.map(|id| id.to_string()).map_err(|refusal| refusal.code())
+            found.map(|id| id.name.to_string()).map_err(|refusal| refusal.code())
         }
 
         fn request_count(&mut self) -> usize {

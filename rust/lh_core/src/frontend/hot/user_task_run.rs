@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use lh_machine::{
     Reply,
-    internal::{UserTaskCommand, command, user_task_command::Request},
+    admin::{CallerProfile, ChangeInboxTaskRequest},
+    internal::{InboxCommand, UserTaskCommand, command, user_task_command::Request},
     pb,
 };
 use prost::encoding::{DecodeContext, decode_key, skip_field};
@@ -68,6 +69,26 @@ pub async fn delete_comment(frontend: &Frontend, caller: &Caller, request: Bytes
     let mut request: pb::DeleteUserTaskRunCommentRequest = decode("DeleteUserTaskRunComment", request)?;
     request.user_id = caller.acting_user(request.user_id)?;
     propose(frontend, caller, request.user_task_run_id.clone(), Request::DeleteComment(request)).await
+}
+
+/// Handles `ChangeInboxTask`. The command carries the caller's groups, because only the shard can compare them with the
+/// task at the moment of the change (06/U-90).
+pub async fn change_in_inbox(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    let ChangeInboxTaskRequest { id, action, user_id, results, comment } = decode("ChangeInboxTask", request)?;
+    let user_id = caller.acting_user(user_id)?;
+    let CallerProfile { user_id: own_id, has_inbox, groups, may_change_all_tasks, .. } = caller.profile();
+    if !(may_change_all_tasks || has_inbox && user_id == own_id) {
+        return Err(status::missing_permissions(
+            (pb::AclResource::AclUserTask, pb::AclAction::Run),
+            Some(&caller.tenant),
+        ));
+    }
+    let wf_run_id = id.as_ref().and_then(|id| id.wf_run_id.as_ref());
+    let root = placement::root_id(required_wf_run_id(wf_run_id, "id.wf_run_id")?);
+    required_text(id.as_ref().map_or("", |id| &id.user_task_guid), "id.user_task_guid")?;
+    let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
+    let command = InboxCommand { id, action, user_id, results, comment, may_change_all_tasks, groups };
+    frontend.propose(&shard, caller, command::Kind::Inbox(command)).await.map(|_| EncodedFrames::EMPTY)
 }
 
 /// Returns `UNIMPLEMENTED` if the request has the field `number`, which the decoder would skip: the answers in it would

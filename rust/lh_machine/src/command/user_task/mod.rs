@@ -1,6 +1,7 @@
 //! Executes the requests of users on UserTaskRuns: assign, complete, save, cancel, comment (06 section 5).
 
 mod comment;
+mod inbox;
 
 use crate::{
     Effects, Rejection, RejectionCode, Reply, Stamp, State,
@@ -24,9 +25,7 @@ impl CommandBehavior for UserTaskCommand {
     }
 
     fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
-        let Some((run_key, wf_run_id, node_ref)) = target(tenant, self) else { return Vec::new() };
-        let node = spilled_node_record(state.run(&run_key), node_ref);
-        node.into_iter().chain(ancestor_records(tenant, Some(&wf_run_id))).collect()
+        records_of(state, tenant, self.request.as_ref().and_then(id_of))
     }
 
     fn fed_queues<'a>(&'a self, state: &'a State, tenant: &'a str) -> Vec<(&'a str, &'a str)> {
@@ -40,22 +39,44 @@ impl CommandBehavior for UserTaskCommand {
         let request = self.request.as_ref().ok_or_else(|| Rejection::invalid("The request is empty."))?;
         check_request(request)?;
         let id = id_of(request).ok_or_else(|| Rejection::invalid("Missing required field user_task_run_id."))?;
-        let (mut run, node_ref) = take(state, tenant, id)?;
-        let mut context = state.context_with_ancestors(tenant, &run.id(), stamp, effects);
-        let outcome =
-            check_size(&run, node_ref, request).and_then(|()| perform(&mut run, node_ref, request, &mut context));
-        if outcome == Ok(Reply::Done) {
-            run = advance::advance(run, &mut context);
-        }
-        let related_runs = context.related_runs;
-        state.put_back(run, related_runs);
-        outcome
+        with_task(state, stamp, (tenant, id), effects, |run, node_ref, context| {
+            check_size(run, node_ref, request).and_then(|()| perform(run, node_ref, request, context))
+        })
     }
+}
+
+/// Lets `change` work on a UserTaskRun, and advances its run if the reply is `Reply::Done`.
+fn with_task(
+    state: &mut State,
+    stamp: &Stamp,
+    (tenant, id): (&str, &pb::UserTaskRunId),
+    effects: &mut Effects,
+    change: impl FnOnce(&mut Run, NodeRunRef, &mut Context<'_>) -> Result<Reply, Rejection>,
+) -> Result<Reply, Rejection> {
+    let (mut run, node_ref) = take(state, tenant, id)?;
+    let mut context = state.context_with_ancestors(tenant, &run.id(), stamp, effects);
+    let outcome = change(&mut run, node_ref, &mut context);
+    if outcome == Ok(Reply::Done) {
+        run = advance::advance(run, &mut context);
+    }
+    let related_runs = context.related_runs;
+    state.put_back(run, related_runs);
+    outcome
+}
+
+/// Returns the keys of the records that a command for this UserTaskRun accesses.
+fn records_of(state: &State, tenant: &str, id: Option<&pb::UserTaskRunId>) -> Vec<Vec<u8>> {
+    let Some((run_key, wf_run_id, node_ref)) = id.and_then(|id| locate(tenant, id)) else { return Vec::new() };
+    let node = spilled_node_record(state.run(&run_key), node_ref);
+    node.into_iter().chain(ancestor_records(tenant, Some(&wf_run_id))).collect()
 }
 
 /// Returns the key and id of the run that the request concerns, and the reference to its NodeRun.
 pub fn target(tenant: &str, command: &UserTaskCommand) -> Option<(Vec<u8>, pb::WfRunId, NodeRunRef)> {
-    let id = id_of(command.request.as_ref()?)?;
+    locate(tenant, id_of(command.request.as_ref()?)?)
+}
+
+fn locate(tenant: &str, id: &pb::UserTaskRunId) -> Option<(Vec<u8>, pb::WfRunId, NodeRunRef)> {
     let wf_run_id = id.wf_run_id.as_ref()?;
     let node_ref = user_task::parse_guid(&id.user_task_guid)?;
     Some((key::run(tenant, wf_run_id), wf_run_id.clone(), node_ref))

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote_plus
 
 import requests
 
-from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.ports import TokenOwner
+from littlehorse.server.settings.identity_settings import list_items
+from littlehorse.server.tokens.claims import has_audience, owner_of, provider_unavailable, rejected_token
 
 # Timeouts to connect, and between two parts of the response. The frontend gives up after five seconds in total.
 TIMEOUT_SECONDS = (3.0, 4.0)
@@ -25,10 +28,11 @@ class Introspection:
     client_id: str
     client_secret: str = field(repr=False)
     audience: str | None = None
-    """Audience that tokens must be for; None = any."""
+    """Audiences, with commas, one of which tokens must be for; None = any."""
+    groups_claims: Sequence[str] = ()
 
-    def __call__(self, token: str, /) -> tuple[str, int]:
-        """Returns the principal's id and the token's expiry (s since the epoch).
+    def __call__(self, token: str, /) -> TokenOwner:
+        """Returns the owner of a token.
 
         Raises RpcError: UNAUTHENTICATED if the token is not valid, UNAVAILABLE if the provider sends no usable
         response.
@@ -43,47 +47,34 @@ class Introspection:
                 allow_redirects=False,
             )
         except requests.RequestException as error:
-            raise _provider_unavailable(
+            raise provider_unavailable(
                 f"cannot be reached ({type(error).__name__})"
             ) from None  # its text may hold secrets
         if response.status_code != requests.codes.ok:
-            raise _provider_unavailable(f"answers with status {response.status_code}")
+            raise provider_unavailable(f"answers with status {response.status_code}")
         try:
             content = response.json()
         except ValueError:
             content = None
         if not isinstance(content, dict):
-            raise _provider_unavailable("does not answer with a JSON object")
-        return principal_of(content, time.time(), self.audience)
+            raise provider_unavailable("does not answer with a JSON object")
+        return owner_of(content, *principal_of(content, time.time(), self.audience), self.groups_claims)
 
 
 def principal_of(content: dict[str, Any], now: float, audience: str | None = None) -> tuple[str, int]:
     """Evaluates a response by the table 08/N-5: principal and expiry. Raises RpcError UNAUTHENTICATED."""
     if content.get("active") is not True:
-        raise _rejected_token("Token is not active")
-    if audience is not None and audience not in _audiences(content.get("aud")):
-        raise _rejected_token(f"Token is for another application: its audience does not include {audience}")
+        raise rejected_token("Token is not active")
+    if audience is not None and not has_audience(content, list(list_items(audience))):
+        raise rejected_token(f"Token is for another application: its audience does not include {audience}")
     scope, client_id, expires_at = (content.get(name) for name in ("scope", "client_id", "exp"))
     if not isinstance(scope, str):
-        raise _rejected_token("Token cannot be used: its scope was not provided")
+        raise rejected_token("Token cannot be used: its scope was not provided")
     if not client_id or not isinstance(expires_at, int | float) or expires_at <= now:
-        raise _rejected_token(
+        raise rejected_token(
             "Token is not active: it has expired, or its provider does not name its expiry and its client"
         )
     principal = content.get("username") if OPENID_SCOPE in scope.split() else client_id
     if not isinstance(principal, str) or not principal:
-        raise _rejected_token("Token cannot be used: its provider does not name the user")
+        raise rejected_token("Token cannot be used: its provider does not name the user")
     return principal, int(expires_at)
-
-
-def _audiences(value: Any) -> list[Any]:
-    """Returns the audiences of a token: the provider sends one name or a list (RFC 7662, 2.2)."""
-    return value if isinstance(value, list) else [value]
-
-
-def _rejected_token(text: str) -> RpcError:
-    return RpcError(Code.UNAUTHENTICATED, text)
-
-
-def _provider_unavailable(reason: str) -> RpcError:
-    return RpcError(Code.UNAVAILABLE, f"The identity provider {reason}, so the server cannot check the token.")

@@ -1,0 +1,162 @@
+"""Implements SearchInbox and GetInboxTask (06/U-94 to U-96). The frontend has determined the caller's profile."""
+
+from __future__ import annotations
+
+import heapq
+import struct
+from collections import Counter
+
+from littlehorse.admin.admin_pb2 import CallerProfile, InboxGroup, InboxTask, SearchInboxRequest, SearchInboxResponse
+from littlehorse.model import ASSIGNED, DONE, UNASSIGNED, UserTaskRunId
+from littlehorse.run_ids import run_name
+from littlehorse.server.data_services import Call
+from littlehorse.server.errors import Code, RpcError, invalid, not_found
+from littlehorse.server.search.inbox import listing
+from littlehorse.server.search.inbox.listing import TEXT_CHARS_MAX, Summary, TextFilter
+from littlehorse.server.search.inbox.rows import TaskReader
+from littlehorse.server.search.store_views import open_stores
+from littlehorse.server.search.tree_lookup import shards_of_tree
+from littlehorse.server.services import Services
+from littlehorse.shard.scan import PAGE_BYTES_MAX, TIME_MS_MAX, FoundEntry, result_bytes
+
+LIMIT_DEFAULT = 50
+LIMIT_MAX = 200
+"""Each row is decoded from the record of its run."""
+SEARCH_CHARS_MAX = 500
+"""Each word is compared with each task."""
+GROUPS_MAX = 1000
+"""Maximum number of groups in a response, the largest ones. It keeps the response below the size of a message."""
+# A task's place in a list begins with two times; bytes compare like them. A bookmark is the place of the next task.
+TIMES = struct.Struct(">QQ")
+
+Place = tuple[bytes, FoundEntry]
+
+
+def search(services: Services, call: Call, request: SearchInboxRequest) -> SearchInboxResponse:
+    """Returns a page of a list. PERMISSION_DENIED for users and groups whose tasks the caller may not see."""
+    profile = call.profile
+    _check_request(request)
+    _check_scope(profile, request)
+    user = request.user_id or profile.user_id
+    users, missing = [user] if user else [], services.stopped_shards()
+    with open_stores(services, is_exact=True, without=missing) as views:
+        reader = TaskReader(services, call.tenant, views)
+        text = TextFilter(reader, request.text)
+
+        def summarize(found: list[FoundEntry]) -> list[tuple[FoundEntry, Summary]]:
+            return list(listing.summaries(reader, services.inbox_summaries, found))
+
+        def matching(tasks: list[tuple[FoundEntry, Summary]], owner: str) -> list[tuple[FoundEntry, Summary]]:
+            return [it for it in tasks if text.matches(it[1], with_title=_may_see_title(profile, owner, it[1].group))]
+
+        mine = summarize(listing.entries(reader, ASSIGNED, "user", users))
+        scope = ("all", [""]) if profile.may_read_all_tasks else ("group", list(profile.groups))
+        offered = summarize(listing.entries(reader, UNASSIGNED, *scope))
+        groups = set(request.groups)
+        available = [it for it in offered if not groups or it[1].group in groups]
+        if request.list == SearchInboxRequest.DONE:
+            done = listing.entries(reader, DONE, "user", users)
+            done = [entry for entry, _ in matching(summarize(done), user)] if text.words else done
+            places = [(TIMES.pack(0, TIME_MS_MAX - it.position.time_ms) + it.position.id, it) for it in done]
+        else:
+            tasks = [] if request.list == SearchInboxRequest.AVAILABLE else matching(mine, user)
+            tasks += [] if request.list == SearchInboxRequest.MINE else matching(available, "")
+            places = [(TIMES.pack(summary.due_ms, it.position.time_ms) + it.position.id, it) for it, summary in tasks]
+        sizes = Counter(summary.group for _, summary in offered).most_common(GROUPS_MAX)
+        response = SearchInboxResponse(
+            matches=len(places),
+            mine=len(mine),
+            available=len(available),
+            groups=[InboxGroup(name=name, available=size) for name, size in sorted(sizes)],
+            missing_shards=missing,
+        )
+        _add_page(response, reader, profile, request, places)
+    return response
+
+
+def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
+    """Returns a task with its form. NOT_FOUND; PERMISSION_DENIED if it is neither the caller's nor of its groups."""
+    if not id.wf_run_id.id or not id.user_task_guid:
+        raise invalid("Missing required field wf_run_id or user_task_guid.")
+    for shard in shards_of_tree(services, call.tenant, run_name(id.wf_run_id).partition("_")[0]):
+        others = [other for other in range(len(services.stores)) if other != shard]
+        with open_stores(services, is_exact=True, without=others) as views:
+            reader = TaskReader(services, call.tenant, views)
+            stored = views[shard].get(reader.run_key(id)) if shard in views else None
+            row = None if stored is None else reader.read(shard, id, stored)
+        if row is not None:
+            return _for_caller(row, reader, call.profile)
+    raise not_found(f"Couldn't find UserTaskRun {id.user_task_guid}.")
+
+
+def _check_request(request: SearchInboxRequest) -> None:
+    if request.list not in SearchInboxRequest.List.values():
+        raise invalid(f"There is no list {request.list}.")
+    if not 0 <= request.limit <= LIMIT_MAX:
+        raise invalid(f"The limit is {request.limit}; it can be from 1 to {LIMIT_MAX}.")
+    if len(request.text) > SEARCH_CHARS_MAX:
+        raise invalid(f"The text has {len(request.text)} characters; it can have {SEARCH_CHARS_MAX}.")
+    if 0 < len(request.bookmark) <= TIMES.size:
+        raise invalid("The bookmark is not one of an inbox.")
+
+
+def _check_scope(profile: CallerProfile, request: SearchInboxRequest) -> None:
+    if profile.may_read_all_tasks:
+        return
+    needed = "Missing permissions: READ over ACL_USER_TASK is needed"
+    if not profile.has_inbox or request.user_id not in ("", profile.user_id):
+        raise RpcError(Code.PERMISSION_DENIED, f"{needed} to see the tasks of another user.")
+    if not set(request.groups) <= set(profile.groups):
+        raise RpcError(Code.PERMISSION_DENIED, f"{needed} to see the tasks of a group that is not yours.")
+
+
+def _add_page(
+    response: SearchInboxResponse,
+    reader: TaskReader,
+    profile: CallerProfile,
+    request: SearchInboxRequest,
+    places: list[Place],
+) -> None:
+    limit, start, page_bytes = request.limit or LIMIT_DEFAULT, request.bookmark, response.ByteSize()
+    first = heapq.nsmallest(limit + 1, (it for it in places if it[0] >= start), key=lambda it: it[0])
+    for number, (place, entry) in enumerate(first):
+        row = listing.task_at(reader, entry) if number < limit else None
+        if row is not None:
+            _shorten(_for_caller(row, reader, profile))
+            page_bytes += result_bytes(row.ByteSize())
+        if number == limit or (response.tasks and page_bytes > PAGE_BYTES_MAX):
+            response.bookmark = place
+            return
+        if row is not None:
+            response.tasks.append(row)
+
+
+def _for_caller(row: InboxTask, reader: TaskReader, profile: CallerProfile) -> InboxTask:
+    """Checks that the caller may see a task, removes what it may not see, and adds the form."""
+    task = row.task
+    if not profile.may_read_all_tasks and not _is_in_inbox(profile, task.user_id, task.user_group):
+        text = f"The user task belongs neither to {profile.user_id} nor to a group of this user."
+        raise RpcError(Code.PERMISSION_DENIED, text)
+    if not _may_see_title(profile, task.user_id, task.user_group):
+        row.ClearField("title_values")
+    if (form := reader.form(task.user_task_def_id)) is not None:
+        row.form.CopyFrom(form)
+    return row
+
+
+def _shorten(row: InboxTask) -> None:
+    """Removes what lists do not show."""
+    row.task.ClearField("results")
+    row.task.ClearField("events")
+    if row.task.notes:
+        row.task.notes = row.task.notes[:TEXT_CHARS_MAX]
+    if row.HasField("form"):
+        row.form.ClearField("fields")
+
+
+def _is_in_inbox(profile: CallerProfile, user: str, group: str) -> bool:
+    return profile.has_inbox and (user == profile.user_id or group in profile.groups)
+
+
+def _may_see_title(profile: CallerProfile, user: str, group: str) -> bool:
+    return profile.may_read_runs or _is_in_inbox(profile, user, group)

@@ -1,0 +1,145 @@
+"""Describes a user task with the little of its run that its user needs: the deadline and the title values."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from littlehorse.admin.admin_pb2 import InboxDeadline, InboxTask, TitleValue
+from littlehorse.model import (
+    ASSIGNED,
+    UNASSIGNED,
+    NodeRunId,
+    UserTaskDef,
+    UserTaskDefId,
+    UserTaskRunId,
+    UTActionTrigger,
+    Variable,
+    VariableAssignment,
+    VariableValue,
+    WfSpec,
+)
+from littlehorse.server.data_services import DataServices
+from littlehorse.server.definitions import Kind
+from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord, SpecRecord
+from littlehorse.server.search.run_index import RunIndex, whole_record, with_large_values
+from littlehorse.shard.scan import FORMAT, View
+from littlehorse.story.generated_names import named_variables
+
+TITLE_VALUES_MAX = 4
+"""More do not fit into a row of a list."""
+
+
+class TaskReader:
+    """Reads user tasks of one tenant from open stores."""
+
+    def __init__(self, services: DataServices, tenant: str, views: dict[int, View]) -> None:
+        self.index = RunIndex(services, tenant, views)
+        self.views = views
+        self._services = services
+        self._tenant = tenant
+        self._specs: dict[tuple[int, int], WfSpec] = {}
+        self._forms: dict[tuple[str, int], UserTaskDef | None] = {}
+
+    def run_key(self, id: UserTaskRunId) -> bytes:
+        """Returns the key of the record of a task's run."""
+        return self._services.keys.run_key(self._tenant, id.wf_run_id.SerializeToString())
+
+    def form(self, id: UserTaskDefId) -> UserTaskDef | None:
+        """Returns a UserTaskDef; None if it was deleted."""
+        if (id.name, id.version) not in self._forms:
+            stored = self._services.definitions.get(Kind.USER_TASK_DEF, self._tenant, id.name, id.version)
+            self._forms[id.name, id.version] = UserTaskDef.FromString(stored.value) if stored else None
+        return self._forms[id.name, id.version]
+
+    def read(self, shard: int, id: UserTaskRunId, stored: bytes) -> InboxTask | None:
+        """Returns a task without its form, given the stored record of its run; None if the run has no such task."""
+        keys, key = self._services.keys, self.run_key(id)
+        stored = whole_record(keys, self.views[shard], key, stored)
+        # Only the row has masked variables, and only the record has deadlines.
+        row, message = keys.run_row(stored), keys.message_in(key, stored)
+        if row is None or message is None:
+            return None
+        run = RunRecord.FromString(message[1])
+        node = next((it for it in run.nodes if it.user_task_run.id == id), None) or self._spilled_node(shard, id)
+        if node is None:
+            return None
+        variables = {variable.id.name: variable.value for variable in map(Variable.FromString, row[1])}
+        thread = node.node_run.id.thread_run_number
+        return InboxTask(
+            task=node.user_task_run,
+            deadline=_deadline(run, node, self._spec(shard, run, thread), variables if thread == 0 else {}),
+            title_values=_title_values(self._spec(shard, run, 0), variables),
+            wf_spec_name=run.wf_run.wf_spec_id.name,
+        )
+
+    def _spilled_node(self, shard: int, id: UserTaskRunId) -> NodeRecord | None:
+        """Returns the NodeRun of a task that has a record of its own, as closed nodes of long runs have."""
+        keys, view = self._services.keys, self.views[shard]
+        try:
+            thread, position = map(int, id.user_task_guid.split("-"))
+            node_run_id = NodeRunId(wf_run_id=id.wf_run_id, thread_run_number=thread, position=position)
+        except ValueError:  # no task has such a guid (06/U-13)
+            return None
+        key = keys.node_key(self._tenant, node_run_id.SerializeToString())
+        stored = view.get(key)
+        message = None if stored is None else keys.message_in(key, with_large_values(keys, view, key, stored))
+        node = None if message is None else NodeRecord.FromString(message[1])
+        return node if node is not None and node.user_task_run.id == id else None
+
+    def _spec(self, shard: int, run: RunRecord, thread: int) -> WfSpec:
+        """Returns the WfSpec that a thread is bound to, which may be deleted or, during a migration, not the run's."""
+        uid = run.migration.spec_uids.get(thread, run.spec_uid)
+        if (shard, uid) not in self._specs:
+            stored = self.index.wf_specs(shard, run.wf_run.wf_spec_id.name)
+            records = (SpecRecord.FromString(value.removeprefix(FORMAT)) for value in stored)
+            self._specs[shard, uid] = WfSpec.FromString(next((it.wf_spec for it in records if it.uid == uid), b""))
+        return self._specs[shard, uid]
+
+
+def _title_values(wf_spec: WfSpec, variables: Mapping[str, VariableValue]) -> list[TitleValue]:
+    declared = named_variables(wf_spec, wf_spec.entrypoint_thread_name)
+    chosen = [it for it in declared if it.searchable] or [it for it in declared if it.required]
+    names = [it.var_def.name for it in chosen if it.var_def.name in variables]
+    values = [TitleValue(name=name, value=variables[name]) for name in names if variables[name].WhichOneof("value")]
+    return values[:TITLE_VALUES_MAX]
+
+
+def _deadline(
+    run: RunRecord, node: NodeRecord, wf_spec: WfSpec, variables: Mapping[str, VariableValue]
+) -> InboxDeadline | None:
+    if node.user_task_run.status not in (ASSIGNED, UNASSIGNED):
+        return None
+    return min(_deadlines(run, node, wf_spec, variables), key=lambda deadline: deadline.due_ms, default=None)
+
+
+def _deadlines(
+    run: RunRecord, node: NodeRecord, wf_spec: WfSpec, variables: Mapping[str, VariableValue]
+) -> Iterator[InboxDeadline]:
+    """Yields the timers that will have an effect, by the rules of `run_action` in the machine (06/U-58)."""
+    task, node_run = node.user_task_run, node.node_run
+    for timer in run.deadlines:
+        is_of_node = (timer.thread_run_number, timer.position) == (node_run.id.thread_run_number, node_run.id.position)
+        if not is_of_node or not timer.HasField("user_task_trigger"):
+            continue
+        actions = wf_spec.thread_specs[node_run.thread_spec_name].nodes[node_run.node_name].user_task.actions
+        if timer.user_task_trigger.action >= len(actions):
+            continue
+        action, has_same_owner = actions[timer.user_task_trigger.action], timer.user_task_trigger.epoch == task.epoch
+        if action.HasField("cancel") and (has_same_owner or action.hook == UTActionTrigger.ON_ARRIVAL):
+            yield InboxDeadline(due_ms=timer.due_ms, cancels=True)
+        elif action.HasField("reassign") and has_same_owner and task.status == ASSIGNED:
+            owners = [_name(it, variables) for it in (action.reassign.user_id, action.reassign.user_group)]
+            # A reassignment without any name has no effect (06/U-62).
+            if (next_owner := next((name for name in owners if name is not None), None)) is not None:
+                yield InboxDeadline(due_ms=timer.due_ms, next_owner=next_owner)
+
+
+def _name(assignment: VariableAssignment, variables: Mapping[str, VariableValue]) -> str | None:
+    """Returns the name of a user or group: None if there is none, and an empty one if it must be computed."""
+    source = assignment.WhichOneof("source")
+    if source is None:
+        return None
+    value = assignment.literal_value if source == "literal_value" else variables.get(assignment.variable_name)
+    if value is None or assignment.WhichOneof("path") or value.WhichOneof("value") not in (None, "str"):
+        return ""
+    return value.str if value.str.strip() else None

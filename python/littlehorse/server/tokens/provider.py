@@ -1,0 +1,29 @@
+"""Creates the identity provider that the settings describe."""
+
+from __future__ import annotations
+
+from littlehorse.server.ports import IdentityProvider
+from littlehorse.server.settings.config import ServerConfig
+from littlehorse.server.settings.identity_settings import list_items
+from littlehorse.server.tokens.introspection import Introspection
+
+
+def provider_of(config: ServerConfig) -> IdentityProvider:
+    """Requires `config.checks_tokens`. With both methods, all tokens but the issuer's JWTs are introspected."""
+    audiences, groups_claims = list(list_items(config.oauth_audience)), list(list_items(config.oauth_groups_claims))
+    introspection = None
+    if config.oauth_introspect_url and config.oauth_client_id and config.oauth_client_secret:
+        client = config.oauth_client_id, config.oauth_client_secret
+        introspection = Introspection(config.oauth_introspect_url, *client, config.oauth_audience, groups_claims)
+    if not config.oauth_issuer:
+        assert introspection is not None, "`listeners_of` has refused incomplete settings"
+        return introspection
+    # Imported here: the cryptography is slow to load, and takes memory.
+    from littlehorse.server.tokens.signed_tokens import SignedTokens
+    from littlehorse.server.tokens.signing_keys import SigningKeys
+
+    keys = SigningKeys(config.oauth_issuer)
+    signed = SignedTokens(config.oauth_issuer, keys, audiences, config.oauth_user_claim, groups_claims)
+    if introspection is None:
+        return signed
+    return lambda token: signed(token) if signed.is_of_issuer(token) else introspection(token)

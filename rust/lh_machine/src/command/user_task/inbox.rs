@@ -1,0 +1,112 @@
+//! Executes the work of one user in an inbox. Ownership is checked in the command that changes the task, so a task that
+//! is reassigned or claimed at the same moment is never changed by the wrong user (06/U-90 to U-93).
+
+use super::{check_request, check_size, failed_precondition, perform, records_of, with_task};
+use crate::{
+    Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
+    command::{AdmissionClass, CommandBehavior, CommandProperties},
+    internal::{InboxCommand, inbox_command::Action, user_task_command::Request},
+    node::user_task::{self, is_blank},
+    pb::{self, UserTaskRunStatus},
+    run::{NodeRunRef, Run},
+    state::Context,
+};
+
+impl CommandBehavior for InboxCommand {
+    fn properties(&self) -> CommandProperties<'_> {
+        let wf_run_id = self.id.as_ref().and_then(|id| id.wf_run_id.as_ref());
+        CommandProperties::new("InboxTask", AdmissionClass::ExistingWork).deferrable().advancing(wf_run_id)
+    }
+
+    fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
+        records_of(state, tenant, self.id.as_ref())
+    }
+
+    fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
+        if !MachineVersion::from_stamp(stamp).has_inboxes() {
+            return Err(failed_precondition(
+                "The inbox can change tasks once all servers of the cluster are upgraded.",
+            ));
+        }
+        let id = self.id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field id."))?;
+        if is_blank(&self.user_id) {
+            return Err(Rejection::invalid("Missing required field user_id."));
+        }
+        with_task(state, stamp, (tenant, id), effects, |run, node_ref, context| {
+            work(self, run, node_ref, context).map(|()| Reply::Done)
+        })
+    }
+}
+
+fn work(
+    command: &InboxCommand,
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    context: &mut Context<'_>,
+) -> Result<(), Rejection> {
+    let Some(task) = user_task::user_task(run, node_ref) else { return Ok(()) };
+    let requests = requests(command, task)?;
+    for request in &requests {
+        check_request(request)?;
+        check_size(run, node_ref, request)?;
+    }
+    // The form shows the draft, so a field that the user has emptied must not get its saved value back.
+    let task = user_task::user_task_mut(run, node_ref).filter(|_| matches!(requests[..], [Request::Complete(_)]));
+    let draft = task.map(|task| std::mem::take(&mut task.results));
+    // Only the first request can be rejected: a claim has passed its checks, and nothing prevents saving after it.
+    let outcome = requests.iter().try_for_each(|request| perform(run, node_ref, request, context).map(drop));
+    if let (Err(_), Some(draft), Some(task)) = (&outcome, draft, user_task::user_task_mut(run, node_ref)) {
+        task.results = draft;
+    }
+    outcome
+}
+
+/// Returns the requests of the contract that the command stands for; none if it has had its effect already.
+fn requests(command: &InboxCommand, task: &pb::UserTaskRun) -> Result<Vec<Request>, Rejection> {
+    let is_own = task.user_id.as_ref() == Some(&command.user_id);
+    let is_of_group = task.user_group.as_ref().is_some_and(|group| command.groups.contains(group));
+    if !(command.may_change_all_tasks || is_own || is_of_group) {
+        let text = format!("The user task belongs neither to {} nor to a group of this user.", command.user_id);
+        return Err(Rejection::new(RejectionCode::PermissionDenied, text));
+    }
+    let (user_task_run_id, user_id) = (command.id.clone(), command.user_id.clone());
+    let assign = |user_id| {
+        let (user_task_run_id, user_group) = (command.id.clone(), task.user_group.clone());
+        Request::Assign(pb::AssignUserTaskRunRequest { user_task_run_id, override_claim: true, user_group, user_id })
+    };
+    let claim = (!is_own).then(|| assign(Some(user_id.clone())));
+    let results = command.results.clone();
+    match command.action() {
+        Action::Unspecified => Err(Rejection::invalid("Missing required field action.")),
+        Action::Comment => {
+            let comment = command.comment.clone();
+            Ok(vec![Request::PutComment(pb::PutUserTaskRunCommentRequest { user_task_run_id, user_id, comment })])
+        }
+        Action::Complete if is_own && task.status() == UserTaskRunStatus::Done && task.results == results => {
+            Ok(Vec::new())
+        }
+        _ if !user_task::is_open(task) || task.user_id.is_some() && !is_own => Err(unavailable(task)),
+        Action::Claim => Ok(claim.into_iter().collect()),
+        Action::Release if !is_own => Ok(Vec::new()),
+        Action::Release if task.user_group.is_none() => {
+            Err(failed_precondition("The user task has no group to which it could return."))
+        }
+        Action::Release => Ok(vec![assign(None)]),
+        Action::Save => {
+            let save = pb::SaveUserTaskRunProgressRequest { user_task_run_id, results, user_id, policy: 0 };
+            Ok(claim.into_iter().chain([Request::Save(save)]).collect())
+        }
+        Action::Complete => {
+            Ok(vec![Request::Complete(pb::CompleteUserTaskRunRequest { user_task_run_id, results, user_id })])
+        }
+    }
+}
+
+/// Returns the rejection for a task that has ended, or that another user has.
+fn unavailable(task: &pb::UserTaskRun) -> Rejection {
+    failed_precondition(match task.status() {
+        UserTaskRunStatus::Cancelled => "The user task was cancelled.".to_owned(),
+        UserTaskRunStatus::Done => format!("The user task was already completed by {}.", task.user_id()),
+        _ => format!("The user task is claimed by {}.", task.user_id()),
+    })
+}
