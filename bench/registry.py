@@ -34,6 +34,7 @@ from bench.compiled import cases as compiled
 from bench.server import BenchError
 from bench.setting import Setting
 from bench.summary import Durability, Summary
+from bench.web import cases as web
 
 
 @dataclass(frozen=True)
@@ -114,6 +115,7 @@ CASES: dict[str, Case] = {
     "dashboard": Case(
         dashboard.dashboard, (Figure("ratio_to_none", "", True), Figure("now_ms", "ms"), Figure("runs_ms", "ms"))
     ),
+    "web_process": Case(web.web_process, (Figure("worst_ratio", ""), Figure("saturated_p50_ms", "ms"))),
     "following": Case(
         following.following, (Figure("ratio_to_none", "", True), Figure("report_p50_ms", "ms"), *SPEED)
     ),

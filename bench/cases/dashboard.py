@@ -63,7 +63,7 @@ def dashboard(setting: Setting) -> Summary:
     flags = ["--dashboard", "127.0.0.1:0"]
     with running_server(out / "dashboard-data", setting.shards, log, setting.lh, flags=flags) as server:
         problems = _fill(server, runs, setting)
-        url = _url(log)
+        url = dashboard_url(log)
         times = {name: _page_ms(url, address) for name, address in PAGES.items()}
         progress(f"dashboard: {runs:,} runs: " + ", ".join(f"{name} {ms:.0f} ms" for name, ms in times.items()))
         drives: dict[bool, list[Drive]] = {False: [], True: []}
@@ -113,7 +113,7 @@ def _fail(thread: WorkflowThread) -> None:
     thread.fail(REASON, "nothing is left")
 
 
-def _url(log: Path) -> str:
+def dashboard_url(log: Path) -> str:
     """Returns the dashboard's address from the server's log."""
     deadline = time.monotonic() + TIMEOUT_S
     while time.monotonic() < deadline:

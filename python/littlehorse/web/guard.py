@@ -96,7 +96,9 @@ class Guard:
             raise RequestError(411, "no length", "Changes need a Content-Length.")
         if self._requests > REQUESTS_MAX:
             raise RequestError(503, "busy", _BUSY)
-        await self._server.require_authenticating_server()
+        # Files of the page are the same for all, and the page must load to report an outage.
+        if scope["path"].startswith(("/api/", API_PATH, "/login")):
+            await self._server.require_authenticating_server()
         reserved = self._reserve(headers)
         try:
             pending = [{"type": "http.request", "body": await _read_body(receive), "more_body": False}]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import secrets
+import signal
 import sys
 import time
 from dataclasses import replace
@@ -47,6 +48,8 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     text = f"The dashboard of {settings.server.address} is at {dashboard.url}"
     text += f" and, for browsers, at {settings.url}" if settings.url else ""
     text += f" and asks for the code {settings.server.code}" if settings.server.code else ""
+    # The first process of a container would ignore SIGTERM.
+    previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         print(Screen.of(sys.stdout).finish(visible(text)), flush=True)
         while True:
@@ -54,7 +57,7 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     except KeyboardInterrupt:
         pass
     finally:
-        # Its threads would keep the process alive.
+        signal.signal(signal.SIGTERM, previous)
         dashboard.close()
     return CommandResult(Struct(), [], "The dashboard has stopped.")
 

@@ -1,0 +1,1 @@
+"""Measures how the web process affects the server."""
