@@ -26,3 +26,25 @@ memoryLimit: 2Gi
 storageClass: ""
 dataSize: 20Gi
 backupSize: 60Gi
+# The dashboard, the inbox and the HTTP API behind an Ingress: docs/operating/web.md.
+web:
+  # The address in browsers, such as https://flows.example.com/. Empty = no Ingress.
+  url: ""
+  # The OpenID provider, and the dashboard's client id there.
+  issuer: ""
+  clientId: ""
+  # Name of a secret with the key client-secret, if the provider has issued one.
+  clientSecret: ""
+  # Empty = the defaults of --dashboard-scopes, --oauth-user-claim and --oauth-groups-claims.
+  scopes: ""
+  userClaim: ""
+  groupsClaims: []
+  # Audiences of the tokens of programs, besides clientId.
+  audiences: []
+  # Empty = the default class of the cluster, and the default certificate of its controller.
+  ingressClass: ""
+  ingressTlsSecret: ""
+  ingressAnnotations: {}
+  # With more than one, the controller must send each browser to the same pod.
+  replicas: 1
+  memoryLimit: 1Gi

@@ -66,6 +66,7 @@ def test_cases_against_the_real_server(driver: Path, tmp_path: Path) -> None:
         "stored",
         "overload",
         "split",
+        "web_process",
     ]
     assert main(["--quick", "--driver", str(driver), "--out", str(out), "--only", ",".join(names)]) == 0
     result = json.loads(out.read_text(encoding="utf-8"))

@@ -14,6 +14,7 @@ from littlehorse.web.settings import parse_public_url
 from tests.support.driver import DEADLINE_SECONDS, LH
 
 TOKENS = "--oauth-introspect-url https://login.example/introspect --oauth-client-id a --oauth-client-secret b"
+ISSUER = "--oauth-issuer https://login.example --oauth-audience lh"
 URL = "--dashboard-url https://flows.example/"
 
 
@@ -30,6 +31,9 @@ URL = "--dashboard-url https://flows.example/"
         ),
         (f"--dashboard-url http://flows.example/ {TOKENS}", "must begin with https://"),
         (f"--dashboard 0.0.0.0:8080 --dashboard-url http://localhost/ {TOKENS}", "must begin with https://"),
+        (f"--dashboard-client-id lh {TOKENS}", "needs both --oauth-issuer and --dashboard-client-id"),
+        (f"--dashboard-client-secret s {ISSUER}", "needs both --oauth-issuer and --dashboard-client-id"),
+        (f"--dashboard-client-id lh {ISSUER} --listeners A:1", "needs a listener with tokens"),
         ("--dashboard-tls-key key.pem", "need each other"),
         ("--dashboard-tls-cert missing.pem --dashboard-tls-key missing.key", "cannot be read: No such file"),
         (f"--dashboard-tls-cert {__file__} --dashboard-tls-key {__file__}", "are not a certificate and its key"),

@@ -25,6 +25,8 @@ certificate may lack other DNS names. Earlier charts called every release `littl
 {{- if $installed -}}
   {{- $clusterId = get $installed "LHS_CLUSTER_ID" | default "cluster1" -}}
 {{- end -}}
+{{- /* With `helm upgrade --reuse-values`, the values of an earlier chart have no `web`. */ -}}
+{{- $web := .Values.web | default dict -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -37,6 +39,10 @@ spec:
       port: 2023
     - name: health
       port: 1822
+    {{- if $web.url }}
+    - name: tokens
+      port: 2024
+    {{- end }}
 ---
 # DNS names of the servers, which they need before they are ready.
 apiVersion: v1
@@ -74,6 +80,9 @@ spec:
     - ports:
         - port: grpc
         - port: health
+        {{- if $web.url }}
+        - port: tokens
+        {{- end }}
 ---
 # One server at a time may be stopped for maintenance of the nodes.
 apiVersion: policy/v1
@@ -154,10 +163,45 @@ spec:
                 {{ $name }}-2.{{ $domain }}:2023
             - name: LHS_REQUIRE_AUTHENTICATION
               value: "on"
+            {{- if $web.url }}
+            # Port 2023 still identifies callers by certificate, and port 2024 by token.
+            - name: LHS_LISTENERS
+              value: CERTIFICATES:2023,TOKENS:2024
+            - name: LHS_LISTENERS_PROTOCOL_MAP
+              value: CERTIFICATES:MTLS,TOKENS:TLS
+            - name: LHS_LISTENERS_AUTHENTICATION_MAP
+              value: CERTIFICATES:MTLS,TOKENS:OAUTH
+            - name: LHS_ADVERTISED_LISTENERS
+              value: CERTIFICATES://$(NAME).{{ $domain }}:2023,TOKENS://$(NAME).{{ $domain }}:2024
+            {{- range list "CERTIFICATES" "TOKENS" }}
+            - name: LHS_LISTENER_{{ . }}_CERT
+              value: /tls/tls.crt
+            - name: LHS_LISTENER_{{ . }}_KEY
+              value: /tls/tls.key
+            {{- end }}
+            - name: LHS_OAUTH_ISSUER
+              value: {{ quote $web.issuer }}
+            - name: LHS_OAUTH_AUDIENCE
+              value: {{ prepend ($web.audiences | default list) $web.clientId | join "," | quote }}
+            {{- with $web.userClaim }}
+            - name: LHS_OAUTH_USER_CLAIM
+              value: {{ quote . }}
+            {{- end }}
+            {{- with $web.groupsClaims }}
+            - name: LHS_OAUTH_GROUPS_CLAIMS
+              value: {{ join "," . | quote }}
+            {{- end }}
+            # The dashboard has a pod of its own. Links in notifications lead there.
+            - name: LHS_DASHBOARD
+              value: "off"
+            - name: LHS_DASHBOARD_URL
+              value: {{ quote $web.url }}
+            {{- else }}
             - name: LHS_TLS_CERT
               value: /tls/tls.crt
             - name: LHS_TLS_KEY
               value: /tls/tls.key
+            {{- end }}
             - name: LHS_CLIENT_CA
               value: /tls/ca.crt
             # For `kubectl exec POD -- lh ...`: the certificate is valid for this name, and not for localhost.
@@ -191,6 +235,10 @@ spec:
               containerPort: 2030
             - name: health
               containerPort: 1822
+            {{- if $web.url }}
+            - name: tokens
+              containerPort: 2024
+            {{- end }}
           # The port is open from the beginning, also while a new server copies the data of another one.
           startupProbe:
             httpGet:
@@ -262,3 +310,7 @@ spec:
         resources:
           requests:
             storage: {{ .Values.backupSize }}
+{{- if $web.url }}
+---
+{{ include "littlehorse.web" (dict "name" $name "Values" .Values) }}
+{{- end }}

@@ -164,6 +164,9 @@ class ServerConfig:
     dashboard_url: str | None = None
     dashboard_tls_cert: Path | None = None
     dashboard_tls_key: Path | None = None
+    dashboard_client_id: str | None = None
+    dashboard_client_secret: str | None = None
+    dashboard_scopes: str | None = None
     tls_cert: Path | None = None
     tls_key: Path | None = None
     client_ca: Path | None = None

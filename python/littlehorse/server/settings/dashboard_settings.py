@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from littlehorse.dashboard import parse_dashboard_address
-from littlehorse.server.settings.setting import Setting
+from littlehorse.server.settings.setting import Setting, content_of
 from littlehorse.web.settings import parse_public_url
 
 DASHBOARD = Setting(
@@ -26,4 +26,18 @@ DASHBOARD_SETTINGS: tuple[Setting, ...] = (
         "It is read again when it changes.",
     ),
     Setting("dashboard_tls_key", "FILE", None, Path, "PEM file", "The private key of that certificate."),
+    Setting(
+        "dashboard_client_id", "ID", None, str, "text",
+        "The dashboard's client id at --oauth-issuer, where its users then log in. ID tokens for it are accepted.",
+    ),
+    Setting(
+        "dashboard_client_secret", "SECRET", None, str, "text",
+        "Its secret, if the provider has issued one. Use the variable or a file.",
+        {"LHS_DASHBOARD_CLIENT_SECRET_FILE": content_of},
+    ),
+    Setting(
+        "dashboard_scopes", "NAMES", None, str, "list with spaces",
+        "Scopes of a login, besides openid. Unset = those of profile, email, groups and offline_access that the "
+        "provider offers.",
+    ),
 )  # fmt: skip

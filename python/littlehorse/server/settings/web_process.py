@@ -8,7 +8,7 @@ from dataclasses import replace
 from littlehorse.dashboard.address import ANY_PORT, DEFAULT_ADDRESS, OFF, ServerTarget
 from littlehorse.server.settings.config import ServerConfig
 from littlehorse.server.settings.listeners import TOKEN, Listener
-from littlehorse.web.settings import WebSettings
+from littlehorse.web.settings import ProviderSettings, WebSettings
 
 
 def web_settings_of(config: ServerConfig, listeners: Sequence[Listener]) -> WebSettings | None:
@@ -24,11 +24,14 @@ def web_settings_of(config: ServerConfig, listeners: Sequence[Listener]) -> WebS
         config.dashboard_url,
         certificate=config.dashboard_tls_cert,
         key=config.dashboard_tls_key,
+        provider=_provider(config),
         is_server_checked=True,
     )
     usable = [listener for listener in listeners if listener.client_ca is None]
-    if settings.is_published:
+    if settings.is_published or settings.provider is not None:
         usable = [listener for listener in usable if listener.authentication == TOKEN]
+        if not usable and not settings.is_published:
+            raise ValueError("--dashboard-client-id needs a listener with tokens and without client certificates")
         if not usable:
             raise ValueError(
                 f"other machines could use the dashboard at {settings.url or settings.listen} without authentication: "
@@ -39,6 +42,16 @@ def web_settings_of(config: ServerConfig, listeners: Sequence[Listener]) -> WebS
     if chosen is None:
         return None
     return replace(settings, server=ServerTarget(chosen.address, chosen.certificate, is_own=True))
+
+
+def _provider(config: ServerConfig) -> ProviderSettings | None:
+    """Returns where users log in. Raises ValueError."""
+    secret, scopes = config.dashboard_client_secret or None, config.dashboard_scopes or None
+    if config.dashboard_client_id and config.oauth_issuer:
+        return ProviderSettings(config.oauth_issuer, config.dashboard_client_id, secret, scopes)
+    if config.dashboard_client_id or secret or scopes:
+        raise ValueError("a login at the dashboard needs both --oauth-issuer and --dashboard-client-id")
+    return None
 
 
 def check_web_settings(config: ServerConfig, listeners: Sequence[Listener]) -> None:

@@ -22,6 +22,7 @@ def provider_of(config: ServerConfig) -> IdentityProvider:
     from littlehorse.server.tokens.signed_tokens import SignedTokens
     from littlehorse.server.tokens.signing_keys import SigningKeys
 
+    audiences += [config.dashboard_client_id] if config.dashboard_client_id else []
     keys = SigningKeys(config.oauth_issuer)
     signed = SignedTokens(config.oauth_issuer, keys, audiences, config.oauth_user_claim, groups_claims)
     if introspection is None:

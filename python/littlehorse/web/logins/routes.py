@@ -157,10 +157,11 @@ class LoginRoutes:
         from littlehorse.dashboard.views.access import home_tenant
 
         principal = client.call("Whoami", Empty())
-        return Viewer(client.in_tenant(self._server.tenant or home_tenant(principal)), principal.id.id)
+        at_home = client.in_tenant(self._server.tenant or home_tenant(principal))
+        return Viewer(at_home, _user_id(at_home) or principal.id.id)
 
     def _identify_again(self, session: str) -> Viewer | None:
-        """Returns the viewer of a session, whose user may have got rights, and with them a name and a tenant."""
+        """Returns the viewer of a session, whose user may have got rights in another tenant."""
         viewer = self._sessions.viewer(session)
         if viewer is None:
             return None
@@ -180,6 +181,16 @@ def require_same_origin(page_url: Any, origin: str) -> str:
     if not is_url or not page_url.startswith(f"{origin}/"):
         raise RequestError(400, "no place", "place must be the address of this page.")
     return str(page_url)
+
+
+def _user_id(client: ServerClient) -> str:
+    """Returns the user's own name, also if the principal is `anonymous`; empty if the server reports none."""
+    try:
+        return str(client.call_admin("GetCallerProfile", Empty()).user_id)
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.UNIMPLEMENTED:  # an older server
+            raise
+        return ""
 
 
 def _is_unauthenticated(error: RequestError | grpc.RpcError) -> bool:
