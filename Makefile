@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-python test-rust test-python test-wire test-rust-slow test-python-slow test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds durable-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
+.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds durable-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -83,7 +83,7 @@ test: ## test every feature (machine, server, SDK, the published clients), and s
 test-all: verify test test-rest ## all checks and tests
 
 test-rest: ## what `make test` leaves out: soaks, the kill walk, long browser tests, upgrades, packages, other versions
-	@MAKE="$(MAKE)" tools/parts.sh ready 'test-python-slow&' test-rust-slow test-packaging test-versions
+	@MAKE="$(MAKE)" tools/parts.sh ready 'test-python-slow&' test-rust-slow check-peers test-packaging test-versions
 
 verify: build ## check style, types, lints and layout; never writes
 	$(VENV)/bin/ruff check .
@@ -188,6 +188,10 @@ ready:
 
 check-rust: build
 	cargo test --locked --workspace --quiet --lib --test machine -- --skip control::
+
+# The benchmark's driver for Restate is a workspace of its own.
+check-peers:
+	cargo clippy --locked --quiet --manifest-path rust/restate_load/Cargo.toml --target-dir target/restate_load -- -D warnings
 
 check-python: ready
 	$(PY) -m pytest $(QUICK_TESTS) -q -m "not slow" -n 2

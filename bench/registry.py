@@ -19,7 +19,6 @@ from bench.cases import (
     limits,
     machine,
     overload,
-    peers,
     recovery,
     scaling,
     search,
@@ -31,6 +30,7 @@ from bench.cases import (
     workers,
 )
 from bench.compiled import cases as compiled
+from bench.peers import native, python
 from bench.server import BenchError
 from bench.setting import Setting
 from bench.summary import Durability, Summary
@@ -133,7 +133,9 @@ CASES: dict[str, Case] = {
     ),
     "move": Case(scaling.move, (Figure("longest_call_ms", "ms"), Figure("move_s", "s")), is_quick=False),
     "six_servers": Case(scaling.six_servers, (Figure("cpu_ratio_to_three", ""), *SPEED), is_quick=False),
-    "peers": Case(peers.peers, SPEED, is_quick=False),
+    "peers": Case(native.peers, SPEED, is_quick=False),
+    "python_steps": Case(python.steps, (Figure("steps_ratio", "", True), Figure("steps_per_s", "steps/s", True))),
+    "python_jobs": Case(python.jobs, (Figure("submitted_ratio", "", True), Figure("done_ratio", "", True))),
     "growth": Case(growth.growth, (Figure("step_cost_ratio", ""), Figure("stored_cost_ratio", "")), is_quick=False),
     "unit_costs": Case(unit_costs.unit_costs, (Figure("worst_growth", ""),), is_quick=False),
 }  # fmt: skip

@@ -1,39 +1,21 @@
 """Runs the case `peers`: a chain of ten durable steps and ten starts per second, on this server and on Restate."""
 
-import contextlib
 import json
-import platform
-import re
-import shutil
-import signal
 import statistics
 import subprocess
-import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from bench.cases.throughput import IN_FLIGHT, LATENCY_RATE_PER_S, drive_case, progress
 from bench.driver import ROOT, Drive, drive
+from bench.peers.servers import RESTATE_VERSION, RestateServer, run, running_restate
 from bench.process import cpu_seconds, wait_until_idle
-from bench.server import STOP_TIMEOUT_S, BenchError, Server, running_server
+from bench.server import BenchError, Server, running_server
 from bench.setting import LENGTH, Setting
 from bench.summary import Summary, problems, single_server, summarize
 
-VERSION = "1.8.1"
-"""Version of the npm package with the Restate server."""
-PACKAGES = {"x86_64": "@restatedev/restate-server-linux-x64", "aarch64": "@restatedev/restate-server-linux-arm64"}
 CRATE = ROOT / "rust" / "restate_load"
-READY_SECONDS = 60.0
-
-
-@dataclass(frozen=True)
-class RestateServer:
-    """A running Restate server."""
-
-    ingress: str
-    admin: str
-    process_id: int
 
 
 @dataclass(frozen=True)
@@ -48,11 +30,11 @@ class RoundResult:
 
 def peers(setting: Setting) -> Summary:
     """Drives both servers alternately; each starts every other round. The idle one uses hardly any processor time."""
-    binary, driver = _server_binary(setting.out), _driver()
+    driver = _driver()
     chains: list[Drive] = []
     with (
         running_server(setting.out / "peers-data", setting.shards, setting.out / "peers.log", setting.lh) as server,
-        _restate(binary, setting.out) as restate,
+        running_restate(setting.out) as restate,
     ):
         results: dict[str, list[RoundResult]] = {"own": [], "Restate": []}
         sides: list[tuple[str, Callable[[], RoundResult]]] = [
@@ -68,7 +50,7 @@ def peers(setting: Setting) -> Summary:
     pairs = list(zip(results["own"], results["Restate"], strict=True))
     return summarize(chains, single_server(setting.shards)) | {
         "restate": {
-            "version": VERSION,
+            "version": RESTATE_VERSION,
             "steps_ratio": _median(own.steps_per_s / theirs.steps_per_s for own, theirs in pairs),
             "cpu_ratio": _median(theirs.cpu_us_per_step / own.cpu_us_per_step for own, theirs in pairs),
             "p50_ratio": _median(theirs.start_p50_ms / own.start_p50_ms for own, theirs in pairs),
@@ -116,60 +98,8 @@ def _load_restate(driver: Path, restate: RestateServer, options: dict[str, float
     return result | {"cpu_s": cpu_times[1] - cpu_times[0]}
 
 
-@contextlib.contextmanager
-def _restate(binary: Path, out: Path) -> Iterator[RestateServer]:
-    """Starts Restate with an empty directory, on free ports that it writes to its log."""
-    folder, log = out / "restate-data", out / "restate.log"
-    shutil.rmtree(folder, ignore_errors=True)
-    command = [str(binary), "--no-logo", "--config-file", str(ROOT / "bench" / "restate" / "restate.toml")]
-    with log.open("w", encoding="utf-8") as output:
-        process = subprocess.Popen([*command, "--base-dir", str(folder)], stdout=output, stderr=output)
-        try:
-            ingress, admin = (_address(process, log, name) for name in ("http-ingress-server", "admin-api-server"))
-            yield RestateServer(ingress, admin, process.pid)
-        finally:
-            process.send_signal(signal.SIGTERM)
-            try:
-                process.wait(STOP_TIMEOUT_S)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
-    shutil.rmtree(folder)
-
-
-def _address(process: subprocess.Popen[bytes], log: Path, name: str) -> str:
-    deadline = time.monotonic() + READY_SECONDS
-    line = re.compile(rf'listening server_name={name} server.address="(\S+)" server.port=(\d+)')
-    while time.monotonic() < deadline and process.poll() is None:
-        if found := line.search(log.read_text(encoding="utf-8", errors="replace")):
-            return f"{found[1]}:{found[2]}"
-        time.sleep(0.1)
-    raise BenchError(f"Restate did not say where its {name} is; see {log}")
-
-
-def _server_binary(out: Path) -> Path:
-    """Returns the path of the server from npm's registry, which is downloaded once. Its scripts are not run."""
-    package = PACKAGES.get(platform.machine())
-    if package is None or platform.system() != "Linux":
-        raise BenchError(f"there is no Restate {VERSION} for {platform.system()} on {platform.machine()}")
-    folder = out / f"restate-{VERSION}"
-    binary = folder / "node_modules" / package / "bin" / "restate-server"
-    if not binary.exists():
-        _run(["npm", "install", "--ignore-scripts", "--no-save", "--prefix", str(folder), f"{package}@{VERSION}"])
-    return binary
-
-
 def _driver() -> Path:
     target = ROOT / "target" / "restate_load"
     manifest = ["--manifest-path", str(CRATE / "Cargo.toml"), "--target-dir", str(target)]
-    _run(["cargo", "build", "--release", "--locked", "--quiet", *manifest])
+    run(["cargo", "build", "--release", "--locked", "--quiet", *manifest])
     return target / "release" / "restate_load"
-
-
-def _run(command: list[str]) -> None:
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-    except FileNotFoundError:
-        raise BenchError(f"{command[0]} is missing, which this case needs") from None
-    if done.returncode != 0:
-        raise BenchError(f"{' '.join(command[:3])} ended with {done.returncode}:\n{done.stderr[-2000:]}")

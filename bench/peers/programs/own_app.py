@@ -1,0 +1,64 @@
+"""The application for this server, with the default settings of client and worker."""
+
+import argparse
+import asyncio
+import os
+
+from bench.peers.programs.load import LENGTH, RESULT_SECONDS_MAX, measure_jobs, measure_steps, parse_arguments
+from littlehorse.client import AsyncClient, Client
+from littlehorse.durable import deploy, task, workflow
+from littlehorse.worker import Workers
+
+
+@task
+async def increment(number: int) -> int:
+    """Is a step, and a job."""
+    return number + 1
+
+
+@workflow
+async def chain(number: int) -> int:
+    """Takes `LENGTH` steps."""
+    for _ in range(LENGTH):
+        number = await increment(number)
+    return number
+
+
+async def work() -> None:
+    """Executes tasks until the process is ended."""
+    async with Workers([chain]) as workers:
+        await workers.ready()
+        print("ready", flush=True)
+        await asyncio.Event().wait()
+
+
+async def steps(arguments: argparse.Namespace) -> None:
+    """Starts runs and waits for their results."""
+    async with AsyncClient() as client:
+
+        async def run(number: int) -> int:
+            return await (await client.start(chain, number)).result(timeout=RESULT_SECONDS_MAX)
+
+        await measure_steps(run, arguments)
+
+
+def main() -> None:
+    """Takes the role that the command line names."""
+    arguments = parse_arguments("work", "steps", "jobs")
+    os.environ["LHC_API_HOST"], _, os.environ["LHC_API_PORT"] = arguments.server.rpartition(":")
+    if arguments.role == "work":
+        deploy(chain)
+        asyncio.run(work())
+    elif arguments.role == "steps":
+        asyncio.run(steps(arguments))
+    else:
+        with Client() as client:
+            measure_jobs(
+                lambda number: client.run_task(increment, number),
+                lambda job: job.result(timeout=RESULT_SECONDS_MAX),
+                arguments,
+            )
+
+
+if __name__ == "__main__":
+    main()

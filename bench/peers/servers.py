@@ -1,0 +1,136 @@
+"""Installs and starts the servers of other systems."""
+
+import contextlib
+import platform
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from bench.driver import ROOT
+from bench.server import STOP_TIMEOUT_S, BenchError
+
+RESTATE_VERSION = "1.8.1"
+"""Version of the npm package with the Restate server."""
+RESTATE_PACKAGES = {
+    "x86_64": "@restatedev/restate-server-linux-x64",
+    "aarch64": "@restatedev/restate-server-linux-arm64",
+}
+FOLDER = Path(__file__).parent
+READY_SECONDS = 60.0
+
+
+@dataclass(frozen=True)
+class RestateServer:
+    """A running Restate server."""
+
+    ingress: str
+    admin: str
+    process_id: int
+
+
+@contextlib.contextmanager
+def running_restate(out: Path) -> Iterator[RestateServer]:
+    """Starts Restate with an empty directory, on free ports that it writes to its log."""
+    command = [str(_restate_binary(out)), "--no-logo", f"--config-file={FOLDER / 'restate.toml'}"]
+    log = out / "restate.log"
+    with _empty(out / "restate-data") as folder, running([*command, f"--base-dir={folder}"], log) as process:
+        ingress, admin = (
+            ":".join(await_line(process, log, rf'server_name={name} server.address="(\S+)" server.port=(\d+)').groups())
+            for name in ("http-ingress-server", "admin-api-server")
+        )
+        yield RestateServer(ingress, admin, process.pid)
+
+
+@contextlib.contextmanager
+def running_redis(out: Path) -> Iterator[str]:
+    """Starts Redis with an empty directory, and yields its address. It syncs each write before its response."""
+    binary, log = _redis_binary(out), out / "redis.log"
+    with socket.create_server(("127.0.0.1", 0)) as free:  # for Redis, port 0 means no port
+        port = free.getsockname()[1]
+    options = ["--bind", "127.0.0.1", "--port", str(port), "--appendonly", "yes", "--appendfsync", "always"]
+    with _empty(out / "redis-data") as folder, running([binary, *options, "--dir", str(folder)], log) as process:
+        await_line(process, log, "Ready to accept connections")
+        yield f"127.0.0.1:{port}"
+
+
+def peers_python(out: Path) -> Path:
+    """Returns the interpreter of an environment with the packages of `requirements.txt`."""
+    python = out / "peers-venv" / "bin" / "python"
+    if not python.exists():
+        run([sys.executable, "-m", "venv", str(python.parents[1])])
+    run([str(python), "-m", "pip", "install", "--quiet", "--requirement", str(FOLDER / "requirements.txt")])
+    return python
+
+
+@contextlib.contextmanager
+def running(command: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs a program with its output in a file, and ends it."""
+    with log.open("wb") as output, subprocess.Popen(command, cwd=ROOT, stdout=output, stderr=output) as process:
+        try:
+            yield process
+        finally:
+            process.terminate()
+            try:
+                process.wait(STOP_TIMEOUT_S)
+            except subprocess.TimeoutExpired:
+                process.kill()
+
+
+def await_line(process: subprocess.Popen[bytes], log: Path, pattern: str) -> re.Match[str]:
+    """Waits until the log of a program matches a pattern."""
+    deadline = time.monotonic() + READY_SECONDS
+    while time.monotonic() < deadline and process.poll() is None:
+        if found := re.search(pattern, log.read_text(encoding="utf-8", errors="replace"), re.MULTILINE):
+            return found
+        time.sleep(0.1)
+    raise BenchError(f"a program did not start; see {log}")
+
+
+def run(command: list[str]) -> str:
+    """Runs a program to its end, and returns its output."""
+    try:
+        done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    except FileNotFoundError:
+        raise BenchError(f"{command[0]} is missing, which this case needs") from None
+    if done.returncode != 0:
+        raise BenchError(f"{' '.join(command[:3])} ended with {done.returncode}:\n{done.stderr[-2000:]}")
+    return done.stdout
+
+
+@contextlib.contextmanager
+def _empty(folder: Path) -> Iterator[Path]:
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True)
+    yield folder
+    shutil.rmtree(folder)
+
+
+def _restate_binary(out: Path) -> Path:
+    """Returns the path of the server from npm's registry, which is downloaded once. Its scripts are not run."""
+    package = RESTATE_PACKAGES.get(platform.machine())
+    if package is None or platform.system() != "Linux":
+        raise BenchError(f"there is no Restate {RESTATE_VERSION} for {platform.system()} on {platform.machine()}")
+    folder = out / f"restate-{RESTATE_VERSION}"
+    binary = folder / "node_modules" / package / "bin" / "restate-server"
+    if not binary.exists():
+        run(["npm", "install", "--ignore-scripts", "--no-save", f"--prefix={folder}", f"{package}@{RESTATE_VERSION}"])
+    return binary
+
+
+def _redis_binary(out: Path) -> str:
+    """Returns the path of the system's Redis, or else of conda-forge's, which is downloaded once."""
+    if installed := shutil.which("redis-server"):
+        return installed
+    folder = out / "redis"
+    if not folder.exists():
+        if shutil.which("micromamba") is None:
+            raise BenchError("this case needs redis-server, or micromamba to install it")
+        channel = ["--override-channels", "--channel=conda-forge"]
+        run(["micromamba", "create", "--quiet", "--yes", f"--prefix={folder}", *channel, "redis-server"])
+    return str(folder / "bin" / "redis-server")
