@@ -403,7 +403,7 @@ def test_schedules(canned: CannedServer, lh: Lh) -> None:
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        ("search wf-run --var count=5", "--var needs a WFSPEC"),
+        ("search wf-run --var count=5", "--var needs a WORKFLOW"),
         ("search wf-run order --status sleeping", "invalid choice"),
         ("search user-task-run --status open", "invalid choice"),
         ("search wf-run order --earliest soon", "neither an ISO time nor an age"),
@@ -530,6 +530,6 @@ def test_help_lists_the_commands(lh: Lh) -> None:
     """It needs no server."""
     result = lh("--help")
     assert result.exit_code == 0
-    for command in ("server", "run", "get", "list", "search", "deploy"):
+    for command in ("Develop:\n  dev ", "Runs:\n  runs ", "Servers:\n  server ", "  deploy ", "  workflows "):
         assert command in result.out
     assert lh("server --help").exit_code == 0

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -15,7 +17,9 @@ Lh = Callable[[str], Result]
 
 # What is typed -> what the Tab key completes.
 CASES = {
-    "lh se": ["search", "server", "set"],
+    "lh s": ["schedules", "server", "steps", "structs"],
+    "lh runs re": ["rerun", "rescue", "resume"],
+    "lh runs list --status E": ["ERROR", "EXCEPTION"],
     "lh server ": ["start"],
     "lh get wf-s": ["wf-spec"],
     "lh search wf-run order --st": ["--status"],
@@ -26,6 +30,13 @@ CASES = {
     "lh login --d": ["--device"],
     "lh completion ": ["bash", "fish", "zsh"],
 }
+GREETING = """
+from littlehorse.durable import task, workflow
+@task
+def wave() -> None: ...
+@workflow
+async def greeting() -> None: ...
+"""
 BASH = """
 source "$1"; shift
 for line in "$@"; do
@@ -54,7 +65,7 @@ SHELLS = {"bash": (["bash", "-c", BASH, "bash"]), "zsh": ["zsh", "-fc", ZSH, "zs
 
 @pytest.mark.parametrize("shell", SHELLS)
 def test_the_tab_key_knows_commands_and_flags(shell: str, lh: Lh, tmp_path: Path) -> None:
-    """The script is self-contained: `lh` is not even in the path."""
+    """For these, the script starts no program."""
     if shutil.which(shell) is None:
         pytest.skip(f"{shell} is not installed")
     result = lh(f"completion {shell}")
@@ -64,6 +75,23 @@ def test_the_tab_key_knows_commands_and_flags(shell: str, lh: Lh, tmp_path: Path
     done = subprocess.run([*SHELLS[shell], script, *CASES], capture_output=True, text=True, check=True, timeout=60)
     assert done.stderr == ""
     assert [sorted(line.split()) for line in done.stdout.splitlines()] == list(CASES.values())
+
+
+@pytest.mark.parametrize("shell", SHELLS)
+def test_the_tab_key_asks_the_server_for_names(shell: str, real_lh: Lh, tmp_path: Path) -> None:
+    """Also after a declared spelling."""
+    if shutil.which(shell) is None:
+        pytest.skip(f"{shell} is not installed")
+    (tmp_path / f"greet_{shell}.py").write_text(GREETING)
+    assert real_lh(f"deploy {tmp_path}/greet_{shell}.py").exit_code == 0
+    assert real_lh(f"runs start greeting --id {shell}-1 --wait").exit_code == 0
+    assert real_lh("runs list").exit_code == 0
+    script = tmp_path / "script"
+    script.write_text(real_lh(f"completion {shell}").out)
+    cases = {"lh runs start gr": "greeting", "lh tasks start w": "wave", f"lh stop {shell}": f"{shell}-1"}
+    path = os.environ | {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
+    done = subprocess.run([*SHELLS[shell], script, *cases], capture_output=True, text=True, env=path, timeout=100)
+    assert (done.stderr, done.stdout.split()) == ("", list(cases.values()))
 
 
 def test_an_unknown_shell(lh: Lh) -> None:

@@ -448,7 +448,7 @@ def test_the_lifecycle_of_a_user_task(client: Client, real_lh: Lh) -> None:
     check_refused(
         real_lh(f"user-task complete {task} --user bob --result amount"), "write --result amount=", exit_code=2
     )
-    check_refused(real_lh("user-task cancel nothing"), "not an id of the form WFRUN/GUID", exit_code=2)
+    check_refused(real_lh("user-task cancel nothing"), "not an id of the form RUN/GUID", exit_code=2)
 
     claimed = json.loads(done(real_lh(f"user-task claim {task} --user bob -o json")))
     assert (claimed["userId"], claimed["userGroup"], claimed["status"]) == ("bob", "sales", "ASSIGNED")

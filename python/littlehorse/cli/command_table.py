@@ -1,4 +1,4 @@
-"""Lists all commands of `lh`, each with the module that declares its arguments and implements it."""
+"""Builds the parser of `lh`: modules declare the arguments of commands, and `grammar` gives them their names."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from importlib import import_module
 from typing import Any
 
+from littlehorse.cli import grammar
+from littlehorse.cli.grammar.words import Noun, Verb
 from littlehorse.cli.parser import Parser
 
 
@@ -16,7 +18,6 @@ class Command:
     """A command of `lh`. Its module is imported when its arguments are declared."""
 
     name: str
-    help: str
     module: str
     # The function that declares its arguments; empty if it has none of its own.
     declare: str = "add_arguments"
@@ -32,62 +33,50 @@ class Command:
             getattr(module, self.declare)(parser, *([] if self.function else [shared]))
 
 
-# In the order in which `lh --help` lists them.
 COMMANDS = (
-    Command("backup", "copy the data of the running server", "backup", "add_backup_arguments", "backup"),
-    Command("restore", "create a data directory from a backup", "backup", "add_restore_arguments", "restore"),
-    Command("cluster", "show and change the servers of a cluster", "cluster"),
-    Command("run", "start a WfRun", "run", function="run"),
-    Command("run-task", "execute one task, without a workflow", "tasks.run_task", function="run_task"),
-    Command("work", "run the workers of a Python file", "tasks.work", function="work"),
-    Command("schedule", "start WfRuns by a cron expression", "schedule", function="schedule"),
-    Command("get", "show one object", "get"),
-    Command("list", "list the parts of a WfRun, or what waits for limits", "listing"),
-    Command("describe", "show everything that happened in a WfRun", "runs.describe"),
-    Command("search", "search for objects", "search"),
-    Command("post", "send an event", "post"),
-    Command(
-        "stop", "stop a WfRun, or one of its threads with the child threads", "control", "add_thread_arguments", "stop"
-    ),
-    Command("resume", "let a stopped WfRun continue", "control", "add_thread_arguments", "resume"),
-    Command("cancel", "end a WfRun for good, with its child runs", "control", "add_cancel_arguments", "cancel"),
-    Command(
-        "rescue",
-        "run the failed node of a thread again, or continue after it",
-        "control",
-        "add_rescue_arguments",
-        "rescue",
-    ),
-    Command("rerun", "run a WfRun again from one of its steps", "runs.correction", "add_rerun_arguments", "rerun"),
-    Command("diff", "say what differs between two WfRuns, or two moments of an archive", "runs.diff", function="diff"),
-    Command("set", "correct a variable of a WfRun", "runs.correction", "add_set_arguments"),
-    Command(
-        "repair", "rescue, resume, stop, cancel or delete many WfRuns: one first, then the others", "many_runs.repair"
-    ),
-    Command(
-        "migrate",
-        "move running WfRuns to another version: one first, then the others",
-        "many_runs.migrate",
-        function="migrate",
-    ),
-    Command("bulk", "delete all ended WfRuns of a WfSpec that started in a given period", "many_runs.bulk"),
-    Command(
-        "delete", "remove a WfRun, a schedule, a definition, a limit or a principal", "control", "add_delete_arguments"
-    ),
-    Command("put", "store a tenant, a quota, a limit, or a principal with its rights", "identity", "add_put_arguments"),
-    Command("erase", "delete everything that is stored about a person", "erase", function="erase"),
-    Command("changes", "print the changes of the tenant as JSON", "changes", function="follow"),
-    Command("webhook", "send the changes of the tenant to a URL, signed", "changes", "add_webhook_arguments"),
-    Command("notify", "send new problems to a URL or by e-mail", "notify"),
-    Command("user-task", "assign, claim, fill in and complete user tasks", "user_task"),
-    Command("deploy", "register the workflows and tasks in a file", "deploy", function="deploy"),
-    Command("dashboard", "serve the dashboard of the server on this machine", "dashboard", function="show"),
-    Command("mcp", "offer workflows as tools to language-model assistants", "mcp", function="serve"),
-    Command("version", "show the versions of lh and of the server", "version", "", "show_version"),
-    Command("whoami", "show which principal the server sees, and its rights", "identity", "", "whoami"),
-    Command("login", "log in at the OpenID provider", "login", function="login"),
-    Command("logout", "end the login", "login", "", "logout"),
+    Command("backup", "backup", "add_backup_arguments", "backup"),
+    Command("restore", "backup", "add_restore_arguments", "restore"),
+    Command("cluster", "cluster"),
+    Command("run", "run", function="run"),
+    Command("run-task", "tasks.run_task", function="run_task"),
+    Command("work", "tasks.work", function="work"),
+    Command("schedule", "schedule", function="schedule"),
+    Command("get", "get"),
+    Command("list", "listing"),
+    Command("describe", "runs.describe"),
+    Command("search", "search"),
+    Command("post", "post"),
+    Command("stop", "control", "add_thread_arguments", "stop"),
+    Command("resume", "control", "add_thread_arguments", "resume"),
+    Command("cancel", "control", "add_cancel_arguments", "cancel"),
+    Command("rescue", "control", "add_rescue_arguments", "rescue"),
+    Command("rerun", "runs.correction", "add_rerun_arguments", "rerun"),
+    Command("diff", "runs.diff", function="diff"),
+    Command("set", "runs.correction", "add_set_arguments"),
+    Command("repair", "many_runs.repair"),
+    Command("migrate", "many_runs.migrate", function="migrate"),
+    Command("bulk", "many_runs.bulk"),
+    Command("delete", "control", "add_delete_arguments"),
+    Command("put", "identity", "add_put_arguments"),
+    Command("erase", "erase", function="erase"),
+    Command("changes", "changes", function="follow"),
+    Command("webhook", "changes", "add_webhook_arguments"),
+    Command("notify", "notify"),
+    Command("user-task", "user_task"),
+    Command("deploy", "deploy", function="deploy"),
+    Command("dashboard", "dashboard", function="show"),
+    Command("mcp", "mcp", function="serve"),
+    Command("version", "version", "", "show_version"),
+    Command("whoami", "identity", "", "whoami"),
+    Command("login", "login", function="login"),
+    Command("logout", "login", "", "logout"),
 )
+
+_EPILOG = """\
+`lh help COMMAND` describes a command and shows an example.
+
+lh connects to LHC_API_HOST:LHC_API_PORT (default localhost:2023), as set in
+the environment or in ~/.config/littlehorse.config."""
 
 
 class _ShowVersion(argparse.Action):
@@ -101,31 +90,77 @@ class _ShowVersion(argparse.Action):
 
 
 def build_parser(only: str | None = None) -> Parser:
-    """Builds the parser of all commands; with `only`, the arguments of other commands are left out."""
-    parser = Parser(
-        prog="lh",
-        description="Run and watch workflows. `lh help COMMAND` says more about a command.",
-        epilog=(
-            "lh connects to LHC_API_HOST:LHC_API_PORT (default localhost:2023), as set in the environment or in "
-            "~/.config/littlehorse.config. `lh context` keeps the settings of several servers."
-        ),
+    """Builds the parser of all commands; with `only`, it has the arguments of the one that begins with these words."""
+    parser = Parser(prog="lh", usage="lh [-h] [--version] COMMAND ...", epilog=_EPILOG)
+    parser.description, parser.formatter_class = _overview(), argparse.RawDescriptionHelpFormatter
+    parser.add_argument("--version", action=_ShowVersion, nargs=0, help="show the version of lh and exit")
+    first_words = parser.add_subparsers(
+        prog="lh", required=True, metavar="COMMAND", dest="command", help=argparse.SUPPRESS
     )
-    parser.add_argument("--version", action=_ShowVersion, nargs=0, help="show program's version number and exit")
-    form, output = _shared_flags()
-    commands = parser.add_subparsers(required=True, metavar="COMMAND", dest="command")
-    commands.add_parser("server", help="start a server: lh server start", add_help=False)
-    commands.add_parser("doctor", help="verify the files of a stopped server: lh doctor DIR", add_help=False)
-    for command in COMMANDS:
-        own = commands.add_parser(command.name, help=command.help, parents=[output] if command.function else [])
-        if only in (None, command.name):
-            command.declare_on(own, output)
-    # These two need no server, so they have fewer flags.
-    contexts = commands.add_parser("context", help="keep the settings of several servers")
-    if only in (None, "context"):
-        Command("context", "", "contexts").declare_on(contexts, form)
-    shells = commands.add_parser("completion", help="make the Tab key complete the commands and flags of lh")
-    import_module("littlehorse.cli.commands.completion").add_arguments(shells)
+    first_word = (only or "").partition(" ")[0]
+    chosen = [verb for words, verb in grammar.commands() if only is None or f"{only} ".startswith(f"{words} ")]
+    _declare(first_words, None if only is None else {first_word, *(verb.declared_as.split()[0] for verb in chosen)})
+    for words, verb in grammar.commands():
+        if (declared := _find(parser, verb.declared_as)) is not None:
+            declared.describe(verb.summary, f"lh {words} {verb.example}".rstrip())
+    for noun in (first for group in grammar.GROUPS.values() for first in group if isinstance(first, Noun)):
+        if noun.name in first_words.choices:  # its verbs are declared under the same words
+            first_words.choices[noun.name].describe(noun.summary)
+        elif only is None or noun.name == first_word:
+            _add_verbs(parser, first_words.add_parser(noun.name), noun, chosen)
+        else:
+            first_words.add_parser(noun.name, add_help=False)  # for suggestions
     return parser
+
+
+def _declare(first_words: Any, needed: set[str] | None) -> None:
+    """Adds the commands under their declared names, and the arguments of those that are needed."""
+    form, output = _shared_flags()
+    # These two have parsers of their own.
+    first_words.add_parser("server", add_help=False)
+    first_words.add_parser("doctor", add_help=False)
+    for command in COMMANDS:
+        own = first_words.add_parser(command.name, parents=[output] if command.function else [])
+        if needed is None or command.name in needed:
+            command.declare_on(own, output)
+    # These need no server, so they have fewer flags.
+    contexts, dev = first_words.add_parser("context"), first_words.add_parser("dev")
+    if needed is None or "context" in needed:
+        Command("context", "contexts").declare_on(contexts, form)
+    if needed is None or "dev" in needed:
+        Command("dev", "tasks.dev", function="dev").declare_on(dev, form)
+    import_module("littlehorse.cli.commands.completion").add_arguments(first_words.add_parser("completion"))
+
+
+def _add_verbs(root: Parser, parser: Parser, noun: Noun, chosen: list[Verb]) -> None:
+    """Adds the verbs of a noun. A chosen one gets the arguments of the command that it stands for."""
+    parser.describe(noun.summary)
+    verbs = parser.add_subparsers(required=True, metavar="COMMAND", title="commands")
+    for verb in noun.verbs:
+        declared = _find(root, verb.declared_as) if verb in chosen else None
+        if declared is None:
+            verbs.add_parser(verb.name, help=verb.summary)
+            continue
+        own = verbs.add_parser(verb.name, help=verb.summary, parents=[declared], add_help=False)
+        own.description, own.example = declared.description, declared.example
+        own.set_defaults(command=verb.declared_as.split()[0])
+
+
+def _find(root: Parser, words: str) -> Parser | None:
+    """Returns the parser of a command; None if its module has not declared it."""
+    parser: Parser | None = root
+    for word in words.split():
+        parser = None if parser is None else parser.subcommands().get(word)
+    return parser
+
+
+def _overview() -> str:
+    """Returns the first words of the commands under their headings."""
+    width = max(len(first.name) for group in grammar.GROUPS.values() for first in group)
+    lines = ["Run and watch workflows."]
+    for heading, group in grammar.GROUPS.items():
+        lines += ["", f"{heading}:", *(f"  {first.name:<{width}}  {first.summary}" for first in group)]
+    return "\n".join(lines)
 
 
 def _shared_flags() -> tuple[Parser, Parser]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import logging
-import os
 import sys
 from collections.abc import Sequence
 
@@ -17,7 +16,7 @@ from littlehorse.cli.errors import CliError, explain
 from littlehorse.typed_text import quoted
 
 # Commands that need no server.
-WITHOUT_SERVER = ("context", "login", "logout")
+WITHOUT_SERVER = ("context", "dev", "login", "logout")
 
 
 def execute(parsed: argparse.Namespace) -> int:
@@ -46,10 +45,6 @@ def execute(parsed: argparse.Namespace) -> int:
         return 2
     except KeyboardInterrupt:
         return 130
-    except BrokenPipeError:
-        # The reader of standard output has closed it, as in `lh list ... | head`. That is no error.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return 0
     return result.exit_code
 
 

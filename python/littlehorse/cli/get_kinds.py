@@ -72,24 +72,24 @@ def _checkpoint(run: str, guid: str, number: str) -> CheckpointId:
 KINDS = {
     "external-event": Kind(
         "an event that was sent to a WfRun",
-        "WFRUN/EVENT/GUID",
+        "RUN/EVENT/GUID",
         "GetExternalEvent",
         _external_event,
         show.external_event,
     ),
     "workflow-event": Kind(
-        "an event that a run threw", "WFRUN/EVENT/NUMBER", "GetWorkflowEvent", _workflow_event, show.workflow_event
+        "an event that a run threw", "RUN/EVENT/NUMBER", "GetWorkflowEvent", _workflow_event, show.workflow_event
     ),
     "archived-thread": Kind(
         "a thread that was moved out of its WfRun",
-        "WFRUN/THREAD",
+        "RUN/THREAD",
         "GetInactiveThreadRun",
         lambda run, thread: InactiveThreadRunId(wf_run_id=parse_wf_run_id(run), thread_run_number=id_number(thread)),
     ),
-    "checkpoint": Kind("data that a task saved while it ran", "WFRUN/GUID/NUMBER", "GetCheckpoint", _checkpoint),
+    "checkpoint": Kind("data that a task saved while it ran", "RUN/GUID/NUMBER", "GetCheckpoint", _checkpoint),
     "workers": Kind(
         "the workers of a TaskDef, and when each last called the server",
-        "TASKDEF",
+        "TASK",
         "GetTaskWorkerGroup",
         lambda name: TaskDefId(name=name),
     ),

@@ -5,6 +5,7 @@ Only the module of that command is imported, because imports take time. A server
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Sequence
 
@@ -20,6 +21,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Runs one command; returns the exit code: 0 done, 1 failed, 2 wrong command line."""
     try:
         return _run(_command_first(sys.argv[1:] if arguments is None else list(arguments)))
+    except BrokenPipeError:
+        # The reader of standard output has closed it, as in `lh runs list | head`. That is no error.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return 0
     except ImportError as error:
         if error.name != "littlehorse.server":
             raise
@@ -34,12 +39,16 @@ def _run(given: list[str]) -> int:
         return server.main(given[1:])
     if given[:1] == ["doctor"]:
         return doctor.main(given[1:])
+    if given[:1] == [completion.NAMES_COMMAND]:
+        from littlehorse.cli.completion_names import print_names
+
+        return print_names(*given[1:3])
     if not given:
         build_parser("").print_help()
         return 2
-    parsed = build_parser(given[0]).parse_args(given)
+    parsed = build_parser(" ".join(given[:2])).parse_args(given)
     if parsed.command == "completion":
-        print(completion.script(parsed.shell, build_parser()))
+        print(completion.script(parsed.shell, build_parser()), flush=True)
         return 0
     from littlehorse.cli.execution import execute
 
@@ -49,8 +58,11 @@ def _run(given: list[str]) -> int:
 def _command_first(given: list[str]) -> list[str]:
     """Moves shared flags behind the command. The published command line accepts them before it, too."""
     flags: list[str] = []
-    while len(given) > 2 and given[0] in SHARED_FLAGS:
-        flags, given = [*flags, *given[:2]], given[2:]
+    while given and given[0].partition("=")[0] in SHARED_FLAGS:
+        words = 1 if "=" in given[0] else 2
+        if len(given) <= words:
+            break
+        flags, given = [*flags, *given[:words]], given[words:]
     return [*given, *flags]
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import argparse
-import difflib
 import re
 import sys
 from typing import Any, NoReturn
 
 from littlehorse.cli.display.terminal import Screen, visible
+from littlehorse.cli.grammar.suggestions import suggest
 
 # Placeholders of subcommands. If one is missing, the help is printed, because it lists the possible values.
 CHOSEN_NAMES = ("COMMAND", "KIND", "ACTION", "SHELL")
@@ -18,13 +18,15 @@ _INVALID_CHOICE = re.compile(r"invalid choice: '(?P<given>.{0,200})' \(choose fr
 class Parser(argparse.ArgumentParser):
     """An ArgumentParser with exit code 2 for a wrong command line. Subcommands use the same class."""
 
+    example = ""
+
     def error(self, message: str) -> NoReturn:
         """Prints the help or the error message, and exits."""
         required = message.removeprefix("the following arguments are required: ")
         if required != message and required.split(", ")[0] in CHOSEN_NAMES:
             self.print_help(sys.stderr)
             self.exit(2)
-        super().error(message + self._nearest(message))
+        super().error(self._with_suggestion(message))
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """Rejects unknown arguments in the parser of the subcommand, so that the error message shows its usage."""
@@ -33,14 +35,28 @@ class Parser(argparse.ArgumentParser):
             self.error(f"unrecognized arguments: {' '.join(unknown)}")
         return found, unknown
 
-    def _nearest(self, message: str) -> str:
+    def describe(self, summary: str, example: str = "") -> None:
+        """Sets the example of the help, and its description unless there is one."""
+        self.description = self.description or f"{summary[0].upper()}{summary[1:]}."
+        self.example = example
+
+    def format_help(self) -> str:
+        """Returns the help, which ends with the example."""
+        return super().format_help() + (f"\nexample:\n  {self.example}\n" if self.example else "")
+
+    def subcommands(self) -> dict[str, Parser]:
+        """Returns the parsers of the words that may follow."""
+        return next((it.choices for it in self._actions if isinstance(it, argparse._SubParsersAction)), {})
+
+    def _with_suggestion(self, message: str) -> str:
         found = _INVALID_CHOICE.search(message)
         if found is None:
-            return ""
-        choices = re.findall(r"[\w-]+", message[found.end() :])
-        written = {_normalize(choice): choice for choice in choices}
-        near = difflib.get_close_matches(_normalize(found["given"]), written, n=1)
-        return f". Did you mean {written[near[0]]}?" if near else ""
+            return message
+        is_first_word = " " not in self.prog
+        near = suggest(found["given"], re.findall(r"[\w-]+", message[found.end() :]), is_first_word=is_first_word)
+        if is_first_word:  # there are too many to list
+            message = f"{message[: found.end('given') + 1]} (`lh help` lists the commands)"
+        return f"{message}. Did you mean {near}?" if near else message
 
     def _print_message(self, message: str, file: Any = None) -> None:
         stream = file or sys.stderr
@@ -52,8 +68,3 @@ def whole_number(text: str) -> int:
     if not re.fullmatch(r"-?[0-9]{1,9}", text):
         raise argparse.ArgumentTypeError(f"{text!r} is not a whole number like 5")
     return int(text)
-
-
-def _normalize(word: str) -> str:
-    """Removes differences in spelling: wfRun, wf_run and WF-RUN are the same."""
-    return re.sub(r"[-_]", "", word).lower()

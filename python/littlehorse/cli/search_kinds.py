@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from littlehorse.cli.input.statuses import run_status
 from littlehorse.model import (
     BulkJobStatus,
     ExternalEventDefId,
@@ -45,7 +46,7 @@ class Filter:
         """Adds the argument: a flag, or a positional argument if its name is in capitals."""
         options: dict[str, Any] = {"help": self.help, "choices": self.choices}
         if self.choices:
-            options["type"] = str.lower if self.choices[0].islower() else str.upper
+            options["type"] = str.lower if self.choices[0].islower() else run_status
         if self.argument.startswith("--"):
             if not self.choices:
                 options["metavar"] = self.argument.removeprefix("--").upper()

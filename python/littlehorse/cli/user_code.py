@@ -24,6 +24,8 @@ def import_source(location: str) -> ModuleType:
     is_file = path.suffix == ".py"
     if is_file and not path.is_file():
         raise CliError(f"There is no file {location}.")
+    if not is_file and not all(part.isidentifier() for part in location.replace("-", "_").split(".")):
+        raise CliError(f"{location} is neither a file that ends with .py nor the name of a module.")
     with with_user_location(location, location if is_file else None):
         try:
             return _import_file(path) if is_file else _import_module(location)

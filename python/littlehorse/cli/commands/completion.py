@@ -1,10 +1,15 @@
-"""`lh completion`: generates a shell script that contains all commands and flags, so that Tab starts no program."""
+"""`lh completion`: generates a shell script that contains all commands and flags.
+
+Tab starts a program only for the name of a workflow, a task or a run.
+"""
 
 from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+
+from littlehorse.cli.grammar import GROUPS
 
 SHELLS = ("bash", "zsh", "fish")
 _HOW_TO_LOAD = {
@@ -14,7 +19,10 @@ _HOW_TO_LOAD = {
 }
 # Commands with parsers of their own, which are not loaded here.
 _OTHER_COMMANDS = {"server": {"start": "start a server"}}
-_TAKES_FILES = ("FILE", "FILE.py|MODULE[:NAME]", "DIR")
+_TAKES_FILES = ("FILE", "FILE.py|MODULE", "FILE.py|MODULE[:NAME]", "DIR")
+_TAKES_NAMES = ("WORKFLOW", "TASK", "RUN")
+NAMES_COMMAND = "__names"
+"""The hidden command that prints them."""
 
 
 @dataclass(slots=True)
@@ -27,6 +35,8 @@ class CompletionContext:
     # The words that may follow a flag; empty if it takes any text, None if it takes a file name.
     values: dict[str, list[str] | None] = field(default_factory=dict)
     takes_files: bool = False
+    # The command line that prints the names for its first argument, without the prefix; or empty.
+    names: str = ""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -39,6 +49,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def script(shell: str, parser: argparse.ArgumentParser) -> str:
     """Returns the script of this shell for everything that the parser accepts."""
     contexts = list(_contexts("lh", parser))
+    contexts[0].words = {first.name: first.summary for group in GROUPS.values() for first in group}
     return f"# {_HOW_TO_LOAD[shell]}\n" + {"bash": _bash, "zsh": _zsh, "fish": _fish}[shell](contexts)
 
 
@@ -58,6 +69,8 @@ def _contexts(command: str, parser: argparse.ArgumentParser) -> Iterator[Complet
         elif action.choices:
             context.words = dict.fromkeys((str(choice) for choice in action.choices), "")
         context.takes_files |= not action.option_strings and action.metavar in _TAKES_FILES
+    first = next((action.metavar for action in parser._actions if not action.option_strings), None)
+    context.names = f"lh {NAMES_COMMAND} {first}" if first in _TAKES_NAMES else ""
     yield context
     for name, parser_below in below.items():
         if name in _OTHER_COMMANDS:
@@ -99,7 +112,8 @@ def _bash(contexts: list[CompletionContext]) -> str:
     for context in contexts:
         lines.append(f"        {_quoted(context.command + ':')}-*) found={_quoted(' '.join(context.flags))} ;;")
         files = " compopt -o default 2>/dev/null" if context.takes_files else ""
-        lines.append(f"        {_quoted(context.command + ':')}*) found={_quoted(' '.join(context.words))};{files} ;;")
+        words = f'$({context.names} "$current" 2>/dev/null)' if context.names else _quoted(" ".join(context.words))
+        lines.append(f"        {_quoted(context.command + ':')}*) found={words};{files} ;;")
     return "\n".join(
         [*lines, "    esac", '    COMPREPLY=($(compgen -W "$found" -- "$current"))', "}", "complete -F _lh lh"]
     )
@@ -127,6 +141,8 @@ def _zsh(contexts: list[CompletionContext]) -> str:
             for found in (context.flags, context.words)
         )
         lines.append(f"        ({_quoted(context.command + ':')}-*) found=({flags}) ;;")
+        if context.names:
+            words = f'$({context.names} "${{words[CURRENT]}}" 2>/dev/null)'
         files = " _files; return" if context.takes_files else f" found=({words})"
         lines.append(f"        ({_quoted(context.command + ':')}*){files} ;;")
     return "\n".join([*lines, "    esac", "    _describe 'lh' found", "}", "compdef _lh lh"])
@@ -144,12 +160,17 @@ def _fish(contexts: list[CompletionContext]) -> str:
         "    end",
         "    echo $place",
         "end",
+        "function __lh_is_flag",
+        "    string match -q -- '-*' (commandline -opc)[-1] (commandline -ct)",
+        "end",
         "complete -c lh -f",
     ]
     for context in contexts:
         condition = "complete -c lh -n " + _quoted(f'test "$(__lh_place)" = "{context.command}"')
         if context.takes_files:
             lines.append(f"{condition} -F")
+        if context.names:
+            lines.append(f"{condition} -a '(__lh_is_flag; or {context.names} (commandline -ct) 2>/dev/null)'")
         lines += [f"{condition} -a {_quoted(word)} -d {_quoted(text)}" for word, text in context.words.items()]
         for flag, text in context.flags.items():
             form = f"-l {flag[2:]}" if flag.startswith("--") else f"-s {flag[1:]}"

@@ -42,14 +42,14 @@ EXAMINED_CHILDREN_MAX = 50
 
 def add_thread_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments that identify a thread of a WfRun."""
-    parser.add_argument("wf_run", metavar="WFRUN", help="id of the WfRun; for a child run PARENT_CHILD")
+    parser.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
     parser.add_argument("--thread", type=whole_number, default=0, metavar="N", help="number of the thread (default: 0)")
 
 
 def add_cancel_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh cancel`."""
-    parser.add_argument("wf_run", metavar="WFRUN", help="id of the WfRun; for a child run PARENT_CHILD")
-    parser.add_argument("--reason", default="", metavar="TEXT", help="why; the history of the WfRun keeps it")
+    parser.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
+    parser.add_argument("--reason", default="", metavar="TEXT", help="why; the history of the run keeps it")
     parser.add_argument("--force", action="store_true", help="do not run the `finally` blocks of a Python workflow")
 
 
@@ -66,10 +66,10 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
 def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the subcommands of `lh delete`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
-    runs = kinds.add_parser("wf-run", parents=[output], help="a WfRun in any status, and everything that belongs to it")
-    runs.add_argument("wf_run", nargs="+", metavar="WFRUN", help="id of a WfRun; several may be given")
+    runs = kinds.add_parser("wf-run", parents=[output], help="a run in any status, and everything that belongs to it")
+    runs.add_argument("wf_run", nargs="+", metavar="RUN", help="id of a run; several may be given")
     runs.set_defaults(carry_out=delete_wf_run)
-    schedules = kinds.add_parser("schedule", parents=[output], help="a schedule, which then starts no more WfRuns")
+    schedules = kinds.add_parser("schedule", parents=[output], help="a schedule, which then starts no more runs")
     schedules.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
     schedules.set_defaults(carry_out=delete_schedule)
     limit.declare_delete(kinds, output)
@@ -81,7 +81,7 @@ def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.Argum
             "id", nargs="+", metavar=kind.form, help="the id; its parts may be separate or joined with /"
         )
         if name == "task-def":
-            subcommand.add_argument("--force", action="store_true", help="even if tasks, WfRuns or schedules need it")
+            subcommand.add_argument("--force", action="store_true", help="even if tasks, runs or schedules need it")
         subcommand.set_defaults(carry_out=definitions.delete, kind=name)
 
 

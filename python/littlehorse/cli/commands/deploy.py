@@ -15,10 +15,13 @@ from contextlib import contextmanager
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
+from google.protobuf import json_format
+
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import required_inputs
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
+from littlehorse.cli.input import json_file
 from littlehorse.cli.lookup import find
 from littlehorse.cli.user_code import import_source, with_user_location
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, TaskDefId, WfSpec, WfSpecIdList
@@ -28,6 +31,7 @@ if TYPE_CHECKING:
 
 # Usual names of a function that creates a workflow.
 WORKFLOW_FUNCTIONS = ("get_workflow", "workflow")
+_HEADINGS = ("KIND", "NAME", "VERSION")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -35,11 +39,45 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "source",
         metavar="FILE.py|MODULE[:NAME]",
-        help="a file or module with workflows, or the name of one workflow in it",
+        help="a file or module with workflows, or the name of one workflow in it; or FILE.json or - with a WfSpec",
     )
 
 
 def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Registers the content of a file or module."""
+    source = arguments.source
+    if source == json_file.STANDARD_INPUT or source.lower().endswith(".json"):
+        return _deploy_json(connection, source)
+    drive, rest = os.path.splitdrive(source)  # a path on Windows may begin with `C:`
+    location, _, name = rest.partition(":")
+    return deploy_module(connection, source, import_source(drive + location), name)
+
+
+def _deploy_json(connection: Connection, path: str) -> CommandResult:
+    """Registers a PutWfSpecRequest in protobuf's JSON, or a WfSpec as `lh workflows get --output json` prints it."""
+    content = json_file.read_object(path)
+    try:
+        if "id" in content:
+            spec = json_format.ParseDict(content, WfSpec())
+            shared = (it for it in spec.ListFields() if it[0].name in PutWfSpecRequest.DESCRIPTOR.fields_by_name)
+            request = PutWfSpecRequest(name=spec.id.name, **{field.name: value for field, value in shared})
+        else:
+            request = json_format.ParseDict(content, PutWfSpecRequest())
+    except json_format.ParseError as error:
+        raise CliError(f"{json_file.title(path)} is not a WfSpec: {str(error).splitlines()[0]}") from error
+    spec = connection.call("PutWfSpec", request)
+    return CommandResult(WfSpecIdList(results=[spec.id]), [Table(_HEADINGS, [_row(spec)])], _next_step(spec))
+
+
+def _row(spec: WfSpec) -> list[str]:
+    return ["wf-spec", spec.id.name, f"{spec.id.major_version}.{spec.id.revision}"]
+
+
+def _next_step(spec: WfSpec) -> str:
+    return f"Next: lh run {spec.id.name} {required_inputs(spec)}".rstrip()
+
+
+def deploy_module(connection: Connection, source: str, module: ModuleType, only: str = "") -> CommandResult:
     """Registers TaskDefs first, then WfSpecs, then limits. Unchanged definitions get no new version."""
     from littlehorse import create_task_def, create_workflow_spec
     from littlehorse.cli.access.command_config import CommandConfig
@@ -47,12 +85,12 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     from littlehorse.worker.task_definition import put_task_def_request
 
     logging.getLogger("littlehorse.workflow").setLevel(logging.WARNING)  # mistakes that are no errors
-    module, workflows, decorated = _load(arguments.source)
+    workflows, decorated = _definitions(source, module, only)
     for name, function in getattr(module, "TASKS", {}).items():
         put_task_def_request(function, name)  # records the name, which `thread.execute(function)` uses
     config = CommandConfig(connection.settings)
     registered = WfSpecIdList()
-    table = Table(["KIND", "NAME", "VERSION"])
+    table = Table(_HEADINGS)
     # All workflows are compiled before the first is registered: if one raises, nothing has been registered.
     requests = [(workflow, compile_workflow(workflow, module)) for workflow in workflows]
     next_steps: list[str] = []
@@ -61,10 +99,10 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         """Adds a registered workflow to the output; returns the command that starts it."""
         spec: WfSpec = connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
         registered.results.append(spec.id)
-        table.rows.append(["wf-spec", name, f"{spec.id.major_version}.{spec.id.revision}"])
-        return f"Next: lh run {name} {required_inputs(spec)}".rstrip()
+        table.rows.append(_row(spec))
+        return _next_step(spec)
 
-    with _refusals(arguments.source, module):
+    with _refusals(source, module):
         decorated.register(config)
     table.rows += [["task-def", name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external]
     next_steps += reversed([report(workflow.name) for workflow in decorated.workflows])  # parents first
@@ -79,7 +117,7 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             elif find(connection, "GetTaskDef", TaskDefId(name=name)) is None:
                 raise CliError(
                     f"Workflow {request.name} uses TaskDef {name!r}, which is neither registered nor defined in "
-                    f"{arguments.source}: add a function {name.replace('-', '_')}."
+                    f"{source}: add a function {name.replace('-', '_')}."
                 )
         create_workflow_spec(workflow, config)
         next_steps.append(report(request.name))
@@ -88,28 +126,25 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             continue  # a decorator has completed it
         connection.call_admin("PutLimit", limit.to_message())
         table.rows.append(["limit", limit.name, ""])
-    return CommandResult(registered, [table], next_steps[0] if next_steps else f"Next: lh work {arguments.source}")
+    return CommandResult(registered, [table], next_steps[0] if next_steps else f"Next: lh work {source}")
 
 
-def _load(source: str) -> tuple[ModuleType, list[Any], Deployment]:
-    """Imports the source; returns the module, its workflows of the builder, and its decorated functions.
+def _definitions(source: str, module: ModuleType, name: str) -> tuple[list[Any], Deployment]:
+    """Returns a module's workflows of the builder and its decorated functions, or the one with this name.
 
     Raises CliError if there are neither.
     """
-    drive, rest = os.path.splitdrive(source)  # a path on Windows may begin with `C:`
-    location, _, name = rest.partition(":")
-    module = import_source(drive + location)
     values = [getattr(module, name, None)] if name else list(vars(module).values())
     decorated = decorated_among(values, module, source)
     is_empty = not decorated.tasks and not decorated.workflows
     if name:
-        return module, [_as_workflow(values[0], source, module)] if is_empty else [], decorated
+        return [_as_workflow(values[0], source, module)] if is_empty else [], decorated
     found = workflows_in(module, source)
     if not found and is_empty:
         raise CliError(
             f"{source} contains no Workflow and no function {' or '.join(WORKFLOW_FUNCTIONS)}, nor one with @workflow."
         )
-    return module, found, decorated
+    return found, decorated
 
 
 def decorated_among(values: Iterable[Any], module: ModuleType, source: str) -> Deployment:

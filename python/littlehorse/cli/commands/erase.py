@@ -52,7 +52,7 @@ ROUNDS_MAX = 10
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh erase`."""
     parser.description = (
-        "Delete every WfRun in which a variable has or had a value, in all workflows of the tenant, whatever its "
+        "Delete every run in which a variable has or had a value, in all workflows of the tenant, whatever its "
         "status: with its child runs, events, user tasks and changes, and with the schedules that would start more of "
         "them. An input or field of that name counts too, unless the run has another value under the name. Other "
         "objects that contain the value are listed. The readers of the change feed get a notice. This cannot be "

@@ -29,11 +29,11 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         parser.set_defaults(carry_out=_GETTERS[name])
         return parser
 
-    kind("wf-run", "WFRUN", "a WfRun with its threads")
-    kind("node-run", "WFRUN/THREAD/POSITION", "one step of a WfRun")
-    kind("task-run", "WFRUN/GUID", "a TaskRun with its inputs and attempts")
-    kind("user-task-run", "WFRUN/GUID", "a UserTaskRun with its results and audit log")
-    kind("variable", "WFRUN/THREAD/NAME", "the current value of a variable")
+    kind("wf-run", "RUN", "a WfRun with its threads")
+    kind("node-run", "RUN/THREAD/POSITION", "one step of a WfRun")
+    kind("task-run", "RUN/GUID", "a TaskRun with its inputs and attempts")
+    kind("user-task-run", "RUN/GUID", "a UserTaskRun with its results and audit log")
+    kind("variable", "RUN/THREAD/NAME", "the current value of a variable")
     wf_spec = kind("wf-spec", "NAME", "a WfSpec with its variables and nodes")
     wf_spec.add_argument("--major", type=whole_number, help="major version (default: the latest)")
     wf_spec.add_argument("--revision", type=whole_number, help="revision, with --major")
@@ -48,7 +48,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         simple.add_argument("id", nargs="+", metavar=form, help="the id; its parts may be separate or joined with /")
         simple.set_defaults(carry_out=_by_id(get))
     limit.declare_get(kinds, output)
-    schedules = kinds.add_parser("schedule", parents=[output], help="a schedule: which WfRuns it starts, and when")
+    schedules = kinds.add_parser("schedule", parents=[output], help="a schedule: which runs it starts, and when")
     schedules.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
     schedules.set_defaults(carry_out=schedule.get)
 
@@ -61,7 +61,7 @@ def _by_id(
 
 def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetWfRun."""
-    (text,) = id_parts(arguments.id, "WFRUN")
+    (text,) = id_parts(arguments.id, "RUN")
     reply = connection.call("GetWfRun", parse_wf_run_id(text))
     has_errors = any(thread.error_message for thread in reply.thread_runs)
     program = fetch_program(connection.call, reply.wf_spec_id) if has_errors else None
@@ -70,7 +70,7 @@ def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 def node_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetNodeRun."""
-    text, thread, position = id_parts(arguments.id, "WFRUN/THREAD/POSITION")
+    text, thread, position = id_parts(arguments.id, "RUN/THREAD/POSITION")
     node_run_id = NodeRunId(
         wf_run_id=parse_wf_run_id(text), thread_run_number=id_number(thread), position=id_number(position)
     )
@@ -80,7 +80,7 @@ def node_run(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 
 def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetTaskRun."""
-    text, guid = id_parts(arguments.id, "WFRUN/GUID")
+    text, guid = id_parts(arguments.id, "RUN/GUID")
     reply = connection.call("GetTaskRun", TaskRunId(wf_run_id=parse_wf_run_id(text), task_guid=guid))
     return CommandResult(reply, show.task_run(reply))
 
@@ -93,7 +93,7 @@ def user_task_run(connection: Connection, arguments: argparse.Namespace) -> Comm
 
 def variable(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetVariable."""
-    text, thread, name = id_parts(arguments.id, "WFRUN/THREAD/NAME")
+    text, thread, name = id_parts(arguments.id, "RUN/THREAD/NAME")
     variable_id = VariableId(wf_run_id=parse_wf_run_id(text), thread_run_number=id_number(thread), name=name)
     reply = connection.call("GetVariable", variable_id)
     return CommandResult(reply, show.variable(reply, fetch_program(connection.call, reply.wf_spec_id)))

@@ -35,8 +35,8 @@ def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
     )
     limit.add_argument("name", metavar="NAME", help="lower-case letters, digits and hyphens")
     subject = limit.add_mutually_exclusive_group(required=True)
-    subject.add_argument("--task", default="", metavar="TASKDEF", help="limit the tasks of this TaskDef")
-    subject.add_argument("--workflow", default="", metavar="WFSPEC", help="limit the WfRuns of this WfSpec")
+    subject.add_argument("--task", default="", metavar="TASK", help="limit the tasks of this TaskDef")
+    subject.add_argument("--workflow", default="", metavar="WORKFLOW", help="limit the runs of this workflow")
     limit.add_argument(
         "--by", metavar="INPUT", help="input (or variable) each of whose values has the following numbers for itself"
     )

@@ -8,6 +8,7 @@ from typing import Any
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import limit
+from littlehorse.cli.commands.runs import newest
 from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.input.values import parse_wf_run_id
@@ -42,10 +43,13 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         ("workflow-events", "the events that a WfRun threw", workflow_events),
     ):
         kind = kinds.add_parser(name, parents=[output], help=text)
-        kind.add_argument("wf_run", metavar="WFRUN", help="id of the WfRun; for a child run PARENT_CHILD")
+        kind.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
         kind.set_defaults(carry_out=carry_out)
         if name == "node-runs":
-            kind.add_argument("--thread", type=whole_number, help="only this ThreadRun")
+            kind.add_argument("--thread", type=whole_number, help="only this thread")
+    runs = kinds.add_parser("runs", parents=[output], help="runs, newest first")
+    newest.add_arguments(runs)
+    runs.set_defaults(carry_out=newest.newest_runs)
     limit.declare_list(kinds, output)
 
 

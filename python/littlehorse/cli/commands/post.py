@@ -34,22 +34,22 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     """Declares the subcommands of `lh post`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
 
-    event = kinds.add_parser("event", parents=[output], help="an event for one WfRun")
-    event.add_argument("wf_run", metavar="WFRUN", help="id of the WfRun; for a child run PARENT_CHILD")
+    event = kinds.add_parser("event", parents=[output], help="an event for one run")
+    event.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
     _add_content(event)
     event.add_argument(
         "--guid", help="id of the event: the server refuses a second event with the same id and other content"
     )
-    event.add_argument("--thread", type=whole_number, metavar="N", help="send it only to this ThreadRun")
+    event.add_argument("--thread", type=whole_number, metavar="N", help="send it only to this thread")
     event.add_argument(
         "--node", type=whole_number, metavar="N", help="send it only to the step at this position of --thread"
     )
     event.set_defaults(carry_out=post_event)
 
     correlated = kinds.add_parser(
-        "correlated-event", parents=[output], help="an event for all WfRuns that wait with its key"
+        "correlated-event", parents=[output], help="an event for all runs that wait with its key"
     )
-    correlated.add_argument("key", metavar="KEY", help="the key that WfRuns wait with, e.g. a payment's number")
+    correlated.add_argument("key", metavar="KEY", help="the key that runs wait with, e.g. a payment's number")
     _add_content(correlated)
     correlated.set_defaults(carry_out=post_correlated_event)
 

@@ -16,8 +16,9 @@ from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.display.wait_reasons import current_reasons
 from littlehorse.cli.errors import CliError, explain
+from littlehorse.cli.input import json_file
 from littlehorse.cli.input.composites import StructDefs, type_text
-from littlehorse.cli.input.values import find_variable, parse_value, parse_wf_run_id
+from littlehorse.cli.input.values import find_variable, json_value, parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import (
@@ -48,6 +49,7 @@ POLL_SECONDS_MAX = 1.0
 WAIT_REASON_SECONDS = 0.2
 # Timeout of one AwaitWorkflowEvent call. After each, the command checks whether the run has ended without the event.
 AWAIT_SECONDS = 1.0
+INPUT_HELP = "a file with the inputs as a JSON object, or - for standard input; --var overrides them"
 FOLLOW_HELP = "like --wait, and show the steps and what the tasks report about their progress"
 
 
@@ -95,12 +97,12 @@ class RunProgress:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh run`."""
-    parser.add_argument("wf_spec", metavar="WFSPEC", help="name of the WfSpec")
-    parser.add_argument("--id", help="id of the WfRun; the server refuses an id that is already in use")
+    parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
+    parser.add_argument("--id", help="id of the run; the server refuses an id that is already in use")
     add_input_arguments(parser)
     until = parser.add_mutually_exclusive_group()
     until.add_argument(
-        "--wait", action="store_true", help="wait until the WfRun ends; the exit code is 0 only if it completed"
+        "--wait", action="store_true", help="wait until the run ends; the exit code is 0 only if it completed"
     )
     until.add_argument("--follow", action="store_true", help=FOLLOW_HELP)
     until.add_argument(
@@ -110,7 +112,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default=[],
         metavar="EVENT",
         help=(
-            "wait until the WfRun throws this workflow event, and show the event; repeat the flag to wait for any of "
+            "wait until the run throws this workflow event, and show the event; repeat the flag to wait for any of "
             "several"
         ),
     )
@@ -121,9 +123,10 @@ def add_input_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--var", action="append", default=[], metavar="NAME=VALUE", help="an input variable; repeatable"
     )
-    parser.add_argument("--major", type=whole_number, help="major version of the WfSpec (default: the latest)")
-    parser.add_argument("--revision", type=whole_number, help="revision of the WfSpec, with --major")
-    parser.add_argument("--parent", metavar="WFRUN", help="the parent WfRun")
+    parser.add_argument("--input", metavar="FILE", help=INPUT_HELP)
+    parser.add_argument("--major", type=whole_number, help="major version of the workflow (default: the latest)")
+    parser.add_argument("--revision", type=whole_number, help="revision of the workflow, with --major")
+    parser.add_argument("--parent", metavar="RUN", help="the parent run")
 
 
 def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -137,7 +140,7 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         revision=arguments.revision,
         id=arguments.id,
         parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
-        variables=dict(parse_assignment(text, wf_spec, connection.struct_def) for text in arguments.var),
+        variables=read_inputs(connection, arguments, wf_spec),
     )
     try:
         wf_run: WfRun = connection.call("RunWf", request)
@@ -202,7 +205,20 @@ def declaring_inputs(connection: Connection, arguments: argparse.Namespace) -> W
     def read() -> WfSpec:
         return get_wf_spec(connection, arguments.wf_spec, arguments.major, arguments.revision)
 
-    return read() if arguments.var else if_permitted(read, otherwise=WfSpec())
+    return read() if arguments.var or arguments.input is not None else if_permitted(read, otherwise=WfSpec())
+
+
+def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: WfSpec) -> dict[str, VariableValue]:
+    """Returns the values of --input and --var, in the types that the WfSpec declares."""
+    inputs = {}
+    for name, content in ({} if arguments.input is None else json_file.read_object(arguments.input)).items():
+        declared = find_variable(wf_spec, name).var_def.type_def
+        try:
+            inputs[name] = json_value(content, declared, connection.struct_def)
+        except ValueError as error:
+            source = json_file.title(arguments.input)
+            raise CliError(f"{source} has a wrong value for variable {name!r}: {error}.") from error
+    return inputs | dict(parse_assignment(text, wf_spec, connection.struct_def) for text in arguments.var)
 
 
 def parse_assignment(

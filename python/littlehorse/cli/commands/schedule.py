@@ -10,7 +10,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.run import add_input_arguments, declaring_inputs, parse_assignment
+from littlehorse.cli.commands.run import add_input_arguments, declaring_inputs, read_inputs
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
@@ -30,7 +30,7 @@ from littlehorse.model import (
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh schedule`."""
-    parser.add_argument("wf_spec", metavar="WFSPEC", help="name of the WfSpec")
+    parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     parser.add_argument("cron", nargs="+", metavar="CRON", help=f"minute, hour, day, month, weekday, e.g. {EXAMPLE}")
     parser.add_argument(
         "--id", help="id of the schedule; the server refuses an id that is in use, unless the schedule is the same"
@@ -41,9 +41,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def add_search_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh search schedule`."""
     parser.description = "List schedules by the time of their next start."
-    parser.add_argument("wf_spec", nargs="?", default="", metavar="WFSPEC", help="name of the WfSpec (default: all)")
-    parser.add_argument("--major", type=int, help="major version of the WfSpec when the schedule was created")
-    parser.add_argument("--revision", type=int, help="revision of the WfSpec, with --major")
+    parser.add_argument(
+        "wf_spec", nargs="?", default="", metavar="WORKFLOW", help="name of the workflow (default: all)"
+    )
+    parser.add_argument("--major", type=int, help="major version of the workflow when the schedule was created")
+    parser.add_argument("--revision", type=int, help="revision of the workflow, with --major")
 
 
 def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -55,7 +57,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         wf_spec_name=arguments.wf_spec,
         major_version=arguments.major,
         revision=arguments.revision,
-        variables=dict(parse_assignment(text, wf_spec, connection.struct_def) for text in arguments.var),
+        variables=read_inputs(connection, arguments, wf_spec),
         parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
         cron_expression=cron,
     )
@@ -118,7 +120,7 @@ def search(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     """Calls SearchScheduledWfRun, or lists all schedules if no WfSpec is named. Shows the next start of each."""
     if not arguments.wf_spec:
         if arguments.major is not None or arguments.revision is not None:
-            raise CliError("--major and --revision need a WFSPEC.", exit_code=2)
+            raise CliError("--major and --revision need a WORKFLOW.", exit_code=2)
         listed = connection.call_admin("ListSchedules", ListSchedulesRequest(exact=True))
         return CommandResult(listed, [_table(_rows(listed))])
     request = SearchScheduledWfRunRequest(

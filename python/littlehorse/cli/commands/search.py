@@ -15,13 +15,13 @@ import grpc
 from littlehorse.cli import search_kinds
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import schedule
-from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
+from littlehorse.cli.commands.run import get_wf_spec
+from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_request
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.display.show import wf_spec_id
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input.durations import between, second_text
-from littlehorse.cli.input.timestamps import earliest, latest
-from littlehorse.cli.input.values import parse_value, parse_wf_run_id
+from littlehorse.cli.input.values import parse_value
 from littlehorse.cli.lookup import find
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import (
@@ -38,7 +38,6 @@ from littlehorse.model import (
     TypeDefinition,
     UserTaskRun,
     UserTaskRunStatus,
-    VariableMatch,
     WfRun,
     WfSpec,
 )
@@ -54,54 +53,41 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     page.add_argument("--limit", type=whole_number, metavar="N", default=100, help="results per page (default: 100)")
     page.add_argument("--bookmark", type=_bookmark, help="where the previous page ended", metavar="BASE64")
     span = argparse.ArgumentParser(add_help=False)
-    span.add_argument(
-        "--earliest", type=earliest, metavar="TIME", help="earliest time: a date, a time, or an age like 10m, 2h, 1d"
-    )
-    span.add_argument(
-        "--latest", type=latest, metavar="TIME", help="latest time: a date (the whole day counts), a time, or an age"
-    )
+    add_span(span)
     kinds = parser.add_subparsers(required=True, metavar="KIND")
 
-    runs = kinds.add_parser("wf-run", parents=[output, page, span], help="WfRuns")
-    runs.add_argument("wf_spec", nargs="?", default="", metavar="WFSPEC", help="name of the WfSpec")
-    runs.add_argument("--major", type=whole_number, help="major version of the WfSpec")
-    runs.add_argument("--revision", type=whole_number, help="revision of the WfSpec")
-    runs.add_argument("--status", choices=LHStatus.keys(), type=str.upper, metavar="STATUS", help="e.g. RUNNING, ERROR")
-    runs.add_argument(
-        "--var", action="append", default=[], metavar="NAME=VALUE", help="value of a variable; repeatable"
-    )
-    runs.add_argument("--parent", metavar="WFRUN", help="only children of this WfRun")
-    runs.add_argument("--full-tree", action="store_true", help="with --parent: descendants at any depth")
+    runs = kinds.add_parser("wf-run", parents=[output, page, span], help="runs")
+    add_filters(runs)
     runs.set_defaults(carry_out=wf_run)
 
     tasks = kinds.add_parser("task-run", parents=[output, page, span], help="TaskRuns")
-    tasks.add_argument("task_def", metavar="TASKDEF", help="name of the TaskDef")
+    tasks.add_argument("task_def", metavar="TASK", help="name of the task")
     tasks.add_argument("--status", choices=TaskStatus.keys(), type=_task_status, metavar="STATUS", help="e.g. FAILED")
     tasks.set_defaults(carry_out=task_run)
 
-    user_tasks = kinds.add_parser("user-task-run", parents=[output, page, span], help="UserTaskRuns: work for people")
+    user_tasks = kinds.add_parser("user-task-run", parents=[output, page, span], help="user tasks: work for people")
     user_tasks.add_argument(
         "--status", choices=UserTaskRunStatus.keys(), type=str.upper, metavar="STATUS", help="e.g. UNASSIGNED, DONE"
     )
     user_tasks.add_argument("--user", help="id of the user to whom they are assigned")
     user_tasks.add_argument("--group", help="id of the group to which they are assigned")
-    user_tasks.add_argument("--def", dest="user_task_def", metavar="USERTASKDEF", help="name of the UserTaskDef")
+    user_tasks.add_argument("--def", dest="user_task_def", metavar="FORM", help="name of the form")
     user_tasks.set_defaults(carry_out=user_task_run)
 
     variables = kinds.add_parser("variable", parents=[output, page], help="Variables by value")
-    variables.add_argument("wf_spec", metavar="WFSPEC", help="name of the WfSpec that declares the variable")
+    variables.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow that declares the variable")
     variables.add_argument("name", metavar="NAME", help="name of the variable, or NAME_$.path for a field of its JSON")
     variables.add_argument("value", metavar="VALUE", help="the value")
     variables.add_argument("--type", choices=["STR", "INT", "DOUBLE", "BOOL"], type=str.upper, help="type of VALUE")
-    variables.add_argument("--major", type=whole_number, help="major version of the WfSpec")
-    variables.add_argument("--revision", type=whole_number, help="revision of the WfSpec")
+    variables.add_argument("--major", type=whole_number, help="major version of the workflow")
+    variables.add_argument("--revision", type=whole_number, help="revision of the workflow")
     variables.set_defaults(carry_out=variable)
 
-    specs = kinds.add_parser("wf-spec", parents=[output, page], help="WfSpecs")
+    specs = kinds.add_parser("wf-spec", parents=[output, page], help="workflows")
     criterion = specs.add_mutually_exclusive_group()
     criterion.add_argument("--name", help="all versions of this name")
     criterion.add_argument("--prefix", help="only names that begin with this text")
-    criterion.add_argument("--task-def", help="only WfSpecs that use this TaskDef")
+    criterion.add_argument("--task-def", help="only workflows that use this TaskDef")
     specs.set_defaults(carry_out=wf_spec)
 
     definitions = kinds.add_parser("task-def", parents=[output, page], help="TaskDefs")
@@ -116,7 +102,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
             found.declare(parser_of_kind)
         parser_of_kind.set_defaults(carry_out=_simple, kind=kind)
 
-    schedules = kinds.add_parser("schedule", parents=[output], help="schedules, and when each starts a WfRun next")
+    schedules = kinds.add_parser("schedule", parents=[output], help="schedules, and when each starts a run next")
     schedule.add_search_arguments(schedules)
     schedules.set_defaults(carry_out=schedule.search)
 
@@ -130,25 +116,8 @@ def _simple(connection: Connection, arguments: argparse.Namespace) -> CommandRes
 
 def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls SearchWfRun."""
-    request = SearchWfRunRequest(
-        wf_spec_name=arguments.wf_spec,
-        wf_spec_major_version=arguments.major,
-        wf_spec_revision=arguments.revision,
-        status=arguments.status,
-        earliest_start=arguments.earliest,
-        latest_start=arguments.latest,
-        parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
-        **_page(arguments),
-    )
-    if arguments.full_tree:
-        request.show_full_tree = True
-    if arguments.var:
-        if not arguments.wf_spec:
-            raise CliError("--var needs a WFSPEC: it declares the type of the variable.", exit_code=2)
-        spec = get_wf_spec(connection, arguments.wf_spec, arguments.major, arguments.revision)
-        for text in arguments.var:
-            name, value = parse_assignment(text, spec, connection.struct_def)
-            request.variable_filters.append(VariableMatch(var_name=name, value=value))
+    request = search_request(connection, arguments)
+    request.MergeFrom(SearchWfRunRequest(**_page(arguments)))
     reply = connection.call("SearchWfRun", request)
     headings = ["WF RUN", "STATUS", "STARTED", "WF SPEC", "TOOK"]
     return _with_objects(

@@ -33,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     def action(name: str, text: str) -> argparse.ArgumentParser:
         parser = actions.add_parser(name, parents=[output], help=text)
         parser.add_argument(
-            "id", nargs="+", metavar="WFRUN/GUID", help="the id; its parts may be separate or joined with /"
+            "id", nargs="+", metavar="RUN/GUID", help="the id; its parts may be separate or joined with /"
         )
         parser.set_defaults(carry_out=_ACTIONS[name])
         return parser

@@ -43,5 +43,5 @@ def parse_quota_id(text: str) -> QuotaId:
 
 def parse_user_task_run_id(given: list[str]) -> UserTaskRunId:
     """Parses the id of a UserTaskRun, whose parts may be separate or joined with `/`."""
-    text, guid = id_parts(given, "WFRUN/GUID")
+    text, guid = id_parts(given, "RUN/GUID")
     return UserTaskRunId(wf_run_id=parse_wf_run_id(text), user_task_guid=guid)

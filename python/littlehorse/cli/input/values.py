@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import binascii
 from collections.abc import Callable
+from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -23,6 +24,7 @@ __all__ = [
     "find_variable",
     "id_number",
     "id_parts",
+    "json_value",
     "parse_time",
     "parse_user_task_run_id",
     "parse_value",
@@ -65,7 +67,12 @@ def read_value(text: str, declared: TypeDefinition, struct_defs: StructDefs | No
     text.encode()  # text in another encoding, e.g. of a file in UTF-16, has characters that cannot be encoded
     if declared.WhichOneof("defined_type") in (None, "primitive_type"):  # without a type, JSON_OBJ (01/TYP-2)
         return _primitive(text, declared.primitive_type)
-    return typed_value(read_json(text), declared, _primitive, struct_defs)
+    return json_value(read_json(text), declared, struct_defs)
+
+
+def json_value(content: Any, declared: TypeDefinition, struct_defs: StructDefs | None = None) -> VariableValue:
+    """Converts parsed JSON to a value of this type. Raises ValueError that contains only the reason, or CliError."""
+    return typed_value(content, declared, _primitive, struct_defs)
 
 
 def value_text(value: VariableValue) -> str:

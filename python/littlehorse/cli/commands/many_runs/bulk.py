@@ -12,6 +12,7 @@ from littlehorse.cli.commands.listing import all_pages
 from littlehorse.cli.commands.many_runs.repair import ENDED
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.input.durations import second_text
+from littlehorse.cli.input.statuses import run_status
 from littlehorse.cli.input.timestamps import earliest, latest, time_text
 from littlehorse.cli.lookup import find
 from littlehorse.model import (
@@ -37,11 +38,11 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     """Declares the subcommands."""
     actions = parser.add_subparsers(required=True, metavar="ACTION")
     delete_parser = actions.add_parser(
-        "delete", parents=[output], help="delete all ended WfRuns of a WfSpec that started in a given period"
+        "delete", parents=[output], help="delete all ended runs of a workflow that started in a given period"
     )
-    delete_parser.add_argument("wf_spec", metavar="WFSPEC", help="name of the WfSpec")
+    delete_parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     delete_parser.add_argument(
-        "--status", choices=ENDED, type=str.upper, required=True, metavar="STATUS", help=", ".join(ENDED)
+        "--status", choices=ENDED, type=run_status, required=True, metavar="STATUS", help=", ".join(ENDED)
     )
     delete_parser.add_argument(
         "--latest",

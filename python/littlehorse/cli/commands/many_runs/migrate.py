@@ -21,10 +21,10 @@ if TYPE_CHECKING:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh migrate`."""
     parser.description = (
-        "Move running WfRuns from an old version of their WfSpec to another one. Steps with the same purpose "
-        "correspond. The server moves one WfRun first and waits; `lh repair continue` has it move the others."
+        "Move running runs from an old version of their workflow to another one. Steps with the same purpose "
+        "correspond. The server moves one run first and waits; `lh repair continue` has it move the others."
     )
-    parser.add_argument("wf_spec", metavar="WFSPEC", help="name of the WfSpec")
+    parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     parser.add_argument("--from", dest="old", required=True, type=_version, metavar="VERSION", help="e.g. 0.1")
     parser.add_argument("--to", dest="new", type=_version, metavar="VERSION", help="e.g. 0.2 (default: the latest)")
     parser.add_argument(
@@ -35,7 +35,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="OLD=NEW",
         help="names of a step in the two versions, as the plan shows them; OLD= leaves it out of the plan; repeatable",
     )
-    parser.add_argument("--plan-only", action="store_true", help="store and show the plan, but move no WfRun")
+    parser.add_argument("--plan-only", action="store_true", help="store and show the plan, but move no run")
     repair.add_run_filters(parser)
     parser.set_defaults(status=None)
 

@@ -21,6 +21,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
 from littlehorse.cli.input.durations import second_text
+from littlehorse.cli.input.statuses import run_status
 from littlehorse.cli.input.timestamps import earliest, latest
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
@@ -73,7 +74,7 @@ RESULTS_OF = {
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the subcommands."""
     parser.description = (
-        "Treat all WfRuns that match a filter. The server treats one of them first and waits; `lh repair continue` has "
+        "Treat all runs that match a filter. The server treats one of them first and waits; `lh repair continue` has "
         "it treat the others. It then works at a limited rate, and stops when a run fails again with the same error."
     )
     actions = parser.add_subparsers(required=True, metavar="ACTION")
@@ -94,7 +95,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
 
 
 def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
-    parser.add_argument("wf_spec", metavar="WFSPEC", help="name of the WfSpec")
+    parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     if does in ("rescue", "cancel", "delete", "rerun"):
         parser.add_argument("--failure", metavar="NAME", help="only runs with this failure, e.g. TASK_FAILURE")
         parser.add_argument(
@@ -103,7 +104,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
     if does in ("cancel", "delete", "rerun"):
         statuses = CANCELLABLE if does == "cancel" else ENDED
         parser.add_argument(
-            "--status", choices=statuses, type=str.upper, required=True, metavar="STATUS", help=", ".join(statuses)
+            "--status", choices=statuses, type=run_status, required=True, metavar="STATUS", help=", ".join(statuses)
         )
     add_run_filters(parser)
     if does in ("rescue", "delete", "rerun"):
@@ -123,7 +124,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             "--set",
             action="append",
             metavar="NAME=VALUE",
-            help="another value from that step on; repeatable (`--var` selects the WfRuns)",
+            help="another value from that step on; repeatable (`--var` selects the runs)",
         )
     unused = dict.fromkeys(("failure", "cause", "status", "step", "set"))
     parser.set_defaults(carry_out=create, does=does, skip=False, **unused)
@@ -141,12 +142,12 @@ def add_run_filters(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--latest", type=latest, metavar="TIME", help="latest start: a date (the whole day counts), a time, or an age"
     )
-    parser.add_argument("--parent", metavar="WFRUN", help="only children of this WfRun")
+    parser.add_argument("--parent", metavar="RUN", help="only children of this run")
     _add_rate(parser)
 
 
 def _add_rate(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--rate", type=whole_number, metavar="N", help="WfRuns per second, 1 to 100 (default: 5)")
+    parser.add_argument("--rate", type=whole_number, metavar="N", help="runs per second, 1 to 100 (default: 5)")
 
 
 def search_of(connection: Connection, arguments: argparse.Namespace) -> SearchWfRunRequest:

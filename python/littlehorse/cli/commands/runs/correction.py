@@ -37,9 +37,9 @@ def add_set_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
     """Declares the subcommands of `lh set`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
     variable = kinds.add_parser(
-        "variable", parents=[output], help="a variable of a WfRun that has failed, was stopped or is running"
+        "variable", parents=[output], help="a variable of a run that has failed, was stopped or is running"
     )
-    variable.add_argument("wf_run", metavar="WFRUN", help="id of the WfRun; for a child run PARENT_CHILD")
+    variable.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
     variable.add_argument("name", metavar="NAME", help="name of the variable")
     value = variable.add_mutually_exclusive_group(required=True)
     value.add_argument("value", nargs="?", metavar="VALUE", help="the new value; lists and objects as JSON")
@@ -52,7 +52,7 @@ def add_set_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
 
 def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh rerun`."""
-    parser.add_argument("wf_run", metavar="WFRUN", help="id of the WfRun, which stays as it is")
+    parser.add_argument("wf_run", metavar="RUN", help="id of the run, which stays as it is")
     parser.add_argument(
         "--from",
         dest="step",

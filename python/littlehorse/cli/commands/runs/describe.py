@@ -34,8 +34,8 @@ from littlehorse.story.failure_trace import failure_traceback
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh describe`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
-    run = kinds.add_parser("wf-run", parents=[output], help="threads, steps, attempts and failures of a WfRun")
-    run.add_argument("wf_run", metavar="WFRUN", help="id of the WfRun; for a child run PARENT_CHILD")
+    run = kinds.add_parser("wf-run", parents=[output], help="threads, steps, attempts and failures of a run")
+    run.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
     run.add_argument(
         "--all",
         action="store_true",

@@ -30,10 +30,10 @@ from littlehorse.run_ids import run_name
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh diff`."""
     parser.description = (
-        "Say in words what differs between two WfRuns. With --archive, say which definitions and WfRuns changed "
+        "Say in words what differs between two runs. With --archive, say which definitions and runs changed "
         "between two moments. This needs no server, but temporary space for two copies of its data."
     )
-    parser.add_argument("one", metavar="WFRUN", nargs="?", help="id of a WfRun")
+    parser.add_argument("one", metavar="RUN", nargs="?", help="id of a run")
     parser.add_argument(
         "other", metavar="OTHER", nargs="?", help="id of another one; without it, the latest good one of its workflow"
     )
@@ -53,7 +53,7 @@ def diff(connection: Connection, arguments: argparse.Namespace) -> CommandResult
         archive = arguments.archive if is_address(arguments.archive) else Path(arguments.archive)
         return compare_moments(archive, arguments.first, arguments.last)
     if moments != (None, None) or not arguments.one:
-        raise CliError("What to compare? lh diff WFRUN OTHER, or lh diff --archive DIR --from TIME --until TIME", 2)
+        raise CliError("What to compare? lh diff RUN OTHER, or lh diff --archive DIR --from TIME --until TIME", 2)
     return _of_runs(connection, arguments.one, arguments.other)
 
 

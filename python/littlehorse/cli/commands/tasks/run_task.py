@@ -17,12 +17,13 @@ from littlehorse.utils import extract_value
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh run-task`."""
     parser.description = (
-        "Execute one task on a worker. It is a WfRun of the WfSpec task-TASKDEF, so `lh describe` and `lh rescue` work "
-        "as for all WfRuns."
+        "Execute one task on a worker. It is a run of the workflow task-TASK, so `lh describe` and `lh rescue` work "
+        "as for all runs."
     )
-    parser.add_argument("task_def", metavar="TASKDEF", help="name of the TaskDef")
+    parser.add_argument("task_def", metavar="TASK", help="name of the task")
     parser.add_argument("--var", action="append", default=[], metavar="NAME=VALUE", help="an input; repeatable")
-    parser.add_argument("--id", help="id of the WfRun; the server refuses an id that is already in use")
+    parser.add_argument("--input", metavar="FILE", help=run.INPUT_HELP)
+    parser.add_argument("--id", help="id of the run; the server refuses an id that is already in use")
     parser.add_argument(
         "--retries",
         type=whole_number,

@@ -14,18 +14,21 @@ from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
+import grpc
+
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.deploy import (
     compile_workflow,
     decorated_among,
+    deploy_module,
     static_task_defs,
     task_function,
     workflows_in,
 )
 from littlehorse.cli.commands.tasks.reload import Reloader
-from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.display.terminal import one_line
-from littlehorse.cli.errors import CliError
+from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.user_code import import_source, with_user_location
 
 if TYPE_CHECKING:
@@ -45,13 +48,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "its workflows use. Ctrl-C or SIGTERM ends them after their present tasks, and a second signal at once."
     )
     parser.add_argument("source", metavar="FILE.py|MODULE", help="a file or module with the functions of tasks")
-    parser.add_argument("--only", action="append", default=[], metavar="TASKDEF", help="only this task; repeatable")
+    parser.add_argument("--only", action="append", default=[], metavar="TASK", help="only this task; repeatable")
     parser.add_argument(
         "--concurrency",
         action="append",
         default=[],
         type=_concurrency,
-        metavar="[TASKDEF=]N",
+        metavar="[TASK=]N",
         help=(
             "maximum number of concurrent tasks of each function, or of one (default: 8, with --in-processes at most "
             "the number of processors); repeatable"
@@ -68,10 +71,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--in-processes",
         action="append",
         default=[],
-        metavar="TASKDEF",
+        metavar="TASK",
         help="run this function in separate processes, because it computes for long; repeatable",
     )
     parser.add_argument("--reload", action="store_true", help="restart when a Python file changes; for development")
+    parser.add_argument("--deploy", action="store_true", help="deploy the file first, and again after each reload")
 
 
 def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -105,6 +109,11 @@ def _load_workers(connection: Connection, arguments: argparse.Namespace) -> tupl
 
     _reset_logging()
     module = import_source(arguments.source)
+    if arguments.deploy:
+        try:
+            print_result(deploy_module(connection, arguments.source, module), "table")
+        except grpc.RpcError as error:  # a change of the file may correct it
+            raise CliError(explain(error, connection.settings.address)) from error
     functions = _functions(module, arguments.source)
     if unknown := sorted(set(arguments.only) - functions.keys()):
         raise CliError(f"{arguments.source} has no task {', '.join(unknown)}; it has {', '.join(sorted(functions))}.")
@@ -224,5 +233,5 @@ def _concurrency(text: str) -> tuple[str, int]:
     """Parses a limit. Its name is empty if it applies to all functions."""
     name, _, number = text.rpartition("=")
     if not (number.isascii() and number.isdecimal() and int(number) > 0):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1, or TASKDEF=NUMBER")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1, or TASK=NUMBER")
     return name, int(number)

@@ -1,0 +1,89 @@
+"""`lh runs list`: lists runs as the dashboard does, newest first, with their titles and why they wait or failed."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+
+from google.protobuf.struct_pb2 import Struct
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from littlehorse.cli.access.connection import Connection, credentials
+from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_request
+from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.errors import CliError
+from littlehorse.cli.input.durations import second_text
+from littlehorse.cli.parser import whole_number
+from littlehorse.model import SearchWfRunRequest
+
+_PAGE_RUNS = 100
+"""Runs per call. Each comes with its variables and current steps."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh runs list`."""
+    add_filters(parser)
+    add_span(parser)
+    parser.add_argument("--limit", type=whole_number, metavar="N", default=30, help="number of runs (default: 30)")
+    parser.add_argument("--before", default="", metavar="PLACE", help="where the previous list ended")
+
+
+def newest_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls ListWfRuns until it has enough rows. The JSON has the same content as the table."""
+    if arguments.limit < 1:
+        raise CliError("--limit must be at least 1.", exit_code=2)
+    search = search_request(connection, arguments)
+    # A search waits until the store has all acknowledged writes, which ListWfRuns does not.
+    connection.call("SearchWfRun", SearchWfRunRequest(wf_spec_name=search.wf_spec_name, limit=1))
+    rows, place = _fetch(connection, search, arguments.limit, arguments.before)
+    table = Table(["RUN", "STATUS", "STARTED", "WORKFLOW", "TITLE", "ERROR OR WAIT"], complete=["RUN"])
+    content: list[dict[str, Any]] = []
+    for row in rows:
+        started, title = _timestamp(row["started"]), " · ".join(it["value"]["text"] for it in row["about"])
+        error, wait = _reasons(row["stands"])
+        workflow = f"{row['workflow']} {row['version']}"
+        table.rows.append([row["id"], row["status"], second_text(started), workflow, title, error or wait])
+        ended = None if row["ended"] is None else _timestamp(row["ended"]).ToJsonString()
+        content.append(
+            {name: row[name] for name in ("id", "status", "workflow", "version")}
+            | {"started": started.ToJsonString(), "ended": ended, "title": title, "error": error, "wait": wait}
+        )
+    message = Struct()
+    message.update({"runs": content, "before": place or None})
+    return CommandResult(message, [table], f"There may be older runs; for them: --before={place}" if place else "")
+
+
+def _fetch(connection: Connection, search: SearchWfRunRequest, most: int, place: str) -> tuple[list[Any], str]:
+    """Returns rows of the dashboard's list, and the place after them."""
+    from littlehorse.dashboard import ServerTarget  # slow to import
+    from littlehorse.dashboard.response import RequestError
+    from littlehorse.dashboard.run_pages import fetch_page
+    from littlehorse.dashboard.server_client import ServerClient
+
+    settings = connection.settings
+    secret = credentials(settings) if settings.is_tls else None
+    client = ServerClient(ServerTarget(settings.address, credentials=secret, tenant=settings.tenant or ""))
+    rows: list[Any] = []
+    try:
+        while True:
+            page = fetch_page(client, search, min(most - len(rows), _PAGE_RUNS), place)
+            rows, place = [*rows, *page.rows], page.bookmark
+            if not place or len(rows) >= most:
+                return rows, place
+    except RequestError as error:
+        raise CliError(str(error)) from error
+    finally:
+        client.close()
+
+
+def _reasons(stands: dict[str, Any] | None) -> tuple[str, str]:
+    """Returns the error of a run, and what it waits for."""
+    if stands is None:
+        return "", ""
+    return (f"{stands['subject']}: {stands['text']}", "") if stands["kind"] == "failure" else ("", stands["words"])
+
+
+def _timestamp(milliseconds: int) -> Timestamp:
+    time = Timestamp()
+    time.FromMilliseconds(milliseconds)
+    return time

@@ -1,0 +1,112 @@
+"""`lh dev`: runs a server and the workers of a file from one terminal.
+
+Both are child processes: the server stays while the workers restart, and stops only after they have ended.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import Iterable
+from importlib import import_module
+from pathlib import Path
+
+from littlehorse.cli import tied_process
+from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.errors import CliError
+from littlehorse.client_settings import API_HOST, API_PORT
+
+DEFAULT_ADDRESS = "127.0.0.1:2023"
+_DASHBOARD = re.compile(r"The dashboard is at \S+")
+_ROUTINE = re.compile(r"\bINFO\b")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh dev`."""
+    parser.description = (
+        "Start a server with its dashboard, deploy a file and run its workers. When a Python file changes, deploy it "
+        "again and restart the workers. Runs stay in the data directory. Ctrl-C ends everything."
+    )
+    parser.add_argument("source", metavar="FILE.py|MODULE", help="a file or module with workflows and tasks")
+    parser.add_argument("--data-dir", metavar="DIR", default="lh-data", help="default: %(default)s")
+    parser.add_argument(
+        "--listen", metavar="HOST:PORT", default=DEFAULT_ADDRESS, help="address for clients (default: %(default)s)"
+    )
+    parser.add_argument("--dashboard", metavar="HOST:PORT", help="address of the dashboard (default: 127.0.0.1:8080)")
+    parser.set_defaults(output="table")
+
+
+def dev(arguments: argparse.Namespace) -> CommandResult:
+    """Runs until a signal, or until the server or the workers end."""
+    import_module("littlehorse.server")  # the package without the server says how to get it
+    if arguments.source.endswith(".py") and not Path(arguments.source).is_file():
+        raise CliError(f"There is no file {arguments.source}.")
+    flags = [f"--data-dir={arguments.data_dir}", f"--listen={arguments.listen}", "--log-format=text"]
+    flags += [f"--dashboard={arguments.dashboard}"] if arguments.dashboard else []
+    # In a session of its own, the server does not get the terminal's Ctrl-C.
+    with tied_process.running(
+        ["server", "start", *flags],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        errors="replace",
+        start_new_session=True,
+    ) as server:
+        output = server.stdout or ()
+        address = _await_address(output)
+        log = threading.Thread(target=_print_log, args=(output,), name="server-log", daemon=True)
+        log.start()
+        exit_code = _work(arguments.source, address, server)
+        has_failed = server.poll() is not None
+    log.join(tied_process.LAST_OUTPUT_SECONDS)
+    if has_failed:
+        raise CliError(f"The server has ended with exit code {server.returncode}.")
+    return CommandResult({}, [], f"The server has stopped. Its runs are in {arguments.data_dir}.", exit_code)
+
+
+def _await_address(output: Iterable[str]) -> str:
+    """Returns the address of the server once it is ready. Raises CliError with its reason if it ends first."""
+    unusual: list[str] = []
+    for line in output:
+        if line.startswith("ready "):
+            print(*unusual, sep="", end="", file=sys.stderr)
+            return line.split()[1]
+        if not _ROUTINE.search(line):
+            unusual.append(line)
+    raise CliError("The server did not start.", details=[line.rstrip() for line in unusual])
+
+
+def _print_log(output: Iterable[str]) -> None:
+    """Prints the address of the dashboard, warnings and errors."""
+    for line in output:
+        if found := _DASHBOARD.search(line):
+            print(found[0], flush=True)
+        elif not _ROUTINE.search(line):
+            print(f"server: {line}", end="", file=sys.stderr, flush=True)
+
+
+def _work(source: str, address: str, server: subprocess.Popen[str]) -> int:
+    """Runs the workers while the server runs, and returns their exit code. They use no settings of another server."""
+    host, _, port = address.rpartition(":")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("LHC_")}
+    environment |= {API_HOST: host, API_PORT: port}
+    if address != DEFAULT_ADDRESS:
+        print(f"In another terminal: export {API_HOST}={host} {API_PORT}={port}", flush=True)
+    command = ["work", "--deploy", "--reload", f"--config-file={os.devnull}", "--", source]
+    with tied_process.running(command, env=environment) as workers:
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, lambda received, _frame: workers.send_signal(received))
+        threading.Thread(target=_end_after, args=(server, workers), name="server-end", daemon=True).start()
+        exit_code = workers.wait()
+    # Between two restarts, the workers have no handlers of signals.
+    return 0 if exit_code in (0, 130, -signal.SIGINT, -signal.SIGTERM) else 1
+
+
+def _end_after(server: subprocess.Popen[str], workers: subprocess.Popen[str]) -> None:
+    server.wait()
+    workers.terminate()

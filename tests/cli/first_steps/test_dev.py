@@ -1,0 +1,114 @@
+"""`lh dev` runs server, dashboard and workers, follows changes, and leaves nothing behind."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.cli.conftest import Result
+from tests.support.driver import DEADLINE_SECONDS, eventually
+
+Lh = Callable[[str], Result]
+COMMAND = [sys.executable, "-m", "littlehorse.cli.main", "dev", "shop.py", "--dashboard=127.0.0.1:0"]
+SOURCE = """
+from littlehorse.durable import task, workflow
+
+@task
+def shout(text: str) -> str:
+    return text.upper() + "{mark}"
+
+@workflow
+async def greet() -> str:
+    return await shout("{word}")
+"""
+
+
+@dataclass
+class Session:
+    """A running `lh dev`, and the file with its output."""
+
+    process: subprocess.Popen[bytes]
+    log: Path
+
+    def await_text(self, pattern: str, count: int = 1) -> list[str]:
+        """Waits until the output has this many matches, and returns them."""
+        eventually(lambda: len(re.findall(pattern, self.log.read_text())) >= count, f"{pattern} in {self.log}", 100)
+        return re.findall(pattern, self.log.read_text())
+
+    @property
+    def port(self) -> int:
+        """The server's port."""
+        return int(self.await_text(r"LHC_API_PORT=(\d+)")[0])
+
+
+@contextmanager
+def developing(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Session]:
+    """Starts it as a terminal would, beside settings of another server, and points `lh` to its server."""
+    log, other = folder / "output", os.environ | {"LHC_API_PROTOCOL": "TLS", "LHC_TENANT_ID": "other"}
+    with log.open("wb") as output:
+        process = subprocess.Popen(
+            [*COMMAND, "--listen=127.0.0.1:0"], cwd=folder, stdout=output, stderr=output, env=other, process_group=0
+        )
+    try:
+        session = Session(process, log)
+        monkeypatch.setenv("LHC_API_HOST", "127.0.0.1")
+        monkeypatch.setenv("LHC_API_PORT", str(session.port))
+        session.await_text("Working on")
+        yield session
+    finally:
+        with suppress(ProcessLookupError):  # it has ended, as it should
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+def is_listening(port: int) -> bool:
+    """Returns whether the server's port accepts connections."""
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@pytest.mark.timeout(300)
+def test_changes_take_effect_and_runs_stay(lh: Lh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A mistake in the file ends nothing. Ctrl-C ends everything in order, and so does a kill of `lh dev` alone."""
+    source = tmp_path / "shop.py"
+    source.write_text(SOURCE.format(word="hello", mark="!"))
+    with developing(tmp_path, monkeypatch) as session:
+        assert lh("runs start greet --id first --wait").exit_code == 0
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with direct.open(session.await_text(r"The dashboard is at (\S+)")[0], timeout=DEADLINE_SECONDS) as page:
+            assert page.status == 200
+        source.write_text(SOURCE.format(word="hello", mark="!") + "    yield\n")
+        session.await_text("Waiting for a change")
+        source.write_text(SOURCE.format(word="bye", mark="?"))
+        session.await_text("Working on", 2)
+        assert lh("runs start greet --id second --wait").exit_code == 0
+        assert "BYE?" in lh("runs describe second").out
+        os.killpg(session.process.pid, signal.SIGINT)
+        assert session.process.wait(DEADLINE_SECONDS) == 0
+        assert not is_listening(session.port)
+        assert not re.search("Traceback|server: .*INFO", session.log.read_text())
+    with developing(tmp_path, monkeypatch) as session:
+        assert "HELLO!" in lh("runs describe first").out
+        session.process.kill()
+        session.await_text("The workers have ended")
+        eventually(lambda: not is_listening(session.port), "the server ends")
+
+
+def test_a_server_that_cannot_start_says_why(tmp_path: Path) -> None:
+    """Here its port is taken."""
+    (tmp_path / "shop.py").touch()
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        address = f"127.0.0.1:{taken.getsockname()[1]}"
+        done = subprocess.run([*COMMAND, f"--listen={address}"], cwd=tmp_path, capture_output=True, text=True)
+    assert (done.returncode, "The server did not start" in done.stderr, address in done.stderr) == (1, True, True)

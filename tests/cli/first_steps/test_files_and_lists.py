@@ -1,0 +1,126 @@
+"""Inputs and WfSpecs come from files, and lists begin with the newest run."""
+
+from __future__ import annotations
+
+import io
+import json
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from littlehorse.cli.commands.runs import newest
+from littlehorse.cli.input import json_file
+from tests.cli.conftest import Result
+
+Lh = Callable[[str], Result]
+
+SOURCE = """
+from littlehorse.durable import task, workflow
+
+@task
+def weigh(item: str, grams: int) -> int:
+    return grams
+
+@workflow
+async def parcel(item: str, grams: int, tags: list[str]) -> int:
+    if grams < 0:
+        raise ValueError("too light")
+    return await weigh(item, grams) if grams > 100 else grams + len(tags)
+"""
+
+
+@pytest.fixture
+def shop(real_lh: Lh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Lh:
+    """The command line in an empty folder, with a tenant of its own that has the workflow."""
+    monkeypatch.chdir(tmp_path)
+    tenant = tmp_path.name.replace("_", "-")
+    assert real_lh(f"tenants put {tenant}").exit_code == 0
+    monkeypatch.setenv("LHC_TENANT_ID", tenant)
+    Path("parcels.py").write_text(SOURCE)
+    assert real_lh("deploy parcels.py").exit_code == 0
+    return real_lh
+
+
+def variables(lh: Lh, run: str) -> dict[str, str]:
+    """Returns the values of a run's variables as the table has them."""
+    rows = (line.split(maxsplit=2) for line in lh(f"variables list {run}").out.splitlines()[1:])
+    return {name: value for _, name, value in rows}
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_inputs_come_from_a_file(shop: Lh, encoding: str) -> None:
+    """In the encodings of Windows too. `--var` takes precedence."""
+    Path("in.json").write_text('{"item": "thé",\r\n "grams": 5, "tags": ["a"]}\r\n', encoding=encoding)
+    assert shop("runs start parcel --id a --input in.json --var grams=7 --wait").exit_code == 0
+    assert variables(shop, "a").items() >= {"item": "thé", "grams": "7"}.items()
+
+
+def test_jobs_and_schedules_read_standard_input(shop: Lh, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A job's options stay beside them."""
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(b'{"item": "tea", "grams": 9}')))
+    assert shop("tasks start weigh --id job --retries 2 --input -").exit_code == 0
+    assert variables(shop, "job").items() >= {"item": "tea", "grams": "9"}.items()
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(b'{"item": "tea", "grams": 9, "tags": []}')))
+    created = json.loads(shop("schedules create parcel '0 6 1 1 *' --input - -o json").out)
+    assert created["variables"]["grams"] == {"int": "9"}
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        (b"", "in.json cannot be read: it is empty."),
+        (b"[1]", "in.json must contain a JSON object"),
+        (b'{"item": "th\xe9"}', "in.json contains bytes that are not UTF-8"),
+        (b'{"grams": 1, "grams": 2}', "it has the name 'grams' twice"),
+        (b'{"grams": 1.5}', "in.json has a wrong value for variable 'grams'"),
+        (b'{"gram": 1}', "has no variable 'gram'; it has: "),
+        (b'{"item": "tea"}', "add --var grams=INT"),
+        (b" " * 1001, "in.json is larger than"),
+    ],
+)
+def test_a_wrong_file_starts_nothing(shop: Lh, content: bytes, message: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The error names the file and the cause."""
+    monkeypatch.setattr(json_file, "FILE_BYTES_MAX", 1000)
+    Path("in.json").write_bytes(content)
+    result = shop("runs start parcel --input in.json")
+    assert (result.exit_code, message in result.err) == (1, True), result.err
+    assert shop("runs list").out == "(none)\n"
+
+
+def test_a_wf_spec_is_deployed_from_json(shop: Lh) -> None:
+    """The output of `get` is the same version again, or under another name a workflow that runs."""
+    spec = json.loads(shop("workflows get parcel -o json").out)
+    Path("same.json").write_text(json.dumps(spec))
+    assert "wf-spec  parcel  0.0" in shop("deploy same.json").out
+    request = {name: spec[name] for name in ("threadSpecs", "entrypointThreadName")} | {"name": "copy"}
+    Path("copy.json").write_text(json.dumps(request))
+    assert "Next: lh run copy --var" in shop("deploy ./copy.json").out
+    assert shop("runs start copy --var item=tea --var grams=1 --var tags=[] --wait").exit_code == 0
+    Path("wrong.json").write_text('{"name": "copy", "threads": {}}')
+    assert 'wrong.json is not a WfSpec: Message type "littlehorse.PutWfSpecRequest" has no field named "threads"' in (
+        shop("deploy wrong.json").err
+    )
+    assert "neither a file that ends with .py nor the name of a module" in shop("deploy ./spec.yaml").err
+
+
+def test_runs_are_listed_newest_first(shop: Lh, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With title, error and wait, in the table and in JSON, at once after their start, and over several pages."""
+    monkeypatch.setattr(newest, "_PAGE_RUNS", 1)
+    for id, grams in (("a", 1), ("b", -1), ("c", 500)):
+        shop(f"runs start parcel --id {id} --var item=tea --var grams={grams} --var tags=[]")
+    listed = json.loads(shop("runs list -o json").out)
+    assert [(run["id"], run["status"]) for run in listed["runs"]] == [
+        ("c", "RUNNING"),
+        ("b", "ERROR"),
+        ("a", "COMPLETED"),
+    ]
+    waiting, failed, _ = listed["runs"]
+    assert (waiting["title"].split(" · ")[:2], "weigh" in waiting["wait"]) == (["tea", "500"], True)
+    assert "too light" in failed["error"]
+    _, row = shop("runs list parcel --status failed").out.splitlines()
+    assert all(text in row for text in ("b ", "ERROR", "parcel 0.0", failed["title"], failed["error"]))
+    *rows, _, note = shop("runs list --limit 2").out.splitlines()
+    assert [line.split()[0] for line in rows] == ["RUN", "c", "b"]
+    assert [line.split()[0] for line in shop(f"runs list {note.split()[-1]}").out.splitlines()] == ["RUN", "a"]
