@@ -106,7 +106,7 @@ pub fn properties(kind: &Kind) -> CommandProperties<'_> {
 
 /// Returns the rejection of a command without a kind, which is also how a machine version sees a kind that it does not
 /// know.
-pub(crate) fn empty_command() -> Rejection {
+pub fn empty_command() -> Rejection {
     Rejection::invalid("The command is empty.")
 }
 

@@ -219,7 +219,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::frontend::caller::stream_token::StreamToken;
+    use crate::frontend::{caller::stream_token::StreamToken, cold_handler::TokenClaims};
 
     const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
@@ -362,6 +362,25 @@ mod tests {
             assert!(start.elapsed() < limits::TOKEN_CACHE_TTL);
         };
         assert_eq!(refusal, Code::Unauthenticated);
+    }
+
+    /// 08/G-2, P-12: a stream does not keep the rights of a group that its owner has left.
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_ends_with_the_groups_of_its_token() {
+        let fixture = Fixture::new();
+        let claims = Some(Arc::new(TokenClaims { groups: vec!["workers".into()], ..TokenClaims::default() }));
+        let member = AuthenticatedIdentity { name: "ann".into(), claims };
+        fixture.respond("ann", 5);
+        fixture.authenticate().await.unwrap();
+        let mut token = StreamToken::new(fixture.tokens.clone(), "secret", member.clone(), ADDRESS);
+        assert!(check(&mut token).await.is_err(), "the provider no longer names the group");
+        advance(Duration::from_secs(5)).await;
+        fixture.respond("ann", 1_000);
+        fixture.authenticate_token("newer", ADDRESS).await.unwrap();
+        assert_eq!(check(&mut token).await, Err(Code::Unauthenticated), "the newer token lacks the group");
+        fixture.responses.send(Ok(TokenOwner { identity: member, expires_at_s: 1_000 })).unwrap();
+        fixture.authenticate_token("with the group", ADDRESS).await.unwrap();
+        assert_eq!(check(&mut token).await, Ok(()));
     }
 
     /// 08/G-2: an expired token ends the stream, unless its principal has used a newer one at the same address.

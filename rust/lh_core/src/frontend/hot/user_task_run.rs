@@ -4,6 +4,7 @@ use bytes::Bytes;
 use lh_machine::{
     Reply,
     admin::{CallerProfile, ChangeInboxTaskRequest},
+    command::empty_command,
     internal::{InboxCommand, UserTaskCommand, command, user_task_command::Request},
     pb,
 };
@@ -88,7 +89,14 @@ pub async fn change_in_inbox(frontend: &Frontend, caller: &Caller, request: Byte
     required_text(id.as_ref().map_or("", |id| &id.user_task_guid), "id.user_task_guid")?;
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     let command = InboxCommand { id, action, user_id, results, comment, may_change_all_tasks, groups };
-    frontend.propose(&shard, caller, command::Kind::Inbox(command)).await.map(|_| EncodedFrames::EMPTY)
+    match frontend.propose(&shard, caller, command::Kind::Inbox(command)).await {
+        Ok(_) => Ok(EncodedFrames::EMPTY),
+        // Older servers and machine versions do not know the command. Clients keep the answers and send them again.
+        Err(error) if error.message() == empty_command().message => {
+            Err(Status::unavailable("The inbox can change tasks once all servers of the cluster are upgraded."))
+        }
+        Err(error) => Err(error),
+    }
 }
 
 /// Returns `UNIMPLEMENTED` if the request has the field `number`, which the decoder would skip: the answers in it would

@@ -4,7 +4,7 @@
 use super::{check_request, check_size, failed_precondition, perform, records_of, with_task};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
-    command::{AdmissionClass, CommandBehavior, CommandProperties},
+    command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
     internal::{InboxCommand, inbox_command::Action, user_task_command::Request},
     node::user_task::{self, is_blank},
     pb::{self, UserTaskRunStatus},
@@ -24,9 +24,7 @@ impl CommandBehavior for InboxCommand {
 
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         if !MachineVersion::from_stamp(stamp).has_inboxes() {
-            return Err(failed_precondition(
-                "The inbox can change tasks once all servers of the cluster are upgraded.",
-            ));
+            return Err(empty_command());
         }
         let id = self.id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field id."))?;
         if is_blank(&self.user_id) {
