@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -10,16 +11,20 @@ import pytest
 
 from littlehorse.admin.admin_pb2 import InboxDeadline, InboxGroup
 from littlehorse.model import (
+    COMPLETED,
     DONE,
+    ApplyWorkflowMigrationPlanRequest,
     DeleteUserTaskDefRequest,
     DeleteWfRunRequest,
     DeleteWfSpecRequest,
     PutUserTaskDefRequest,
+    PutWorkflowMigrationPlanRequest,
     UserTaskRunId,
     WfRunId,
 )
 from littlehorse.workflow import WorkflowThread
 from tests.security.sign_in.office import Office, refusal, runs_of, values
+from tests.support.driver import eventually
 
 DAY = 86_400
 
@@ -111,6 +116,56 @@ def test_deadlines_follow_the_claim(office: Office) -> None:
     assert runs_of(office.search(clerk)) == ["newer", "older"]
     office.change(clerk, task, "RELEASE")
     assert runs_of(office.search(clerk)) == ["older", "newer"]
+
+
+def test_a_migrated_task_keeps_its_place(office: Office) -> None:
+    """06/U-95, 02/M-22: with its claim and its deadline, although its actions are in another order now."""
+
+    def version(is_new: bool) -> Callable[[WorkflowThread], None]:
+        def entrypoint(thread: WorkflowThread) -> None:
+            task = thread.assign_user_task("stocktake", user_group=thread.declare_str("team"))
+            if is_new:
+                thread.release_to_group_on_deadline(task, 3 * DAY)
+            thread.cancel_user_task_run_after(task, DAY)
+
+        return entrypoint
+
+    old = office.deploy("changing", version(False))
+    task, clerk = office.offer("migrant", "migrants", "changing"), office.clerk("mia", "migrants")
+    office.change(clerk, task, "SAVE", count=1)
+    (before,), new = office.search(clerk).tasks, office.deploy("changing", version(True))
+    (node,) = (name for name, node in old.thread_specs["entrypoint"].nodes.items() if node.HasField("user_task"))
+    threads = {"entrypoint": {"new_thread_name": "entrypoint", "node_migrations": {node: {"new_node_name": node}}}}
+    target = {"major_version": new.id.major_version, "revision": new.id.revision, "thread_migrations": threads}
+    plan = office.call(
+        "PutWorkflowMigrationPlan", PutWorkflowMigrationPlanRequest(name="on", old_wfSpec=old.id, **target)
+    )
+    request = ApplyWorkflowMigrationPlanRequest(id=plan.workflow_migration_plan_id, wfRun_id=task.wf_run_id)
+    office.call("ApplyWorkflowMigrationPlan", request)
+    assert office.call("GetWfRun", task.wf_run_id).wf_spec_id == new.id
+    (after,) = office.search(clerk, list="MINE").tasks
+    assert (after.deadline, after.deadline.cancels) == (before.deadline, True)
+    office.change(clerk, after.task.id, "COMPLETE", count=2)
+
+
+def test_tasks_of_threads_and_child_runs(office: Office) -> None:
+    """06/U-94: each task of a run is a row of its own."""
+
+    def parent(thread: WorkflowThread) -> None:
+        team = thread.declare_str("team")
+        for name in ("left", "right"):
+            thread.spawn_thread(lambda it: it.assign_user_task("stocktake", user_group=team) and None, name)
+        thread.wait_for_child_wf(thread.run_wf("ask", {"team": team, "seconds": DAY, "customer": "Child"}))
+
+    office.deploy("parent", parent)
+    office.start("family", "families", "parent")
+    clerk = office.clerk("fay", "families")
+    rows = eventually(lambda: found if len(found := office.search(clerk).tasks) == 3 else None, "all are offered")
+    assert [row.wf_spec_name for row in rows] == ["ask", "parent", "parent"]
+    for row in rows:
+        assert office.get(clerk, row.task.id).title_values == row.title_values
+        office.change(clerk, row.task.id, "COMPLETE", count=1)
+    eventually(lambda: office.call("GetWfRun", WfRunId(id="family")).status == COMPLETED, "the run completes")
 
 
 def test_tasks_of_a_long_run(office: Office) -> None:

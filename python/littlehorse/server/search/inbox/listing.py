@@ -36,7 +36,8 @@ class Summary(NamedTuple):
     group: str
     form: tuple[str, int]
     text: str
-    title_text: str
+    title_text: str | None
+    """None until a text search needs it: it doubles the cost of a summary."""
 
 
 class SummaryCache:
@@ -72,7 +73,7 @@ def entries(reader: TaskReader, status: int, word: str, names: Iterable[str]) ->
 
 
 def summaries(
-    reader: TaskReader, cache: SummaryCache, found: Sequence[FoundEntry]
+    reader: TaskReader, cache: SummaryCache, found: Sequence[FoundEntry], *, with_titles: bool
 ) -> Iterator[tuple[FoundEntry, Summary]]:
     """Yields entries with the summaries of their tasks, in no order."""
     for shard, view in reader.views.items():
@@ -84,11 +85,13 @@ def summaries(
                 continue
             task_key = key + id.user_task_guid.encode()
             summary = cache.get(task_key, hash(stored))
-            if summary is None and (task := reader.read(shard, id, stored)) is not None:
-                summary = _summarize(task, entry.position.id.decode())
+            if summary is None or (with_titles and summary.title_text is None):
+                task = reader.read(shard, id, stored, with_title=with_titles)
+                if task is None:
+                    continue
+                summary = _summarize(task, entry.position.id.decode(), with_title=with_titles)
                 cache.put(task_key, hash(stored), summary)
-            if summary is not None:
-                yield entry, summary
+            yield entry, summary
 
 
 def task_at(reader: TaskReader, entry: FoundEntry) -> InboxTask | None:
@@ -117,15 +120,16 @@ class TextFilter:
         return all(word in text for word in self.words)
 
 
-def _summarize(row: InboxTask, id_text: str) -> Summary:
+def _summarize(row: InboxTask, id_text: str, *, with_title: bool) -> Summary:
     task, form = row.task, row.task.user_task_def_id
     run_id = id_text.rpartition("/")[0]
+    title_text = " ".join(_text_of(title.value)[:TEXT_CHARS_MAX] for title in row.title_values)
     return Summary(
         row.deadline.due_ms if row.HasField("deadline") else TIME_MS_MAX,
         task.user_group,
         (form.name, form.version),
         f"{form.name} {task.user_group} {run_id} {task.notes[:TEXT_CHARS_MAX]}".casefold(),
-        " ".join(_text_of(title.value)[:TEXT_CHARS_MAX] for title in row.title_values).casefold(),
+        title_text.casefold() if with_title else None,
     )
 
 

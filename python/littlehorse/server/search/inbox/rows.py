@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from littlehorse.admin.admin_pb2 import InboxDeadline, InboxTask, TitleValue
 from littlehorse.model import (
     ASSIGNED,
-    UNASSIGNED,
     NodeRunId,
     UserTaskDef,
     UserTaskDefId,
@@ -27,6 +26,8 @@ from littlehorse.story.generated_names import named_variables
 
 TITLE_VALUES_MAX = 4
 """More do not fit into a row of a list."""
+
+Variables = Mapping[str, VariableValue]
 
 
 class TaskReader:
@@ -51,24 +52,26 @@ class TaskReader:
             self._forms[id.name, id.version] = UserTaskDef.FromString(stored.value) if stored else None
         return self._forms[id.name, id.version]
 
-    def read(self, shard: int, id: UserTaskRunId, stored: bytes) -> InboxTask | None:
+    def read(self, shard: int, id: UserTaskRunId, stored: bytes, *, with_title: bool = True) -> InboxTask | None:
         """Returns a task without its form, given the stored record of its run; None if the run has no such task."""
         keys, key = self._services.keys, self.run_key(id)
         stored = whole_record(keys, self.views[shard], key, stored)
-        # Only the row has masked variables, and only the record has deadlines.
-        row, message = keys.run_row(stored), keys.message_in(key, stored)
-        if row is None or message is None:
-            return None
-        run = RunRecord.FromString(message[1])
+        message = keys.message_in(key, stored)
+        run = RunRecord.FromString(message[1] if message else b"")
         node = next((it for it in run.nodes if it.user_task_run.id == id), None) or self._spilled_node(shard, id)
-        if node is None:
+        if node is None or not run.spec_uid:
             return None
-        variables = {variable.id.name: variable.value for variable in map(Variable.FromString, row[1])}
-        thread = node.node_run.id.thread_run_number
+
+        def variables_of(thread: int) -> Variables:
+            """Decodes the record again, because only its row has the masks. A row has no other thread's variables."""
+            row = keys.run_row(stored) if thread == 0 else None
+            return {it.id.name: it.value for it in map(Variable.FromString, row[1] if row else [])}
+
+        deadlines = _deadlines(run, node, self._spec(shard, run, node.node_run.id.thread_run_number), variables_of)
         return InboxTask(
             task=node.user_task_run,
-            deadline=_deadline(run, node, self._spec(shard, run, thread), variables if thread == 0 else {}),
-            title_values=_title_values(self._spec(shard, run, 0), variables),
+            deadline=min(deadlines, key=lambda deadline: deadline.due_ms, default=None),
+            title_values=_title_values(self._spec(shard, run, 0), variables_of(0)) if with_title else [],
             wf_spec_name=run.wf_run.wf_spec_id.name,
         )
 
@@ -96,7 +99,7 @@ class TaskReader:
         return self._specs[shard, uid]
 
 
-def _title_values(wf_spec: WfSpec, variables: Mapping[str, VariableValue]) -> list[TitleValue]:
+def _title_values(wf_spec: WfSpec, variables: Variables) -> list[TitleValue]:
     declared = named_variables(wf_spec, wf_spec.entrypoint_thread_name)
     chosen = [it for it in declared if it.searchable] or [it for it in declared if it.required]
     names = [it.var_def.name for it in chosen if it.var_def.name in variables]
@@ -104,18 +107,13 @@ def _title_values(wf_spec: WfSpec, variables: Mapping[str, VariableValue]) -> li
     return values[:TITLE_VALUES_MAX]
 
 
-def _deadline(
-    run: RunRecord, node: NodeRecord, wf_spec: WfSpec, variables: Mapping[str, VariableValue]
-) -> InboxDeadline | None:
-    if node.user_task_run.status not in (ASSIGNED, UNASSIGNED):
-        return None
-    return min(_deadlines(run, node, wf_spec, variables), key=lambda deadline: deadline.due_ms, default=None)
-
-
 def _deadlines(
-    run: RunRecord, node: NodeRecord, wf_spec: WfSpec, variables: Mapping[str, VariableValue]
+    run: RunRecord, node: NodeRecord, wf_spec: WfSpec, variables_of: Callable[[int], Variables]
 ) -> Iterator[InboxDeadline]:
-    """Yields the timers that will have an effect, by the rules of `run_action` in the machine (06/U-58)."""
+    """Yields the timers that will have an effect, by the rules of `run_action` in the machine (06/U-58).
+
+    A task that has ended has no timers.
+    """
     task, node_run = node.user_task_run, node.node_run
     for timer in run.deadlines:
         is_of_node = (timer.thread_run_number, timer.position) == (node_run.id.thread_run_number, node_run.id.position)
@@ -128,13 +126,14 @@ def _deadlines(
         if action.HasField("cancel") and (has_same_owner or action.hook == UTActionTrigger.ON_ARRIVAL):
             yield InboxDeadline(due_ms=timer.due_ms, cancels=True)
         elif action.HasField("reassign") and has_same_owner and task.status == ASSIGNED:
+            variables = variables_of(timer.thread_run_number)
             owners = [_name(it, variables) for it in (action.reassign.user_id, action.reassign.user_group)]
             # A reassignment without any name has no effect (06/U-62).
             if (next_owner := next((name for name in owners if name is not None), None)) is not None:
                 yield InboxDeadline(due_ms=timer.due_ms, next_owner=next_owner)
 
 
-def _name(assignment: VariableAssignment, variables: Mapping[str, VariableValue]) -> str | None:
+def _name(assignment: VariableAssignment, variables: Variables) -> str | None:
     """Returns the name of a user or group: None if there is none, and an empty one if it must be computed."""
     source = assignment.WhichOneof("source")
     if source is None:
