@@ -18,6 +18,7 @@ SERVER_TESTS = (
     "tests/server/monitoring/test_health.py",
     "tests/shard",
     "tests/testing",
+    "tests/web/test_limits.py",
 )
 # `make test` runs them with the lock file, which has the lowest versions of the extras.
 EXTRAS_TESTS = ("tests/mcp_server", "tests/pydantic_ai")

@@ -7,6 +7,7 @@ handshake, so connections are accepted here.
 from __future__ import annotations
 
 import asyncio
+import asyncio.sslproto
 import contextlib
 import logging
 import socket
@@ -25,15 +26,17 @@ from littlehorse.web.tls import Certificate
 
 logger = logging.getLogger(__name__)
 
-# With TLS, each takes some 300 KB. Many systems allow a process 1,024 open files.
+# Many systems allow a process 1,024 open files.
 CONNECTIONS_MAX = 512
+# Two TLS records. With asyncio's 256 KiB, the buffers of a connection grow to three times that.
+TLS_READ_BYTES = 32 << 10
 # For the TLS handshake, and for the head of a request.
 HEAD_SECONDS = 10.0
 # Leaves room for a token with many groups, and for the cookies of other applications of the host.
 HEAD_BYTES_MAX = 64 << 10
 # Longer than the 60 seconds for which common proxies reuse a connection.
 IDLE_SECONDS = 75
-# If all connections are taken, one that has waited this long for a request makes room for a new one.
+# If all connections are taken, one that has waited this long for its client makes room for a new one.
 EVICTION_SECONDS = 1.0
 # On Linux, a connection ends if its client accepts no byte of a response for this long.
 STALLED_SECONDS = 30
@@ -66,8 +69,8 @@ class _Connection(H11Protocol):
 
     @property
     def is_waiting(self) -> bool:
-        """Whether it waits for the client to complete a request."""
-        return self.cycle is None or self.cycle.response_complete or self.cycle.more_body
+        """Whether it waits for the client to complete a request, or to read a response."""
+        return self.cycle is None or self.cycle.response_complete or self.cycle.more_body or self.flow.write_paused
 
     def cut(self) -> None:
         """Ends the connection, also during its handshake."""
@@ -88,6 +91,7 @@ class _Connection(H11Protocol):
 
     def on_response_complete(self) -> None:
         self.idle_since = time.monotonic()
+        self.cycle.body = bytearray()  # the beginning of a refused body
         super().on_response_complete()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -133,6 +137,9 @@ class HttpListener:
         self._listening = listening
         self._certificate = certificate
         self._on_close = on_close
+        if certificate is not None:
+            # asyncio has no option for it.
+            asyncio.sslproto.SSLProtocol.max_size = TLS_READ_BYTES
         self._config = Config(
             self._call,
             interface="asgi3",
@@ -216,7 +223,7 @@ class HttpListener:
             await asyncio.sleep(0)
 
     def _evict(self) -> bool:
-        """Ends the connection that has waited longest for a request; returns False if there is none to end."""
+        """Ends the connection that has waited longest for its client; returns False if there is none to end."""
         waiting = (connection for connection in self._connections if connection.is_waiting)
         oldest = min(waiting, key=lambda connection: connection.idle_since, default=None)
         if oldest is None or time.monotonic() - oldest.idle_since < EVICTION_SECONDS:

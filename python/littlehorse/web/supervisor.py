@@ -49,6 +49,8 @@ class Supervisor:
         self.url = url_of(listening, settings)
         self._stopping = threading.Event()
         self._wake_reader, self._wake_writer = socket.socketpair()
+        self._selector = selectors.DefaultSelector()
+        self._selector.register(self._wake_reader, selectors.EVENT_READ)
         self._thread = threading.Thread(target=self._supervise, name="web", daemon=True)
         self._thread.start()
 
@@ -57,6 +59,7 @@ class Supervisor:
         self._stopping.set()
         self._wake_writer.close()
         self._thread.join()
+        self._selector.close()
         self._wake_reader.close()
         self._listening.close()
 
@@ -64,8 +67,8 @@ class Supervisor:
         while self._wait_for(self._listening.fileno(), None):
             try:
                 has_served = self._run_child()
-            except OSError as error:
-                logger.error("The web process cannot be started: %s", error)
+            except Exception:  # without this thread, connections would wait for ever
+                logger.exception("The web process cannot be started")
                 has_served = False
             if not has_served:
                 self._refuse_connections()
@@ -73,11 +76,11 @@ class Supervisor:
 
     def _wait_for(self, descriptor: int, seconds: float | None) -> bool:
         """Waits until there is something to read; returns False after `seconds`, or if the supervisor is closed."""
-        # This selector needs no descriptor of its own, and unlike `select` it accepts any number.
-        with selectors.PollSelector() as selector:
-            selector.register(descriptor, selectors.EVENT_READ)
-            selector.register(self._wake_reader, selectors.EVENT_READ)
-            return bool(selector.select(seconds)) and not self._stopping.is_set()
+        self._selector.register(descriptor, selectors.EVENT_READ)
+        try:
+            return bool(self._selector.select(seconds)) and not self._stopping.is_set()
+        finally:
+            self._selector.unregister(descriptor)
 
     def _run_child(self) -> bool:
         """Runs one child until it ends, hangs or is no longer needed. Returns whether it has begun to serve."""
@@ -95,42 +98,55 @@ class Supervisor:
             assert child.stdin is not None
             assert child.stderr is not None
             logger.info("The web process %d is starting", child.pid)
+            output = _Output()
             try:
-                with contextlib.suppress(BrokenPipeError):  # its output and exit code tell why it has ended
+                with contextlib.suppress(BrokenPipeError):  # its output and exit code show why it has ended
                     child.stdin.write(pickle.dumps(self._settings))
-                has_served = self._relay_log(child.stderr.fileno())
+                self._follow(child.stderr.fileno(), output)
                 child.stdin.close()
                 with contextlib.suppress(subprocess.TimeoutExpired):  # it is killed below
                     child.wait(STOP_SECONDS)
             finally:
                 child.kill()
+            output.add(child.stderr.read() + b"\n")
         if not self._stopping.is_set():
             code = child.returncode
             how = f"signal {-code}" if code < 0 else f"exit code {code}"
             logger.warning("The web process %d has ended with %s; the next request starts another", child.pid, how)
-        return has_served
+        return output.has_heartbeat
 
-    def _relay_log(self, output: int) -> bool:
-        """Logs the lines of the child while it writes any. Returns whether there was a heartbeat."""
-        has_heartbeat, rest = False, b""
-        while self._wait_for(output, SILENCE_SECONDS_MAX):
-            received = os.read(output, _READ_BYTES)
+    def _follow(self, descriptor: int, output: _Output) -> None:
+        """Reads the output of the child until it ends or falls silent, or the supervisor is closed."""
+        while self._wait_for(descriptor, SILENCE_SECONDS_MAX):
+            received = os.read(descriptor, _READ_BYTES)
             if not received:
-                return has_heartbeat
-            *lines, rest = (rest + received).split(b"\n")
-            has_heartbeat = has_heartbeat or HEARTBEAT in lines
-            for line in lines:
-                if line and line != HEARTBEAT:
-                    _log(line.decode(errors="replace"))
+                return
+            output.add(received)
         if not self._stopping.is_set():
             logger.error("The web process has not responded for %.0f seconds, and is stopped", SILENCE_SECONDS_MAX)
-        return has_heartbeat
 
     def _refuse_connections(self) -> None:
         """Closes the waiting connections, which would otherwise start one failing child after the other."""
         with contextlib.suppress(OSError):  # none is left
             for _ in range(BACKLOG):
                 self._listening.accept()[0].close()
+
+
+class _Output:
+    """What one child writes: heartbeats, and lines for the log."""
+
+    def __init__(self) -> None:
+        self.has_heartbeat = False
+        self._rest = b""
+
+    def add(self, received: bytes) -> None:
+        """Logs the lines that these bytes complete."""
+        *lines, self._rest = (self._rest + received).split(b"\n")
+        for line in lines:
+            if line == HEARTBEAT:
+                self.has_heartbeat = True
+            elif line:
+                _log(line.decode(errors="replace"))
 
 
 def _log(line: str) -> None:
