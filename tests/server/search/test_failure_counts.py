@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from littlehorse.model import WfRunId
+from littlehorse.model import ERROR, WfRunId
 from littlehorse.server.search import failure_counts
-from littlehorse.server.search.failure_counts import Failure, _Day, _Examination, _examine
+from littlehorse.server.search.failure_counts import Cause, Failure, FailureCounts, _Day, _Examination, _examine
 from littlehorse.shard.scan import FoundEntry, Position, TimeRange
 
 RUNS = 10
@@ -26,9 +27,11 @@ class FailedRuns:
     def prefix(self, *_: Any) -> bytes:
         return b""
 
-    def entries_in(self, shard: int, _prefixes: Any, _times: TimeRange, start: Position | None) -> Iterator[FoundEntry]:
+    def entries_in(
+        self, shard: int, _prefixes: Any, _times: TimeRange, start: Position | None, *, newest_first: bool
+    ) -> Iterator[FoundEntry]:
         """Yields the WfRuns from a position on."""
-        for number in sorted(self.records):
+        for number in sorted(self.records, reverse=newest_first):
             if start is None or number >= start.time_ms:
                 yield FoundEntry(shard, Position(number, b""), b"%d" % number)
 
@@ -43,7 +46,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
     def failure(_services: Any, _wf_spec: str, record: bytes) -> Failure:
         now[0] += 1
-        return Failure(hash(record), None, record.decode(), 0, "")
+        return Failure(hash(record), Cause("orders", ERROR, record.decode(), "", ""), record.decode(), 0, "")
 
     def decode(value: bytes) -> Any:
         return SimpleNamespace(major_version=0, revision=0, id=WfRunId(id=value.decode()).SerializeToString())
@@ -76,3 +79,31 @@ def test_requests_continue_where_the_last_one_stopped(clock: list[int]) -> None:
     assert request(b"two")
     assert clock[0] == examined + 1
     assert sorted(failure.run for failure in day.failures.values()) == ["again"] + ["first"] * (RUNS - 2)
+
+
+def test_old_failures_do_not_hide_a_new_cause(clock: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
+    """It is part of the next response, and each failure is either counted or said to be left out."""
+    services: Any = SimpleNamespace(
+        keys=SimpleNamespace(parse_counts_key=lambda _key: ("orders", 0, 0, 0), counts_prefix=lambda *_: b"")
+    )
+    index = FailedRuns()
+    index.records = dict.fromkeys(range(100), b"old")
+    monkeypatch.setattr(failure_counts, "EXAMINATION_SECONDS", PER_REQUEST)
+    monkeypatch.setattr(failure_counts, "open_stores", lambda *_, **__: nullcontext({}))
+    monkeypatch.setattr(failure_counts, "RunIndex", lambda *_: index)
+    monkeypatch.setattr(
+        failure_counts, "_failed_days", lambda *_: [(0, b"", b"%d" % len(index.records), len(index.records))]
+    )
+    counts = FailureCounts()
+
+    def request() -> tuple[dict[str, int], int]:
+        totals = counts.by_cause(services, "default", None, 0)
+        found = {cause.step: total.runs for cause, total in totals.causes.items()}
+        assert sum(found.values()) + totals.left_out == len(index.records)
+        return found, totals.left_out
+
+    assert request()[1] > 50
+    index.records[100] = b"new"
+    found, left_out = request()
+    assert (found["new"], left_out > 50) == (1, True)
+    assert [request() for _ in range(30)][-1] == ({"old": 100, "new": 1}, 0)

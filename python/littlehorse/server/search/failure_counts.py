@@ -9,6 +9,7 @@ before the requested time are not kept.
 
 from __future__ import annotations
 
+import itertools
 import sys
 import threading
 import time
@@ -29,6 +30,10 @@ from littlehorse.story.stops import cancellation_of
 DAY_MS = 24 * 60 * 60 * 1000
 # How long a request examines failures, in seconds. The next requests continue.
 EXAMINATION_SECONDS = 0.25
+# Before that, it examines this number of the newest failures of each changed day, for at most this time. So a new
+# cause appears at once, however many older failures are still to be examined.
+NEWEST = 10
+NEWEST_SECONDS = 0.1
 _FAILED = (ERROR, EXCEPTION)
 _MESSAGE_LENGTH_MAX = 1000
 
@@ -90,6 +95,8 @@ class _Examination:
     last: Position | None = None
     runs: int = 0
     """Number of failed WfRuns up to `last`, including those that failed too early to be kept."""
+    ahead: set[bytes] = field(default_factory=set)
+    """Ids of failures after `last` that are counted already, because they were among the newest."""
 
 
 @dataclass(slots=True)
@@ -108,6 +115,8 @@ class _Day:
     """Number of failed WfRuns in the latest complete examination."""
     examined_at: float = 0.0
     """Monotonic time at which that examination ended."""
+    newest_counts: bytes = b""
+    """The record of the run counts when the newest failures were last examined."""
 
 
 class FailureCounts:
@@ -133,12 +142,18 @@ class FailureCounts:
             # Days before the first one take turns, so that one that changes all the time does not hold up the others.
             parse = services.keys.parse_counts_key
             days.sort(key=lambda row: row[0].examined_at if parse(row[2])[3] < first_day else -1)
+            until = time.monotonic() + NEWEST_SECONDS
+            for day, shard, key, counts, _ in days:
+                if counts not in (day.counts, day.newest_counts) and time.monotonic() <= until:
+                    day.examination = day.examination or _Examination(counts)
+                    _examine_newest(services, index, shard, key, day, day.examination)
+                    day.newest_counts = counts
             until, totals = time.monotonic() + EXAMINATION_SECONDS, FailureTotals()
             for day, shard, key, counts, failed in days:
                 if day.counts != counts:
                     examination = day.examination = day.examination or _Examination(counts)
                     if not _examine(services, index, shard, key, day, examination, until):
-                        totals.left_out += max(failed - max(day.runs, examination.runs), 0)
+                        totals.left_out += max(failed - max(day.runs, examination.runs) - len(examination.ahead), 0)
                 _add_up(totals, day, parse(key), first_day)
             return totals
 
@@ -169,32 +184,54 @@ def _failed_days(
     return (row[1:] for row in sorted(rows))
 
 
+def _entries(
+    services: DataServices, index: RunIndex, shard: int, key: bytes, start: Position | None, *, newest_first: bool
+) -> Iterator[tuple[Position, bytes | None]]:
+    """Yields the positions of a day's failed WfRuns, with the id of those that have the version of the key."""
+    wf_spec, major_version, revision, number = services.keys.parse_counts_key(key)
+    times = TimeRange(number * DAY_MS, (number + 1) * DAY_MS - 1)
+    prefixes = [index.prefix(Index.WF_RUN, wf_spec, str(status)) for status in _FAILED]
+    for found in index.entries_in(shard, prefixes, times, start, newest_first=newest_first):
+        entry = decode(found.value)
+        yield found.position, entry.id if (entry.major_version, entry.revision) == (major_version, revision) else None
+
+
+def _examine_newest(
+    services: DataServices, index: RunIndex, shard: int, key: bytes, day: _Day, examination: _Examination
+) -> None:
+    """Adds the newest failures of a day before its examination reaches them."""
+    wf_spec = services.keys.parse_counts_key(key)[0]
+    for _, id in itertools.islice(_entries(services, index, shard, key, None, newest_first=True), NEWEST):
+        if id is None or id in day.failures:
+            continue
+        record = index.run_record(shard, WfRunId.FromString(id))
+        if record is not None and (failure := _failure(services, wf_spec, record)).ended_ms >= day.since_ms:
+            day.failures[id] = failure
+            examination.ahead.add(id)
+
+
 def _examine(
     services: DataServices, index: RunIndex, shard: int, key: bytes, day: _Day, examination: _Examination, until: float
 ) -> bool:
     """Continues to update the failures of a day from the store; returns whether all have been examined."""
-    wf_spec, major_version, revision, number = services.keys.parse_counts_key(key)
-    times = TimeRange(number * DAY_MS, (number + 1) * DAY_MS - 1)
-    prefixes = [index.prefix(Index.WF_RUN, wf_spec, str(status)) for status in _FAILED]
+    wf_spec = services.keys.parse_counts_key(key)[0]
     resumed_at = examination.last
-    for found in index.entries_in(shard, prefixes, times, resumed_at):
+    for position, id in _entries(services, index, shard, key, resumed_at, newest_first=False):
         if time.monotonic() > until:
             return False
-        examination.last = found.position
-        entry = decode(found.value)
-        if (entry.major_version, entry.revision) != (major_version, revision):
+        examination.last = position
+        record = None if id is None else index.run_record(shard, WfRunId.FromString(id))
+        if id is None or record is None:
             continue
-        record = index.run_record(shard, WfRunId.FromString(entry.id))
-        if record is None:
-            continue
-        failure = day.failures.get(entry.id)
+        failure = day.failures.get(id)
         if failure is None or failure.record_hash != hash(record):
             failure = _failure(services, wf_spec, record)
         # An examination continues with the entry at which it has stopped.
-        examination.runs += found.position != resumed_at
+        examination.runs += position != resumed_at
+        examination.ahead.discard(id)
         if failure.ended_ms >= day.since_ms:
-            examination.present.add(entry.id)
-            day.failures[entry.id] = failure
+            examination.present.add(id)
+            day.failures[id] = failure
     # The others have been rescued or deleted.
     day.failures = {id: failure for id, failure in day.failures.items() if id in examination.present}
     day.counts, day.runs, day.examination = examination.counts, examination.runs, None
