@@ -139,6 +139,7 @@ def test_a_retry_and_the_failure_that_ends_the_run(client: Client) -> None:
     expected = ["pay failed once; the next attempt follows after a pause"]
     eventually(lambda: sentences_of(client, run) == expected, "the retry is pending")
     assert current_sentences(client, run) == expected
+    assert waits(client, run)[0].since == client.task_runs(run)[0].attempts[0].end_time, "the pause began then"
 
     failed = client.run(client.deploy("pays", lambda thread: thread.execute(task) and None), LHStatus.ERROR)
     assert current_sentences(client, failed) == ["it failed at 1-pay-TASK: ConnectionError: the bank does not answer"]

@@ -197,7 +197,7 @@ def _origins(threads: list[ThreadRun], nodes: dict[int, list[NodeRun]]) -> dict[
     numbers = {thread.number for thread in threads}
     for thread_nodes in nodes.values():
         for node in thread_nodes:
-            for number in _threads_of(node):
+            for number in threads_of(node):
                 # A thread has a greater number than the one that started it. This check prevents cycles.
                 if node.id.thread_run_number in numbers and number > node.id.thread_run_number:
                     origins.setdefault(number, ThreadOrigin(node.id.thread_run_number, node.id.position))
@@ -207,7 +207,7 @@ def _origins(threads: list[ThreadRun], nodes: dict[int, list[NodeRun]]) -> dict[
     return origins
 
 
-def _threads_of(node: NodeRun) -> Iterator[int]:
+def threads_of(node: NodeRun) -> Iterator[int]:
     """Yields the threads that this step started, or that handle its failures."""
     case = node.WhichOneof("node_type")
     if case == "start_thread" and node.start_thread.HasField("child_thread_id"):

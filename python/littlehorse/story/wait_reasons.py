@@ -38,7 +38,8 @@ class WaitReason:
 
     `subject` is the name of the cause: a TaskDef, an event, a form, a child run. `words` is a sentence without a full
     stop; `moment` belongs to its end. `task_def` names the queue of a task, which differs from `subject` for a function
-    of a Python workflow.
+    of a Python workflow. `since` is when the state that `words` describes began; None if the run does not record
+    that, as for a stop.
     """
 
     kind: Kind
@@ -46,7 +47,7 @@ class WaitReason:
     words: str
     thread: int
     position: int
-    since: Timestamp
+    since: Timestamp | None
     moment: Timestamp | None = None
     task_def: str = ""
 
@@ -66,7 +67,9 @@ def wait_reasons(story: Story) -> tuple[WaitReason, ...]:
         return tuple(_failures(story))
     if story.turn is not None and story.status == "STARTING":
         words = f"it waits for its turn: {_turn(story.turn, 'run')}"
-        return (WaitReason("turn", story.turn.limit, words, 0, 0, story.started),)
+        # A rescue waits for a limit, too.
+        has_begun = any(step.failures for thread in story.threads for step in thread.steps)
+        return (WaitReason("turn", story.turn.limit, words, 0, 0, None if has_begun else story.started),)
     found = [wait for thread in story.threads for wait in _of_thread(thread)]
     others = [wait for wait in found if wait.kind != "threads"]
     return tuple(others or found)
@@ -75,32 +78,39 @@ def wait_reasons(story: Story) -> tuple[WaitReason, ...]:
 def _of_thread(thread: Thread) -> Iterator[WaitReason]:
     step = thread.steps[-1] if thread.steps else None
     if thread.status == "HALTED" and "stopped from outside" in thread.halted_by:
-        position_and_time = (0, thread.started) if step is None else (step.position, step.arrived)
-        yield WaitReason(
-            "resume",
-            thread.title,
-            f"thread {thread.number} is stopped until it is resumed",
-            thread.number,
-            *position_and_time,
-        )
+        words = f"thread {thread.number} is stopped until it is resumed"
+        yield WaitReason("resume", thread.title, words, thread.number, 0 if step is None else step.position, None)
     if step is not None and isinstance(step.detail, Task) and step.detail.is_withdrawn:
         # The run does not wait for the task of a thread that has lost a race.
         if thread.is_stopped:
             words = f"task {step.detail.name} is withdrawn until the run is resumed"
-            yield WaitReason("withdrawn", step.detail.name, words, thread.number, step.position, step.arrived)
+            yield WaitReason("withdrawn", step.detail.name, words, thread.number, step.position, None)
         return
     if thread.status not in _ACTIVE or step is None or step.ended is not None:
         return
     if thread.status == "HALTING" and isinstance(step.detail, Task):
         name = step.detail.name
         words = f"thread {thread.number} stops when its task {name} has ended"
-        yield WaitReason("task to end", name, words, thread.number, step.position, step.arrived)
+        yield WaitReason("task to end", name, words, thread.number, step.position, None)
         return
     found = _of_step(step)
     if found is not None:
         kind, subject, words, moment = found
         queue = (step.detail.task_def or step.detail.name) if isinstance(step.detail, Task) else ""
-        yield WaitReason(kind, subject, words, thread.number, step.position, step.arrived, moment, queue)
+        yield WaitReason(kind, subject, words, thread.number, step.position, _since(step), moment, queue)
+
+
+def _since(step: Step) -> Timestamp | None:
+    """Returns when a step began to wait for what it waits for now."""
+    if isinstance(step.detail, UserTask):
+        return next((entry.time for entry in reversed(step.detail.log) if entry.kind == "assigned"), step.arrived)
+    if not isinstance(step.detail, Task):
+        return step.arrived
+    started = [attempt for attempt in step.detail.attempts if attempt.started is not None]
+    if not started:
+        return step.arrived
+    # The end of the pause before a further attempt is not part of the story.
+    return {"TASK_RUNNING": started[-1].started, "TASK_PENDING": started[-1].ended}.get(step.detail.status)
 
 
 def _of_step(step: Step) -> tuple[Kind, str, str, Timestamp | None] | None:
@@ -178,7 +188,7 @@ def _failures(story: Story) -> Iterator[WaitReason]:
     words = f"it failed at {step.place}" + (f": {text}" if text else "")
     if story.cancellation is not None:
         words = f"it was {story.cancellation.name} at {step.place}{story.cancellation.details}{_remaining_work(story)}"
-    yield WaitReason("failure", step.name, words, thread.number, step.position, step.arrived)
+    yield WaitReason("failure", step.name, words, thread.number, step.position, story.ended)
 
 
 def _remaining_work(story: Story) -> str:
