@@ -267,7 +267,7 @@ def test_the_next_task_follows_the_one_that_is_done(open_page: Callable[..., Any
     tasks = [offered(shop, f"order-{number}") for number in (51, 52)]
     for task in tasks:
         shop.stub.AssignUserTaskRun(AssignUserTaskRunRequest(user_task_run_id=task, user_id="fay"))
-    page = open_page("inbox", user="fay")
+    page = open_page("inbox?list=mine", user="fay")
     page.get_by_role("link", name=re.compile("order-51$")).click()
     page.get_by_label("What does it look like?").fill("as new")
     page.get_by_label("How many tins came back?").fill("1")
@@ -284,7 +284,7 @@ def test_answers_wait_for_the_connection(open_page: Callable[..., Any], shop: Cl
     tasks = [offered(shop, f"order-{number}") for number in (61, 62)]
     for task in tasks:
         shop.stub.AssignUserTaskRun(AssignUserTaskRunRequest(user_task_run_id=task, user_id="gina"))
-    page = open_page("inbox", user="gina", viewport={"width": 390, "height": 800})
+    page = open_page("inbox?list=mine", user="gina", viewport={"width": 390, "height": 800})
     page.get_by_role("link", name=re.compile("order-62$")).wait_for()
     page.get_by_role("link", name=re.compile("order-61$")).click()
     page.get_by_label("What does it look like?").fill("wet")
@@ -301,7 +301,7 @@ def test_answers_wait_for_the_connection(open_page: Callable[..., Any], shop: Cl
     page.get_by_label("How many tins came back?").fill("2")
     page.get_by_role("button", name="Done", exact=True).last.click()
     page.get_by_text("order-62 waits for the connection").wait_for()
-    page.get_by_text("That was your last task.").wait_for()
+    page.get_by_text("There may be more tasks that cannot be loaded now.").wait_for()
     page.unroute("**/api/**")
     for task, condition in zip(tasks, ("wet", "dry"), strict=True):
         shop.wait(task.wf_run_id)

@@ -279,7 +279,7 @@ def test_a_time_is_shown_as_it_was_entered(open_page: Callable[..., Any], shop: 
 def test_the_next_form_says_what_was_saved(open_page: Callable[..., Any], shop: Client) -> None:
     """Quick users never open a task that is finished, although the list on the page still has it."""
     tasks = [saved_task(shop, "kim", condition=f"case {number}", tins=number) for number in range(3)]
-    page = open_page("inbox", user="kim")
+    page = open_page("inbox?list=mine", user="kim")
     page.get_by_role("link", name=re.compile(INSPECTION.replace("-", " "), re.IGNORECASE)).first.click()
     answer = page.get_by_label("What does it look like?")
     for number in range(3):
@@ -287,6 +287,6 @@ def test_the_next_form_says_what_was_saved(open_page: Callable[..., Any], shop: 
         assert (answer.input_value(), answer.is_enabled()) == (f"case {number}", True)
         page.get_by_role("button", name="Done", exact=True).last.click()
         page.get_by_role("status").get_by_text(f"Saved: case {number}").wait_for()
-    page.get_by_text("No tasks for you.").wait_for()
+    page.get_by_text("No task is assigned to you.").wait_for()
     for task in tasks:
         shop.wait(task.wf_run_id)

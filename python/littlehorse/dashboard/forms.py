@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from google.protobuf.empty_pb2 import Empty
+import grpc
 
+from littlehorse.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.timestamps import local_zone
 from littlehorse.cli.input.values import read_value
@@ -29,7 +30,6 @@ from littlehorse.model import (
     ExternalEventDef,
     GetLatestWfSpecRequest,
     ListVariablesRequest,
-    SaveUserTaskRunProgressRequest,
     StructDef,
     StructDefId,
     TypeDefinition,
@@ -213,62 +213,43 @@ def changed_values(client: ServerClient, declared: Iterable[VariableDef], form: 
     return {name: values.get(name, VariableValue()) for name in form.texts}
 
 
-def _results(client: ServerClient, task: UserTaskRun, form: FormInput) -> dict[str, VariableValue]:
-    """Returns the saved results of a user task with the changes of the user."""
-    return form.apply(client, _fields_of(client, task), task.results)
-
-
-def _save(client: ServerClient, rpc: str, request: Any, form: FormInput) -> Any:
-    """Saves the results of a user task. The request replaces them all (06/U-38)."""
-    task: UserTaskRun = client.call("GetUserTaskRun", request.user_task_run_id)
-    for name, value in _results(client, task, form).items():
-        request.results[name].CopyFrom(value)
-    return client.call(rpc, request)
-
-
-def _complete(client: ServerClient, rpc: str, request: Any, form: FormInput) -> Any:
-    """Completes a user task. Raises RequestError if it had already ended, which the server ignores (06/U-29)."""
-    task: UserTaskRun = client.call("GetUserTaskRun", request.user_task_run_id)
-    results = _results(client, task, form)
-    if task.status == DONE and task.user_id == request.user_id and dict(task.results) == results:
-        # The page repeats a request whose response was lost.
-        return Empty()
-    _require_open(task)
-    require_all(_fields_of(client, task), results)
-    if set(task.results) - set(results):
-        # Results of a completion are merged over saved ones, so fields without a value are removed first.
-        client.call(
-            "SaveUserTaskRunProgress",
-            SaveUserTaskRunProgressRequest(
-                user_task_run_id=request.user_task_run_id, results=results, user_id=request.user_id
-            ),
-        )
-    for name, value in results.items():
-        request.results[name].CopyFrom(value)
-    reply = client.call(rpc, request)
-    current: UserTaskRun = client.call("GetUserTaskRun", request.user_task_run_id)
-    is_accepted = current.user_id == request.user_id and all(
-        current.results.get(name) == value for name, value in results.items()
-    )
-    if current.status != DONE or not is_accepted:
-        _require_open(current)
-    return reply
-
-
-def _require_open(task: UserTaskRun) -> None:
-    if task.status in (ASSIGNED, UNASSIGNED):
-        return
-    event = "was cancelled" if task.status == CANCELLED else f"was already done by {task.user_id or 'another user'}"
-    raise RequestError(409, "FAILED_PRECONDITION", f"This task {event}. Your input was not accepted.")
-
-
-def _fields_of(client: ServerClient, task: UserTaskRun) -> dict[str, FormField]:
-    return {
-        field.name: FormField(
-            field.display_name or field.name, TypeDefinition(primitive_type=field.type), field.required
-        )
-        for field in client.form(task.user_task_def_id).fields
+def _answer(client: ServerClient, rpc: str, request: Any, form: FormInput) -> Any:
+    """Saves or completes a user task with its saved results and the changes of the user. Both claim the task."""
+    found: InboxTask = client.call_admin("GetInboxTask", request.user_task_run_id)
+    fields = {
+        it.name: FormField(it.display_name or it.name, TypeDefinition(primitive_type=it.type), it.required)
+        for it in found.form.fields
     }
+    is_complete = rpc == "CompleteUserTaskRun"
+    change = ChangeInboxTaskRequest(
+        id=request.user_task_run_id,
+        action=ChangeInboxTaskRequest.COMPLETE if is_complete else ChangeInboxTaskRequest.SAVE,
+        user_id=request.user_id,
+        results=form.apply(client, fields, {name: it for name, it in found.task.results.items() if name in fields}),
+    )
+    if is_complete and found.task.status in (ASSIGNED, UNASSIGNED):
+        require_all(fields, change.results)
+    try:
+        reply = client.call_admin("ChangeInboxTask", change)
+    except grpc.RpcError as error:
+        if error.code() is grpc.StatusCode.FAILED_PRECONDITION:
+            _require_available(client.call_admin("GetInboxTask", change.id).task, request.user_id)
+        raise
+    # The response is that of the RPC in the contract.
+    return reply if is_complete else client.call_admin("GetInboxTask", change.id).task
+
+
+def _require_available(task: UserTaskRun, user: str) -> None:
+    """Raises RequestError, in the words of the inbox, if a task has ended or another user has it."""
+    if task.status == CANCELLED:
+        state = "was cancelled"
+    elif task.status == DONE:
+        state = f"was already done by {task.user_id or 'another user'}"
+    elif task.status == ASSIGNED and user not in ("", task.user_id):
+        state = f"was taken by {task.user_id}"
+    else:
+        return
+    raise RequestError(409, "FAILED_PRECONDITION", f"This task {state}. Your input was not accepted.")
 
 
 FORMS: dict[str, Callable[[ServerClient, str, Any, FormInput], Any]] = {
@@ -278,6 +259,6 @@ FORMS: dict[str, Callable[[ServerClient, str, Any, FormInput], Any]] = {
     "PutCorrelatedEvent": _post_event,
     "SetVariable": _set_variable,
     "RerunWfRun": _rerun,
-    "SaveUserTaskRunProgress": _save,
-    "CompleteUserTaskRun": _complete,
+    "SaveUserTaskRunProgress": _answer,
+    "CompleteUserTaskRun": _answer,
 }

@@ -8,6 +8,8 @@ from typing import Any
 
 import grpc
 
+from littlehorse.connection_trouble import is_connection_failure
+
 # HTTP status for each status of the server. All others become 502, because the browser did not cause them.
 _STATUS = {
     grpc.StatusCode.INVALID_ARGUMENT: 400,
@@ -58,6 +60,6 @@ def server_error_response(error: grpc.RpcError) -> Response:
     """Returns the response for an error of the server, with the server's message."""
     code = error.code()
     message = error.details() or "The server gave no reason."
-    if code is grpc.StatusCode.UNAVAILABLE:
+    if code is grpc.StatusCode.UNAVAILABLE and is_connection_failure(error.details() or ""):
         message = f"The server cannot be reached: {message}"
     return error_response(_STATUS.get(code, 502), code.name, message)

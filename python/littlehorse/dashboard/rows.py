@@ -19,6 +19,7 @@ from littlehorse.model import (
     ListVariablesRequest,
     ThreadVarDef,
     Variable,
+    VariableValue,
     WfRun,
     WfRunId,
     WfSpec,
@@ -93,7 +94,7 @@ def _failure(story: Story) -> dict[str, Any] | None:
         "moment": None,
         "thread": found.thread.number,
         "position": step.position,
-        "since": to_milliseconds(step.arrived),
+        "since": to_json_value(story.ended),
         "failure": found.name,
         "text": to_json_value(found.text, LIST_TEXT_MAX),
         "cause": found.cause,
@@ -109,7 +110,7 @@ def _wait_reason(wait: WaitReason) -> dict[str, Any]:
         "moment": to_json_value(wait.moment),
         "thread": wait.thread,
         "position": wait.position,
-        "since": to_milliseconds(wait.since),
+        "since": to_json_value(wait.since),
     } | ({"queue": wait.task_def} if wait.kind == "no worker" else {})
 
 
@@ -147,10 +148,15 @@ def _about(client: ServerClient, run: WfRun, variables: list[Variable]) -> list[
     names = [variable.var_def.name for variable in title_variables(client.wf_spec(run.wf_spec_id))]
     values = {variable.id.name: variable.value for variable in variables if variable.id.thread_run_number == 0}
     return [
-        {"name": name, "value": _beginning(to_json_value(values[name]))}
+        title_value(name, values[name])
         for name in names
         if name in values and values[name].WhichOneof("value") is not None
     ][:_ABOUT_MAX]
+
+
+def title_value(name: str, value: VariableValue) -> dict[str, Any]:
+    """Returns a variable as a part of a title."""
+    return {"name": name, "value": _beginning(to_json_value(value))}
 
 
 def _beginning(value: dict[str, str]) -> dict[str, str]:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, ListWfRunsResponse, WfRunRow
+from littlehorse.dashboard.gaps import note_unexamined
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.dashboard.response import RequestError
 from littlehorse.dashboard.rows import row_of
@@ -92,6 +93,7 @@ def run_counts(
         wf_spec=workflow, earliest_ms=first_day_ms(days), all_days=days == 0, by_cause=with_late_failures
     )
     found: CountWfRunsResponse = client.call_admin("CountWfRuns", request)
+    note_unexamined(found.failures_left_out)
     for row in (*found.counts, *found.late_failures):
         yield DailyRunCounts(
             workflow=row.wf_spec,

@@ -17,8 +17,6 @@ from littlehorse.dashboard.server_channel import ServerChannel
 from littlehorse.model import (
     TaskDefId,
     TaskWorkerGroup,
-    UserTaskDef,
-    UserTaskDefId,
     WfSpec,
     WfSpecId,
 )
@@ -80,9 +78,6 @@ class ServerClient:
         )
         self._creation_times: ExpiringCache[tuple[str, int, int], int] = ExpiringCache(
             _CREATION_TIMES_CACHED, _CREATION_TIME_SECONDS
-        )
-        self._forms: ExpiringCache[tuple[str, int], UserTaskDef] = ExpiringCache(
-            _DEFINITIONS_CACHED, _DEFINITION_SECONDS
         )
         self._workers: ExpiringCache[str, TaskWorkerGroup | None] = ExpiringCache(_DEFINITIONS_CACHED, _WORKERS_SECONDS)
         self.recordings: ExpiringCache[tuple[bytes, int], Recording] = ExpiringCache(_RECORDINGS_CACHED)
@@ -158,11 +153,6 @@ class ServerClient:
         return self._creation_times.get(
             key, lambda: to_milliseconds((self.find("GetWfSpec", id) or WfSpec()).created_at)
         )
-
-    def form(self, id: UserTaskDefId) -> UserTaskDef:
-        """Returns a version of a form; without fields if it was deleted."""
-        blank = UserTaskDef(name=id.name, version=id.version)
-        return self._forms.get((id.name, id.version), lambda: self.find("GetUserTaskDef", id) or blank)
 
     def workers(self, task_def: str) -> TaskWorkerGroup | None:
         """Returns the workers of a task; None if there has never been one."""

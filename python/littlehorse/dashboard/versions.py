@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from difflib import SequenceMatcher
 from typing import Any
 
+from littlehorse.dashboard.gaps import first_of
 from littlehorse.dashboard.graph import workflow
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.model import WfSpecId
@@ -25,7 +26,7 @@ def changes(client: ServerClient, before: WfSpecId, after: WfSpecId) -> list[dic
         if kind != "equal":
             found += [{"sign": "-", "text": text} for text in old[old_from:old_to]]
             found += [{"sign": "+", "text": text} for text in new[new_from:new_to]]
-    return found[:LINES_MAX]
+    return first_of(found, LINES_MAX, "changed lines")
 
 
 def _lines(workflow_data: dict[str, Any]) -> Iterator[str]:

@@ -13,6 +13,7 @@ from google.protobuf.struct_pb2 import Struct
 from littlehorse.admin.admin_pb2 import (
     AcknowledgeCauseRequest,
     CancelWfRunRequest,
+    ChangeInboxTaskRequest,
     ChangeRepairRequest,
     CreateRepairRequest,
     DeleteNotificationChannelRequest,
@@ -56,6 +57,7 @@ RPCS = (
 ADMIN_RPCS = {
     "AcknowledgeCause": AcknowledgeCauseRequest,
     "CancelWfRun": CancelWfRunRequest,
+    "ChangeInboxTask": ChangeInboxTaskRequest,
     "DeleteNotificationChannel": DeleteNotificationChannelRequest,
     "DeleteSavedView": DeleteSavedViewRequest,
     "PutNotificationChannel": PutNotificationChannelRequest,

@@ -6,10 +6,15 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+import pytest
+
+from littlehorse.cli.main import main
+from littlehorse.dashboard.views import compare
+from littlehorse.exceptions import LHTaskException
 from littlehorse.model import ERROR
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
-from tests.support.driver import Client
+from tests.support.driver import Client, ServerProcess
 
 
 def test_two_runs_part_where_a_condition_differs(browser: Browser, open_page: Callable[..., Any]) -> None:
@@ -40,6 +45,81 @@ def test_runs_that_took_the_same_way_do_not_part(browser: Browser) -> None:
     found = browser.view("compare", one="order-4712", other="order-4715")
     assert (found["parting"], found["result"]) == (None, None)
     assert {variable["name"] for variable in found["variables"]} == {"order-id"}
+
+
+@pytest.fixture(scope="module")
+def basket(shop: Client) -> str:
+    """A workflow with a thread for each item, in which a handler orders what is out of stock."""
+
+    async def reserve(item: str) -> None:
+        if item == "grinder":
+            raise LHTaskException("out-of-stock", "none left")
+
+    async def backorder() -> None:
+        pass
+
+    tasks = shop.work("reserve", reserve), shop.work("backorder", backorder)
+
+    def line(thread: WorkflowThread) -> None:
+        item = thread.declare_str("INPUT")
+        reserved = thread.execute(tasks[0], item)
+        thread.handle_exception(reserved, lambda handler: handler.execute(tasks[1]), "out-of-stock")
+        thread.do_if(item.is_equal_to("gift"), lambda then: then.execute(tasks[1]))
+
+    def entrypoint(thread: WorkflowThread) -> None:
+        thread.wait_for_threads(thread.spawn_thread_for_each(thread.declare_json_arr("items"), line, "line"))
+
+    return shop.deploy("basket", entrypoint)
+
+
+@pytest.mark.parametrize(
+    ("items", "expected"),
+    [
+        (["tea", "pot"], None),
+        (["mug", "grinder"], [("ended with an exception at", "reserve", 2), ("passed", "reserve", 2)]),
+        (["gift", "mug"], [("went to", "backorder", 1), ("had no further step in thread 1", "", 1)]),
+        (["mug", "tea", "pot"], [("started a further thread with", "reserve", 3), ("went to", "threads", 0)]),
+    ],
+)
+def test_the_steps_of_all_threads_are_compared(
+    browser: Browser, shop: Client, basket: str, items: list[str], expected: list[tuple[str, str, int]] | None
+) -> None:
+    """The first threads of these runs take the same steps."""
+    one, other = (shop.run(basket, items=it).id.id for it in (items, ["mug", "kettle"]))
+    parting = browser.view("compare", one=one, other=other)["parting"]
+    if expected is None:
+        assert parting is None
+        return
+    for side, (does, step, thread) in zip((parting["one"], parting["other"]), expected, strict=True):
+        assert (side["does"], side["thread"]) == (does, thread)
+        assert step in side["step"]
+    assert ("gift" in parting["one"]["when"]) == ("gift" in items)
+
+
+def test_the_steps_of_child_runs_are_compared(
+    shop: Client,
+    basket: str,
+    server: ServerProcess,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    """`lh diff` names the child runs that part, or says that it has not compared them."""
+
+    def parent(thread: WorkflowThread) -> None:
+        thread.wait_for_child_wf(thread.run_wf(basket, {"items": thread.declare_json_arr("items")}))
+
+    name = shop.deploy("baskets", parent)
+    one, other = (shop.run(name, items=[item]).id.id for item in ("grinder", "mug"))
+    host, _, port = server.address.rpartition(":")
+    monkeypatch.setenv("LHC_API_HOST", host)
+    monkeypatch.setenv("LHC_API_PORT", port)
+    assert main(["diff", one, other]) == 0
+    assert re.search(rf"{one}_\S+\s+ended\s+with\s+an\s+exception", capsys.readouterr().out)
+    monkeypatch.setattr(compare, "CHILD_RUNS_MAX", 0)
+    assert main(["diff", one, other]) == 0
+    output = capsys.readouterr().out
+    assert "as far as they were compared" in output
+    assert "1 of the child runs were not compared" in output
 
 
 def test_a_version_shows_what_began_with_it(open_page: Callable[..., Any], shop: Client) -> None:

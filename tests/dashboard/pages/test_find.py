@@ -166,6 +166,6 @@ def test_several_results_are_listed(open_page: Callable[..., Any]) -> None:
     page.get_by_role("heading", name="results for Inspect parcel").wait_for()
     page.get_by_role("link", name="inspect-parcel, back-4711").click()
     page.get_by_role("heading", name="Inspect parcel", exact=True).wait_for()
-    page.get_by_role("combobox", name="Find a run").fill("nothing of this name")
+    page.get_by_role("combobox", name="Find a run").fill("item=nothing of this name")
     page.keyboard.press("Enter")
     page.get_by_text("Nothing has this id, name or value.").wait_for()

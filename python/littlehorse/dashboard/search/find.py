@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass, field
 from typing import Any
@@ -11,8 +12,9 @@ from typing import Any
 import grpc
 
 from littlehorse.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse
+from littlehorse.dashboard.gaps import first_of, first_results, note_gap
 from littlehorse.dashboard.query import Query
-from littlehorse.dashboard.search.recent_runs import runs_like
+from littlehorse.dashboard.search.recent_runs import RECENT, runs_like
 from littlehorse.dashboard.search.value_search import Hit, ValueSearch
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views import access, definitions, events
@@ -76,7 +78,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         if found.hits:
             return found.as_json()
         add_names(text, known, found)
-        for hit in runs_like(client, text, deadline):
+        for hit in runs_like(client, text, deadline, RECENT):
             found.add(hit)
         client.list_if_permitted(lambda: _add_tasks(client, text, known, found))
         client.list_if_permitted(lambda: _add_keys(client, text, found))
@@ -150,9 +152,10 @@ def _matches(text: str, name: str) -> bool:
 def add_names(text: str, known: Known, found: Results) -> None:
     """Adds definitions and schedules whose names contain the text."""
     matching = [one for one in known.definitions if _matches(text, one[1])]
-    for kind, name, newest in matching[:MOST]:
+    for kind, name, newest in first_of(matching, MOST, "definitions with such a name"):
         found.add(_definition(kind, name, newest))
-    for id, workflow in [one for one in known.schedules if _matches(text, one[0])][:MOST]:
+    schedules = [one for one in known.schedules if _matches(text, one[0])]
+    for id, workflow in first_of(schedules, MOST, "schedules with such a name"):
         found.add(Hit("schedule", id, "workflow", {"name": workflow}))
 
 
@@ -163,7 +166,7 @@ def _add_tasks(client: ServerClient, text: str, known: Known, found: Results) ->
             continue
         for status in (ASSIGNED, UNASSIGNED):
             request = SearchUserTaskRunRequest(user_task_def_name=name, status=status)
-            for id in client.results("SearchUserTaskRun", request, MOST):
+            for id in first_results(client, "SearchUserTaskRun", request, MOST, f"user tasks {name}"):
                 run = run_name(id.wf_run_id)
                 found.add(Hit("user task", f"{name}, {run}", "inbox", {"run": run, "task": id.user_task_guid}))
     for kind, name, _ in known.definitions:
@@ -178,16 +181,19 @@ def _add_keys(client: ServerClient, text: str, found: Results) -> None:
         key = CorrelatedEventId(key=text, external_event_def_id=ExternalEventDefId(name=id.name))
         if _exists(lambda key=key: client.find("GetCorrelatedEvent", key)):  # type: ignore[misc]
             found.add(Hit("event", f"{id.name}, key {text}", "events", {"name": id.name}))
-    for row in events.view(client, Query({}))["waiting"]:
+    waiting = events.view(client, Query({}))["waiting"]
+    if max(Counter(row["event"] for row in waiting if row["key"]).values(), default=0) >= events.MOST:
+        note_gap(f"Of the runs that wait for an event, only the keys of the first {events.MOST} were compared.")
+    for row in waiting:
         if row["key"] == text:
             found.add(Hit("run", f"{row['run']}, waits for {row['event']}", "run", {"id": row["run"]}))
 
 
 def _add_access(client: ServerClient, text: str, found: Results) -> None:
     """Adds principals and tenants."""
-    for id in client.results("SearchPrincipal", SearchPrincipalRequest(), access.MOST):
+    for id in first_results(client, "SearchPrincipal", SearchPrincipalRequest(), access.MOST, "principals"):
         if _matches(text, id.id):
             found.add(Hit("principal", id.id, "access", {}))
-    for id in client.results("SearchTenant", SearchTenantRequest(), access.MOST):
+    for id in first_results(client, "SearchTenant", SearchTenantRequest(), access.MOST, "tenants"):
         if _matches(text, id.id):
             found.add(Hit("tenant", id.id, "now", {"tenant": id.id}))

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from littlehorse.admin.admin_pb2 import ListWfRunsResponse, WfRunRow
+from littlehorse.dashboard.gaps import note_gap
 from littlehorse.dashboard.json_view import value_text
 from littlehorse.dashboard.rows import title_variables
 from littlehorse.dashboard.run_pages import run_counts
@@ -22,8 +23,7 @@ from littlehorse.run_ids import run_id_of, run_name
 
 # The latest runs whose ids and titles are compared.
 RECENT = 100
-# Maximum number of results, and of ids and titles that are tried. Each of these costs a call.
-MOST = 5
+# Maximum number of ids and titles that are tried. Each costs a call.
 _TRIED_MAX = 30
 _DIGITS = re.compile(r"\d+")
 _SEPARATORS = re.compile(r"[\W_]+")
@@ -52,24 +52,46 @@ class RecentRun:
         return " · ".join(values if self.id in values else [*values, self.id])
 
 
-def runs_like(client: ServerClient, text: str, deadline: float) -> Iterator[Hit]:
+def runs_like(client: ServerClient, text: str, deadline: float, most: int) -> Iterator[Hit]:
     """Yields the runs whose id or title has the words of the text, also older ones; then recent ones that contain it.
 
-    Examples of each workflow are read until the deadline.
+    At most `most` recent runs are yielded. Examples of each workflow are read until the deadline.
     """
     wanted = _words(text)
     if not wanted:
         return
-    recent = _latest_runs(client, SearchWfRunRequest(limit=RECENT))
+    recent = _latest_runs(client, SearchWfRunRequest(limit=RECENT + 1))
+    has_older = len(recent) > RECENT
+    if has_older:
+        del recent[RECENT:]
+        note_gap(
+            f"Only the newest {RECENT} runs were searched for parts of ids and titles. "
+            "To search all runs, enter a complete id or value."
+        )
     # The text is the larger part of a short title.
     recent.sort(key=lambda run: len(run.label))
     whole = [run for run in recent if f" {wanted} " in f" {_words(run.label)} "]
-    yield from (Hit("run", run.label, "run", {"id": run.id}) for run in whole[:MOST])
-    if len(whole) < MOST and _DIGITS.search(text):
+    yield from (Hit("run", run.label, "run", {"id": run.id}) for run in whole[:most])
+    if len(whole) < most and _DIGITS.search(text):
         older = _older_runs(client, text, [*recent, *_examples(client, text, recent, deadline)])
         yield from (hit for hit in older if hit.fields.get("id") not in {run.id for run in whole})
     parts = [run for run in recent if run not in whole and wanted in _words(run.label)]
-    yield from (Hit("run", run.label, "run", {"id": run.id}) for run in parts[: max(0, MOST - len(whole))])
+    yield from (Hit("run", run.label, "run", {"id": run.id}) for run in parts[: max(0, most - len(whole))])
+    if has_older:
+        yield from _lists_like(client, wanted, [*whole, *parts], most)
+
+
+def _lists_like(client: ServerClient, wanted: str, runs: list[RecentRun], most: int) -> Iterator[Hit]:
+    """Yields links to all runs, also older ones, with a value of these titles that contains the words."""
+    titles = {
+        (title.workflow.name, title.variable.var_def.name, title.text): title
+        for run in runs
+        for title in run.titles
+        if wanted in _words(title.text)
+    }
+    for title in list(titles.values())[: min(most, _TRIED_MAX)]:
+        hits = runs_with(client, title.workflow, [(title.variable, title.text)], is_latest=True)
+        yield from (hit for hit in hits if hit.kind == "runs")
 
 
 def _latest_runs(client: ServerClient, search: SearchWfRunRequest) -> list[RecentRun]:

@@ -15,6 +15,8 @@ from littlehorse.dashboard.server_client import ServerClient
 # Enter searches completely, so that suggestions can omit what takes longer.
 SECONDS_MAX = 0.2
 MOST = 8
+# Runs leave room for other suggestions.
+_RUNS_MAX = 5
 
 
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
@@ -26,7 +28,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     if not equals:
         known = fetch_known(client)
         add_exact(client, text, known, found)
-        for hit in runs_like(client, text, deadline):
+        for hit in runs_like(client, text, deadline, _RUNS_MAX):
             found.add(hit)
         add_names(text, known, found)
     if len(found.hits) < MOST and (value.strip() or not equals):

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 import grpc
 
 from littlehorse.cli.input.values import read_value
+from littlehorse.dashboard.gaps import first_results
 from littlehorse.dashboard.graph import inputs_of
 from littlehorse.dashboard.json_view import version
 from littlehorse.dashboard.response import RequestError
@@ -116,7 +117,9 @@ class ValueSearch:
         for value in values:
             try:
                 request = SearchVariableRequest(wf_spec_name=id.name, var_name=name, value=value)
-                found = list(self._client.results("SearchVariable", request, _RUNS_MAX))
+                found = first_results(
+                    self._client, "SearchVariable", request, _RUNS_MAX, f"runs of {id.name} with this value"
+                )
             except grpc.RpcError as error:
                 if error.code() not in _SKIPPED:
                     raise

@@ -24,6 +24,7 @@ from littlehorse.model import (
     WfRun,
     WfRunId,
 )
+from littlehorse.story.build import threads_of
 from littlehorse.story.generated_names import visible_kind
 
 # A request reads steps for this time. Then the page shows what is there, and requests more.
@@ -76,6 +77,10 @@ class Recording:
         self.keys: list[NodeKey] = []
         # For tasks with several attempts: start and end of each, by thread and position.
         self.attempts: dict[tuple[int, int], list[tuple[int, int]]] = {}
+        # Thread and position of the step that started each thread, or whose failure it handles.
+        self.origins: dict[int, tuple[int, int]] = {}
+        # The child runs, by thread and position of the step that started them.
+        self.child_runs: dict[tuple[int, int], WfRunId] = {}
         self.is_complete = False
         self.steps = 0
         self.lock = threading.Lock()
@@ -151,10 +156,20 @@ class Recording:
             thread = self.threads[id.thread_run_number] = ThreadTimes()
         ended = _ms(node.end_time) if node.HasField("end_time") else 0
         thread.put(id.position, number, _ms(node.arrival_time), ended, state)
+        if node.failures or key[2] != "task":
+            self._put_relatives(node)
         if state == DONE:
             self._open.discard((id.thread_run_number, id.position))
         else:
             self._open.add((id.thread_run_number, id.position))
+
+    def _put_relatives(self, node: NodeRun) -> None:
+        step = node.id.thread_run_number, node.id.position
+        # A thread has a greater number than the one that started it. This check prevents cycles.
+        self.origins.update({number: step for number in threads_of(node) if number > step[0]})
+        if node.run_child_wf.HasField("child_wf_run_id"):
+            # A part of a message would keep its whole page in memory.
+            self.child_runs[step] = WfRunId.FromString(node.run_child_wf.child_wf_run_id.SerializeToString())
 
     def _put_task(self, task: TaskRun) -> None:
         source = task.source.task_node.node_run_id

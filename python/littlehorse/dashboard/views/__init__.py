@@ -1,17 +1,13 @@
 """Provides the data of each page, in one module per page, from calls of the contract.
 
 A view is a function that takes a server client and a query, and returns JSON data. A new view needs an entry in
-`VIEWS`.
+`_VIEWS`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
-
-from littlehorse.dashboard.query import Query
+from littlehorse.dashboard.gaps import View, with_gaps
 from littlehorse.dashboard.search import find, suggestions
-from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views import (
     access,
     compare,
@@ -35,7 +31,7 @@ from littlehorse.dashboard.views import (
     workflows,
 )
 
-VIEWS: dict[str, Callable[[ServerClient, Query], Any]] = {
+_VIEWS: dict[str, View] = {
     "history": history.view,
     "notifications": notifications.view,
     "saved-views": saved_views.view,
@@ -58,6 +54,7 @@ VIEWS: dict[str, Callable[[ServerClient, Query], Any]] = {
     "tasks": tasks.view,
     "servers": servers.view,
     "events": events.view,
+    "me": inbox.view_profile,
     "inbox": inbox.view,
     "piece-of-work": inbox.view_one,
     "definitions": definitions.view,
@@ -68,3 +65,4 @@ VIEWS: dict[str, Callable[[ServerClient, Query], Any]] = {
     "suggestions": suggestions.view,
     "find": find.view,
 }
+VIEWS = {name: with_gaps(view) for name, view in _VIEWS.items()}

@@ -7,6 +7,7 @@ from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse.dashboard.gaps import first_results
 from littlehorse.dashboard.json_view import to_milliseconds
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.server_client import DEFAULT_TENANT, ServerClient
@@ -40,10 +41,12 @@ _RESOURCES = {
 def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     """Returns the principals with their rights, tenants, quotas, and the principal that the dashboard uses."""
     principals: list[Principal | None] = [
-        client.find("GetPrincipal", id) for id in client.results("SearchPrincipal", SearchPrincipalRequest(), MOST)
+        client.find("GetPrincipal", id)
+        for id in first_results(client, "SearchPrincipal", SearchPrincipalRequest(), MOST, "principals")
     ]
     tenants: list[Tenant | None] = [
-        client.find("GetTenant", id) for id in client.results("SearchTenant", SearchTenantRequest(), MOST)
+        client.find("GetTenant", id)
+        for id in first_results(client, "SearchTenant", SearchTenantRequest(), MOST, "tenants")
     ]
     return {
         "me": client.call("Whoami", Empty()).id.id,
@@ -80,7 +83,9 @@ def _tenants_of(principal: Principal) -> set[str]:
 
 
 def _quotas(client: ServerClient) -> Iterator[Quota]:
-    for ids in client.list_if_permitted(lambda: list(client.results("SearchQuota", SearchQuotaRequest(), MOST))):
+    for ids in client.list_if_permitted(
+        lambda: first_results(client, "SearchQuota", SearchQuotaRequest(), MOST, "quotas")
+    ):
         yield from filter(None, (client.find("GetQuota", id) for id in ids))
 
 

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import itertools
 import re
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Any
 
 from littlehorse.dashboard.expressions import condition_of
+from littlehorse.dashboard.gaps import note_gap
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds, value_text, version
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.rows import key_values
 from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.dashboard.timeline.recording import DONE, EXCEPTED, FAILED, OPEN, Recording, fetch_recording
-from littlehorse.dashboard.timeline.step_totals import PASSING, compare_totals, totals_of
+from littlehorse.dashboard.timeline.recording import DONE, EXCEPTED, FAILED, OPEN, STOPPED, Recording, fetch_recording
+from littlehorse.dashboard.timeline.step_totals import compare_totals, totals_of
+from littlehorse.dashboard.timeline.ways import END, Visit, way_of
 from littlehorse.model import (
     COMPLETED,
     LHStatus,
@@ -21,14 +27,19 @@ from littlehorse.model import (
     VariableValue,
     WfRun,
     WfRunId,
+    WfSpec,
 )
 from littlehorse.run_ids import run_name
-from littlehorse.story.error_causes import node_title
 from littlehorse.story.generated_names import is_generated, is_python
 
 _VARIABLES_MAX = 1000
 # Results are compared up to this number of tasks. Each costs four calls.
 _RESULTS_MAX = 30
+# The steps of child runs are compared up to this number of pairs. Each costs six calls.
+CHILD_RUNS_MAX = 50
+_VERBS = {
+    OPEN: "is at", DONE: "went to", FAILED: "failed at", EXCEPTED: "ended with an exception at", STOPPED: "stopped at"
+}  # fmt: skip
 # Ids and numbers differ between any two runs, so they are no reason why these took different ways.
 _NUMBERS = re.compile(r"[0-9a-fA-F]{8}[0-9a-fA-F-]*|\d+")
 
@@ -46,10 +57,11 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     runs = {"one": _run(client, one.run), "other": _run(client, other.run)}
     if not (one.is_complete and other.is_complete):
         return runs | {"isComplete": False}
+    pair = _Pair.from_runs(one, other)
     return runs | {
         "isComplete": True,
-        "parting": _parting(client, one, other),
-        "result": _first_result(client, one, other),
+        "parting": _first_parting(client, pair),
+        "result": _first_result(client, pair),
         "variables": _different_variables(client, one.run, other.run),
         "steps": compare_totals(totals_of(one), totals_of(other)),
     }
@@ -85,87 +97,150 @@ def _run(client: ServerClient, run: WfRun) -> dict[str, Any]:
     }
 
 
-def _way(recording: Recording) -> list[tuple[int, str, int]]:
-    """Returns position, name and state of the steps of the first thread, without those that only pass on.
+@dataclass(frozen=True, slots=True)
+class _Pair:
+    """The ways of two runs. Their first `common` visits are alike."""
 
-    A failed step that an operator has retried counts once, with its latest state.
-    """
-    times = recording.threads.get(0)
-    if times is None:
-        return []
-    found = []
-    for position, (node, state) in enumerate(zip(times.nodes, times.states, strict=True)):
-        if state == FAILED and position + 1 < len(times) and times.nodes[position + 1] == node:
+    runs: tuple[Recording, Recording]
+    ways: tuple[list[Visit], list[Visit]]
+    common: int
+
+    @classmethod
+    def from_runs(cls, one: Recording, other: Recording) -> _Pair:
+        """Compares the ways of two runs."""
+        ways = way_of(one), way_of(other)
+        different = (index for index, visits in enumerate(zip(*ways, strict=False)) if not Visit.is_like(*visits))
+        return cls((one, other), ways, next(different, len(ways[0])))
+
+    @property
+    def is_same(self) -> bool:
+        """Whether the runs took the same steps in all threads."""
+        return self.common == len(self.ways[0])
+
+    def common_visits(self) -> Iterator[tuple[Visit, Visit]]:
+        """Yields the visits before the runs part."""
+        return itertools.islice(zip(*self.ways, strict=False), self.common)
+
+
+def _first_parting(client: ServerClient, pair: _Pair) -> dict[str, Any] | None:
+    """Returns where two runs part, or else two of their child runs; None if all of them took the same steps."""
+    if not pair.is_same:
+        return _parting(client, pair)
+    pending, skipped = deque(_child_runs(pair)), 0
+    for _ in range(CHILD_RUNS_MAX):
+        if not pending:
+            break
+        one, other = (_short_recording(client, id) for id in pending.popleft())
+        if one is None or other is None:
+            skipped += 1
             continue
-        if node >= 0 and (recording.keys[node][2] not in PASSING or state in (FAILED, EXCEPTED)):
-            found.append((position, node_title(recording.keys[node][1]), state))
-    return found
-
-
-def _parting(client: ServerClient, one: Recording, other: Recording) -> dict[str, Any] | None:
-    """Returns the first step at which the runs differ, and the conditions that led there; None if there is none."""
-    ways = _way(one), _way(other)
-    common = 0
-    while all(common < len(way) for way in ways) and ways[0][common][1:] == ways[1][common][1:]:
-        common += 1
-    if common == len(ways[0]) == len(ways[1]):
-        return None
-    states = {OPEN: "is at", DONE: "went to", FAILED: "failed at", EXCEPTED: "ended with an exception at"}
-    before = [way[common - 1][0] if common else 0 for way in ways]
-    reasons = _reasons(client, (one, before[0]), (other, before[1]))
-    sides = [
-        {
-            "does": states.get(way[common][2], "stopped at"),
-            "step": way[common][1],
-            "position": way[common][0],
-            "when": when,
-        }
-        if common < len(way)
-        else {"does": "ended", "step": "", "position": None, "when": when}
-        for way, when in zip(ways, reasons, strict=True)
-    ]
-    if sides[0]["step"] == sides[1]["step"]:
-        # The state of the same step differs.
-        sides = [side | {"does": "passed"} if side["does"] == states[DONE] else side for side in sides]
-    return {"after": ways[0][common - 1][1] if common else "", "one": sides[0], "other": sides[1]}
-
-
-def _reasons(client: ServerClient, one: tuple[Recording, int], other: tuple[Recording, int]) -> tuple[str, str]:
-    """Returns the conditions of the edges by which the runs left their last common node."""
-    sides = []
-    for recording, position in (one, other):
-        times = recording.threads.get(0)
-        sides.append([] if times is None else [recording.keys[node][1] for node in times.nodes[position:]])
-    spec = client.wf_spec(one[0].run.wf_spec_id)
-    last = ""
-    for names in zip(*sides, strict=False):
-        if names[0] != names[1]:
-            thread = spec.thread_specs[spec.entrypoint_thread_name] if spec.thread_specs else None
-            if thread is None or last not in thread.nodes or is_python(spec):
-                break
-            edges = {edge.sink_node_name: condition_of(edge) for edge in thread.nodes[last].outgoing_edges}
-            return edges.get(names[0], ""), edges.get(names[1], "")
-        last = names[0]
-    return "", ""
-
-
-def _first_result(client: ServerClient, one: Recording, other: Recording) -> dict[str, Any] | None:
-    """Returns the first task with different results, apart from ids and numbers."""
-    tasks = 0
-    for first, second in zip(_way(one), _way(other), strict=False):
-        if first[1:] != second[1:] or tasks == _RESULTS_MAX:
-            return None
-        results = [_result(client, run.run, step[0]) for run, step in ((one, first), (other, second))]
-        tasks += any(result is not None for result in results)
-        texts = [_NUMBERS.sub("…", value_text(result)) for result in results if result is not None]
-        if len(texts) == 2 and texts[0] != texts[1]:
-            values = [to_json_value(result, LIST_TEXT_MAX) for result in results]
-            return {"step": first[1], "one": values[0], "other": values[1]}
+        children = _Pair.from_runs(one, other)
+        if not children.is_same:
+            return _parting(client, children)
+        pending += _child_runs(children)
+    if left := skipped + len(pending):
+        note_gap(f"The steps of {left:,} of the child runs were not compared: they are deleted, too long or too many.")
     return None
 
 
-def _result(client: ServerClient, run: WfRun, position: int) -> VariableValue | None:
-    node = client.find("GetNodeRun", NodeRunId(wf_run_id=run.id, position=position))
+def _child_runs(pair: _Pair) -> Iterator[tuple[WfRunId, WfRunId]]:
+    """Yields the child runs that the same step has started in both runs."""
+    for visits in pair.common_visits():
+        one, other = (run.child_runs.get((it.thread, it.position)) for run, it in zip(pair.runs, visits, strict=True))
+        if one is not None and other is not None:
+            yield one, other
+
+
+def _short_recording(client: ServerClient, id: WfRunId) -> Recording | None:
+    """Returns the recording of a run; None if the run is deleted, or the first portion does not have all its steps."""
+    run: WfRun | None = client.find("GetWfRun", id)
+    if run is None:
+        return None
+    recording = Recording(run)
+    recording.advance(client, run)
+    return recording if recording.is_complete else None
+
+
+def _parting(client: ServerClient, pair: _Pair) -> dict[str, Any]:
+    """Returns the first step at which two runs differ, and the conditions that led there."""
+    visits = [way[pair.common] for way in pair.ways]
+    before = [
+        next((it for it in reversed(way[: pair.common]) if it.thread == visit.thread), None)
+        for way, visit in zip(pair.ways, visits, strict=True)
+    ]
+    is_same_thread = visits[0].depth == visits[1].depth
+    is_same_step = is_same_thread and visits[0].title == visits[1].title
+    starts = [(visit.thread, it.position if it else 0) for visit, it in zip(visits, before, strict=True)]
+    reasons = _reasons(client, pair, starts) if is_same_thread and not is_same_step else ("", "")
+    one, other = (
+        {
+            "run": run_name(recording.run.id),
+            "does": _verb(recording.run, visit, opposite, is_same_step=is_same_step),
+            "step": visit.title,
+            "thread": visit.thread,
+            "position": None if visit.state == END else visit.position,
+            "when": when,
+        }
+        for recording, visit, opposite, when in zip(pair.runs, visits, reversed(visits), reasons, strict=True)
+    )
+    earlier = [it for it in pair.ways[0][: pair.common] if it.state != END]
+    # Steps of other threads may have run at any time.
+    last = before[0] or next((it for it in reversed(earlier) if it.depth < visits[0].depth), None)
+    return {"after": last.title if last else "", "one": one, "other": other}
+
+
+def _verb(run: WfRun, visit: Visit, opposite: Visit, *, is_same_step: bool) -> str:
+    """Returns what a run did at the visit in which it differs from the `opposite` one of the other run."""
+    if visit.depth > opposite.depth and visit.is_first:
+        return "started a further thread with"
+    if visit.state != END:
+        return "passed" if is_same_step and visit.state == DONE else _VERBS[visit.state]
+    if visit.thread:
+        return f"had no further step in thread {visit.thread}"
+    return "ended" if run.HasField("end_time") else "has no further step yet"
+
+
+def _reasons(client: ServerClient, pair: _Pair, starts: list[tuple[int, int]]) -> tuple[str, str]:
+    """Returns the conditions of the edges by which two threads left their last common node after these positions."""
+    sides = []
+    for recording, (number, position) in zip(pair.runs, starts, strict=True):
+        nodes = recording.threads[number].nodes[position:] if number in recording.threads else ()
+        sides.append([recording.keys[node][:2] for node in nodes if node >= 0])
+    specs = [client.wf_spec(recording.run.wf_spec_id) for recording in pair.runs]
+    last = ("", "")
+    for keys in zip(*sides, strict=False):
+        if keys[0] != keys[1]:
+            one, other = (_condition(spec, *last, key[1]) for spec, key in zip(specs, keys, strict=True))
+            return one, other
+        last = keys[0]
+    return "", ""
+
+
+def _condition(spec: WfSpec, thread: str, source: str, sink: str) -> str:
+    """Returns the condition of an edge; nothing if it has none that the author has written."""
+    if is_python(spec) or thread not in spec.thread_specs or source not in spec.thread_specs[thread].nodes:
+        return ""
+    edges = spec.thread_specs[thread].nodes[source].outgoing_edges
+    return next((condition_of(edge) for edge in edges if edge.sink_node_name == sink), "")
+
+
+def _first_result(client: ServerClient, pair: _Pair) -> dict[str, Any] | None:
+    """Returns the first task with different results before the runs part, apart from ids and numbers."""
+    tasks = [visits for visits in pair.common_visits() if visits[0].kind == "task"]
+    for visits in tasks[:_RESULTS_MAX]:
+        results = [_result(client, run.run, visit) for run, visit in zip(pair.runs, visits, strict=True)]
+        texts = [_NUMBERS.sub("…", value_text(result)) for result in results if result is not None]
+        if len(texts) == 2 and texts[0] != texts[1]:
+            values = [to_json_value(result, LIST_TEXT_MAX) for result in results]
+            return {"step": visits[0].title, "one": values[0], "other": values[1]}
+    if len(tasks) > _RESULTS_MAX:
+        note_gap(f"The results of only the first {_RESULTS_MAX} of {len(tasks):,} common tasks were compared.")
+    return None
+
+
+def _result(client: ServerClient, run: WfRun, visit: Visit) -> VariableValue | None:
+    id = NodeRunId(wf_run_id=run.id, thread_run_number=visit.thread, position=visit.position)
+    node = client.find("GetNodeRun", id)
     if node is None or not node.task.HasField("task_run_id"):
         return None
     for task in client.list_if_permitted(lambda: client.find("GetTaskRun", node.task.task_run_id)):

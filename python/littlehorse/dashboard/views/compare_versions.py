@@ -7,6 +7,7 @@ from collections import Counter
 from typing import Any
 
 from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse
+from littlehorse.dashboard.gaps import first_of, note_unexamined
 from littlehorse.dashboard.json_view import to_milliseconds, version
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.response import RequestError
@@ -31,12 +32,14 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     created = [to_milliseconds(spec.created_at) for spec in specs]
     found: CountWfRunsResponse = client.call_admin("CountWfRuns", CountWfRunsRequest(wf_spec=name, by_cause=True))
     causes = [cause_row(failure) for failure in found.failures if failure.first_ms >= max(created)]
+    note_unexamined(found.failures_left_out)
     steps = [_version_steps(client, id) for id in ids]
     return {
         "one": _version(client, ids[0], created[0]),
         "other": _version(client, ids[1], created[1]),
         "changes": changes(client, ids[1], ids[0]),
-        "causes": sorted(causes, key=lambda cause: int(cause["first"]))[:_NEW_CAUSES_MAX],
+        "causes": first_of(sorted(causes, key=lambda cause: int(cause["first"])), _NEW_CAUSES_MAX, "new causes"),
+        "leftOut": found.failures_left_out,
         "steps": compare_totals(*steps),
     }
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from google.protobuf import json_format
 
+from littlehorse.dashboard.gaps import first_results
 from littlehorse.dashboard.json_view import DETAIL_TEXT_MAX, to_json_value
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.response import RequestError
@@ -61,7 +62,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
             continue
         request = kind.request(prefix=query.text("prefix")) if query.text("prefix") else kind.request()
         versions: dict[str, list[str]] = {}
-        for id in client.results(kind.search, request, MOST):
+        for id in first_results(client, kind.search, request, MOST, f"{name} definitions"):
             versions.setdefault(id.name, []).append(_version(kind, id))
         found += [{"kind": name, "name": key, "versions": list_[::-1]} for key, list_ in versions.items()]
     return {"definitions": found}

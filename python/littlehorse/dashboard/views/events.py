@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from littlehorse.dashboard.gaps import first_results
 from littlehorse.dashboard.graph import type_name
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds
 from littlehorse.dashboard.query import Query
@@ -33,8 +34,11 @@ MOST = 50
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """Lists all events, or only `name`, with the runs that wait for them, and the posted events without a consumer."""
     name = query.text("name")
-    ids = list(client.results("SearchExternalEventDef", SearchExternalEventDefRequest(), _DEFINITIONS_MAX))
-    chosen = [id for id in ids if name in ("", id.name)]
+    if name:
+        chosen = [ExternalEventDefId(name=name)]
+    else:
+        search = SearchExternalEventDefRequest()
+        chosen = first_results(client, "SearchExternalEventDef", search, _DEFINITIONS_MAX, "kinds of events")
     definitions: list[ExternalEventDef] = [client.call("GetExternalEventDef", id) for id in chosen]
     waiting = [found for id in chosen for found in _waiting(client, id)]
     loose = [found for id in chosen for found in (*_unmatched_by_key(client, id), *_unclaimed_by_run(client, id))]

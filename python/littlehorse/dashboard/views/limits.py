@@ -12,6 +12,7 @@ from littlehorse.admin.admin_pb2 import (
     ListLimitUseRequest,
     ListLimitUseResponse,
 )
+from littlehorse.dashboard.gaps import note_gap
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.limit import has_numbers, starts_text
 
@@ -35,8 +36,11 @@ def limits(client: ServerClient) -> list[dict[str, Any]]:
 
 def values(client: ServerClient, name: str) -> list[dict[str, Any]]:
     """Lists what runs and waits for each value of a limit, the longest queue first."""
-    found: ListLimitUseResponse = client.call_admin("ListLimitUse", ListLimitUseRequest(limit=name, count=VALUES_MAX))
-    return [{"value": use.value, **_numbers(use)} for use in found.uses]
+    request = ListLimitUseRequest(limit=name, count=VALUES_MAX + 1)
+    found: ListLimitUseResponse = client.call_admin("ListLimitUse", request)
+    if len(found.uses) > VALUES_MAX:
+        note_gap(f"Only the {VALUES_MAX} values with the longest queues are included.")
+    return [{"value": use.value, **_numbers(use)} for use in found.uses[:VALUES_MAX]]
 
 
 def _limit(limit: Limit, use: LimitUse) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from collections import Counter
 from typing import Any
 
 from littlehorse.dashboard.expressions import text_of
+from littlehorse.dashboard.gaps import first_of
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.run_pages import DAY_MS, DailyRunCounts, fetch_page, first_day_ms, run_counts
 from littlehorse.dashboard.server_client import ServerClient
@@ -64,8 +65,8 @@ def _times(client: ServerClient, workflow: str) -> dict[str, int | None]:
 def _people(client: ServerClient) -> list[dict[str, Any]]:
     """Counts the open user tasks by form and assignee, largest numbers first."""
     open_tasks: Counter[tuple[str, str]] = Counter()
-    parts = sorted(run_counts(client, 0), key=_waiting_threads, reverse=True)[:_VERSIONS_MAX]
-    for part in filter(_waiting_threads, parts):
+    parts = sorted(filter(_waiting_threads, run_counts(client, 0)), key=_waiting_threads, reverse=True)
+    for part in first_of(parts, _VERSIONS_MAX, "workflow versions that may have open user tasks"):
         threads = client.wf_spec(_id(part)).thread_specs
         # Reading a missing key of a protobuf map would insert it.
         for step in [step for step in part.step_counts if step.status == "RUNNING" and step.thread in threads]:

@@ -6,6 +6,7 @@ from typing import Any
 
 from littlehorse.admin.admin_pb2 import GetRepairRequest, ListRepairsRequest, ListRepairsResponse, Repair
 from littlehorse.admin.repair_outcome import is_incomplete
+from littlehorse.dashboard.gaps import first_of
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.run_pages import fetch_page
@@ -23,7 +24,13 @@ LOOKED_AT_MAX = 1000
 def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     """Lists the latest repairs, without the results for each run."""
     found: ListRepairsResponse = client.call_admin("ListRepairs", ListRepairsRequest(brief=True))
-    return {"repairs": [_repair(repair) for repair in found.repairs[:MOST]]}
+    return {"repairs": [_repair(repair) for repair in first_of(found.repairs, MOST, "repairs")]}
+
+
+def unfinished(client: ServerClient) -> list[dict[str, Any]]:
+    """Lists the repairs that are not done, however many later ones are."""
+    found: ListRepairsResponse = client.call_admin("ListRepairs", ListRepairsRequest(brief=True))
+    return first_of([it for it in map(_repair, found.repairs) if it["state"] != "done"], MOST, "repairs in progress")
 
 
 def view_one(client: ServerClient, query: Query) -> dict[str, Any]:

@@ -6,6 +6,7 @@ from typing import Any
 
 from littlehorse.cli.display.run_tree import RunTree
 from littlehorse.dashboard.forms import inputs_of_run
+from littlehorse.dashboard.gaps import first_results
 from littlehorse.dashboard.graph import type_name, workflow
 from littlehorse.dashboard.json_view import (
     DETAIL_TEXT_MAX,
@@ -183,7 +184,8 @@ def _with_event_type(client: ServerClient, wait: dict[str, Any]) -> dict[str, An
 def _children(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:
     """Returns the child runs, the oldest first."""
     found = []
-    for id in client.results("SearchWfRun", SearchWfRunRequest(parent_wf_run_id=run.id), _CHILDREN_MAX):
+    search = SearchWfRunRequest(parent_wf_run_id=run.id)
+    for id in first_results(client, "SearchWfRun", search, _CHILDREN_MAX, "child runs"):
         child: WfRun | None = client.find("GetWfRun", id)
         if child is not None:
             status = LHStatus.Name(child.status)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from littlehorse.admin.admin_pb2 import ListOldestTasksResponse, SumTaskMetricsResponse
+from littlehorse.dashboard.gaps import first_results
 from littlehorse.dashboard.graph import type_name
 from littlehorse.dashboard.json_view import to_milliseconds
 from littlehorse.dashboard.query import Query
@@ -62,7 +63,7 @@ def abandoned(client: ServerClient) -> list[dict[str, Any]]:
 
 def _lengths(client: ServerClient) -> Iterator[tuple[str, int]]:
     """Yields the number of waiting tasks by TaskDef."""
-    for id in client.results("SearchTaskDef", SearchTaskDefRequest(), TASK_DEFS_MAX):
+    for id in first_results(client, "SearchTaskDef", SearchTaskDefRequest(), TASK_DEFS_MAX, "task queues"):
         request = CountTaskRunRequest(task_def_name=id.name, status=TASK_SCHEDULED)
         yield id.name, client.call("CountTaskRun", request).value
 
@@ -113,7 +114,8 @@ def _recent_results(metrics: TaskMetrics) -> dict[str, int | None]:
 
 def _task(client: ServerClient, name: str) -> dict[str, Any]:
     definition: TaskDef = client.call("GetTaskDef", TaskDefId(name=name))
-    workflows = client.results("SearchWfSpec", SearchWfSpecRequest(task_def_name=name), _USED_BY_MAX)
+    search = SearchWfSpecRequest(task_def_name=name)
+    workflows = first_results(client, "SearchWfSpec", search, _USED_BY_MAX, "workflow versions that use this task")
     return {
         "name": name,
         "description": definition.description,

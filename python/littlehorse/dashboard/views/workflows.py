@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Any
 
 from littlehorse.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
+from littlehorse.dashboard.gaps import first_results, note_gap
 from littlehorse.dashboard.graph import workflow
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
 from littlehorse.dashboard.query import Query
@@ -28,7 +29,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     latest: dict[str, WfSpecId] = {}
     counts: dict[str, int] = {}
     # The server returns versions in ascending order.
-    for id in client.results("SearchWfSpec", SearchWfSpecRequest(), VERSIONS_MAX):
+    for id in first_results(client, "SearchWfSpec", SearchWfSpecRequest(), VERSIONS_MAX, "workflow versions"):
         latest[id.name] = id
         counts[id.name] = counts.get(id.name, 0) + 1
     runs: dict[str, Counter[str]] = {name: Counter() for name in latest}
@@ -56,18 +57,21 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
 def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the workflow `name` in `version`, by default the latest one."""
     name, selected = query.required_text("name"), query.text("version")
-    ids = list(client.results("SearchWfSpec", SearchWfSpecRequest(name=name), VERSIONS_MAX))
+    ids = first_results(client, "SearchWfSpec", SearchWfSpecRequest(name=name), VERSIONS_MAX, "versions")
     chosen = [id for id in ids if version(id) == selected] if selected else ids[-1:]
     if not chosen:
         raise RequestError(404, "NOT_FOUND", f"There is no workflow {name[:100]} {selected[:20]}".rstrip() + ".")
     position = ids.index(chosen[0])
     previous = ids[position - 1] if position else None
+    schedules = _schedules(client, _SCHEDULES_MAX + 1, name)
+    if len(schedules) > _SCHEDULES_MAX:
+        note_gap(f"Only the {_SCHEDULES_MAX} schedules that start next are included.")
     return {
         "workflow": workflow(client.wf_spec(chosen[0]), client.program(chosen[0])),
         "versions": [version(id) for id in reversed(ids)],
         "before": None if previous is None else version(previous),
         "changes": [] if previous is None else changes(client, previous, chosen[0]),
-        "schedules": _schedules(client, _SCHEDULES_MAX, name),
+        "schedules": schedules[:_SCHEDULES_MAX],
     }
 
 

@@ -18,6 +18,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.timestamps import latest
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.dashboard.address import ServerTarget
+from littlehorse.dashboard.gaps import with_gaps
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.response import RequestError
 from littlehorse.dashboard.server_channel import ServerChannel
@@ -73,10 +74,11 @@ def _of_runs(connection: Connection, one: str, other: str | None) -> CommandResu
     target = ServerTarget(connection.settings.address)
     client = ServerClient(target, tenant=connection.settings.tenant or "", channel=_Channel(connection))
     query = Query({"one": [names[0]], "other": [names[1]]})
+    view = with_gaps(compare.view)
     try:
-        found = compare.view(client, query)
+        found = view(client, query)
         while not found["isComplete"]:
-            found = compare.view(client, query)
+            found = view(client, query)
     except RequestError as error:
         raise CliError(str(error)) from error
     message = Struct()
@@ -94,23 +96,19 @@ def sentences(found: dict[str, Any]) -> list[str]:
         for run in (found["one"], found["other"])
     ]
     if found["parting"] is None:
-        lines.append("Both took the same way.")
+        lines.append("Both took the same way" + (", as far as they were compared." if "gaps" in found else "."))
     else:
         after = f"After {found['parting']['after']}, " if found["parting"]["after"] else "From the start, "
-        lines.append(
-            after
-            + ", and ".join(_side(id, found["parting"][key]) for key, id in (("one", one), ("other", other)))
-            + "."
-        )
+        lines.append(after + ", and ".join(_side(found["parting"][key]) for key in ("one", "other")) + ".")
     if result := found["result"]:
         values = [short_text(result[side]["text"]) for side in ("one", "other")]
         lines.append(f"{result['step']} returned {values[0]} for {one}, and {values[1]} for {other}.")
     for variable in found["variables"]:
         values = ["nothing" if it is None else short_text(it["text"]) for it in (variable["one"], variable["other"])]
         lines.append(f"{variable['name']} is {values[0]} in {one}, and {values[1]} in {other}.")
-    return lines
+    return [*lines, *found.get("gaps", ())]
 
 
-def _side(id: str, side: dict[str, Any]) -> str:
-    text = f"{id} {side['does']}" + (f" {side['step']}" if side["step"] else "")
+def _side(side: dict[str, Any]) -> str:
+    text = f"{side['run']} {side['does']}" + (f" {side['step']}" if side["step"] else "")
     return f"{text}, because {side['when']}" if side["when"] else text

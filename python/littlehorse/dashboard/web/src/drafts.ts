@@ -1,4 +1,5 @@
 // Keeps what a user has entered in forms until it is sent: across updates, reloads and other pages of this tab.
+// Drafts of the inbox also outlast the tab, because phones close tabs at any time.
 
 import { useLayoutEffect, useState } from "preact/hooks";
 import { read } from "./address";
@@ -15,6 +16,9 @@ export interface Draft {
 }
 
 const PREFIX = "draft ";
+const LASTING = "lasting ";
+// Another user may have completed the task, and then its draft is never opened again.
+const LASTING_MS = 30 * 24 * 3_600_000;
 const OWNER = "draft-owner";
 const drafts = new Map<string, Texts>();
 // Drafts with input whose forms are on the page.
@@ -25,17 +29,33 @@ export function isEntering(): boolean {
   return visibleDrafts.size > 0;
 }
 
-/** Deletes all drafts, because the next user of this tab must not see them. */
-export function discardDrafts(): void {
+function storageOf(key: string): Storage {
+  return key.startsWith(LASTING) ? localStorage : sessionStorage;
+}
+
+/** Deletes the stored drafts whose keys have this prefix, and that meet a condition. */
+function discardStored(prefix: string, isWanted = (_key: string) => true): void {
   drafts.clear();
   try {
-    for (const key of Object.keys(sessionStorage)) if (key.startsWith(PREFIX)) sessionStorage.removeItem(key);
+    const storage = storageOf(prefix);
+    for (const key of Object.keys(storage)) if (key.startsWith(prefix) && isWanted(key)) storage.removeItem(key);
   } catch {
     // If storage is disabled, there is nothing to delete.
   }
 }
 
-/** Deletes the drafts of another user who was logged in before. Returns whether there was one. */
+/** Deletes all drafts of a user who logs out, because the next user of this browser must not see them. */
+export function discardDrafts(login: string): void {
+  discardStored(PREFIX);
+  discardStored(`${LASTING}${JSON.stringify(login)} `);
+}
+
+/** Deletes the lasting drafts that have not changed for a long time. */
+export function discardOldDrafts(): void {
+  discardStored(LASTING, (key) => (JSON.parse(localStorage.getItem(key)!) as { at: number }).at < Date.now() - LASTING_MS);
+}
+
+/** Deletes the drafts of another user who was logged in in this tab before. Returns whether there was one. */
 export function claimDrafts(user: string): boolean {
   try {
     const before = sessionStorage.getItem(OWNER);
@@ -44,7 +64,7 @@ export function claimDrafts(user: string): boolean {
   } catch {
     return false;
   }
-  discardDrafts();
+  discardStored(PREFIX);
   return true;
 }
 
@@ -52,7 +72,8 @@ function load(key: string): Texts {
   let texts = drafts.get(key);
   if (!texts) {
     try {
-      texts = JSON.parse(sessionStorage.getItem(key) ?? "{}") as Texts;
+      const content = JSON.parse(storageOf(key).getItem(key) ?? "{}") as Texts | { texts?: Texts };
+      texts = (key.startsWith(LASTING) ? content.texts ?? {} : content) as Texts;
     } catch {
       texts = {};
     }
@@ -65,16 +86,24 @@ function store(key: string, texts: Texts, hidden: string[]): void {
   drafts.set(key, texts);
   const kept = Object.fromEntries(Object.entries(texts).filter(([name]) => !hidden.includes(name)));
   try {
-    if (Object.keys(kept).length) sessionStorage.setItem(key, JSON.stringify(kept));
-    else sessionStorage.removeItem(key);
+    if (Object.keys(kept).length) storageOf(key).setItem(key, JSON.stringify(key.startsWith(LASTING) ? { at: Date.now(), texts: kept } : kept));
+    else storageOf(key).removeItem(key);
   } catch {
     // Without storage, or if it is full, a draft lasts until the page is closed or reloaded.
   }
 }
 
-/** Deletes the input of a form that is not on the page. */
-export function discardDraft(tenant: string, form: string): void {
-  store(`${PREFIX}${tenant} ${form}`, {}, []);
+// Another tab has changed a lasting draft.
+addEventListener("storage", ({ key }) => key && drafts.delete(key));
+
+/** Returns the key of a draft that outlasts the tab. Only the same login sees it. */
+export function lastingKey(login: string, tenant: string, form: string): string {
+  return `${LASTING}${JSON.stringify(login)} ${tenant} ${form}`;
+}
+
+/** Replaces the input of a form that is not on the page. */
+export function replaceDraft(key: string, texts: Texts): void {
+  store(key, texts, []);
 }
 
 /** Marks a form as one with input while it is on the page. */
@@ -88,7 +117,10 @@ export function useEntering(form: string, hasInput: boolean): void {
 
 /** Returns the draft of a form. Fields in `hidden` are secret and never stored in the browser. */
 export function useDraft(form: string, hidden: string[] = []): Draft {
-  const key = `${PREFIX}${read().tenant} ${form}`;
+  return useDraftAt(`${PREFIX}${read().tenant} ${form}`, hidden);
+}
+
+export function useDraftAt(key: string, hidden: string[] = []): Draft {
   const [, draw] = useState(0);
   const texts = load(key);
   useEntering(key, Object.keys(texts).length > 0);

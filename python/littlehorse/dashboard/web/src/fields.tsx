@@ -21,7 +21,7 @@ const LINE_LENGTH = 60;
 const LINES_MAX = 20;
 
 /** Returns the saved text of a field; null if it has no value. */
-function savedText({ type, value }: FieldSpec): string | null {
+export function savedText({ type, value }: FieldSpec): string | null {
   if (!value || value.type === "null") return null;
   return type === "TIMESTAMP" ? inputTime(value.text) : value.text;
 }

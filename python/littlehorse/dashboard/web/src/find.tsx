@@ -3,7 +3,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { type Fields, go } from "./address";
 import { useEntering } from "./drafts";
-import { search } from "./pages/found";
+import { isPartial, search } from "./pages/found";
 import { find } from "./server";
 
 interface Suggestion { kind: string; title: string; page: string; fields: Fields }
@@ -64,9 +64,10 @@ export function Find({ pages }: { pages: Suggestion[] }) {
     if (wanted.includes("#/")) location.hash = wanted.slice(wanted.indexOf("#"));
     else {
       try {
-        const { hits: [first, ...others], left } = await search(wanted);
-        if (!first && !left.length) return setProblem("Nothing has this id, name or value.");
-        if (first && !others.length && !left.length) go(first.page, first.fields);
+        const found = await search(wanted);
+        const [first, ...others] = found.hits;
+        if (!first && !isPartial(found)) return setProblem("Nothing has this id, name or value.");
+        if (first && !others.length && !isPartial(found)) go(first.page, first.fields);
         else go("found", { text: wanted });
       } catch (error) {
         return setProblem((error as Error).message);

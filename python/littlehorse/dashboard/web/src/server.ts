@@ -3,15 +3,16 @@
 import { useEffect, useState } from "preact/hooks";
 import { read } from "./address";
 import type { Texts } from "./drafts";
+import { useReportedGaps } from "./gaps";
 import type { TaskProgress } from "./shapes";
 import { zoneName } from "./text";
 
 /** Query parameters of a request. A list is sent as several parameters with one name. */
 export type QueryFields = Record<string, string | string[] | undefined>;
 
-/** An error response, with a sentence for people. */
+/** An error response, with a sentence for people. `status` is 0 unless the dashboard itself has answered. */
 export class ApiError extends Error {
-  constructor(readonly reason: string, message: string) {
+  constructor(readonly reason: string, message: string, readonly status = 0) {
     super(message);
   }
 }
@@ -30,8 +31,8 @@ export interface Connection {
   needsLogin?: boolean;
 }
 
-/** The login of this browser, and the available provider. */
-export interface LoginInfo { name: string; provider: string | null; hasCode?: boolean; isLoading?: boolean }
+/** The login of this browser, the available provider, and why the latest attempt to log in has failed. */
+export interface LoginInfo { name: string; provider: string | null; hasCode?: boolean; problem?: string; isLoading?: boolean }
 
 let connection: Connection = { asOf: 0, trouble: "" };
 // Lists may lack the changes of the last second, so views are refreshed once more after a change.
@@ -46,12 +47,16 @@ const OWN_CHANGE_MS = 3000;
 const changed = new EventTarget();
 const cachedViews = new Map<string, CachedView<unknown>>();
 const CACHED_VIEWS_MAX = 50;
-// Errors of the connection, not of the request.
-const CONNECTION_ERRORS = ["unreachable", "UNAVAILABLE", "DEADLINE_EXCEEDED", "busy"];
+const RETRY_MS = 2000;
+// Statuses of the dashboard for errors of the connection, not of the request.
+const OUTAGES = [408, 503, 504];
+const TOO_LARGE = 413;
+const MAYBE_CHANGED = " It may have made the change nevertheless: check before you repeat it.";
+export const OFFLINE = "This device is offline.";
 
 /** Returns whether a request failed because of the connection, so that it can be repeated. */
-export function isConnectionError({ reason }: ApiError): boolean {
-  return CONNECTION_ERRORS.includes(reason);
+export function isConnectionError({ reason, status }: ApiError): boolean {
+  return reason === "unreachable" || OUTAGES.includes(status);
 }
 
 function setConnection(next: Connection): void {
@@ -63,19 +68,32 @@ export function useConnection(): Connection {
   const [value, set] = useState(connection);
   useEffect(() => {
     const listener = () => set(connection);
+    listener();
     changed.addEventListener("connection", listener);
     return () => changed.removeEventListener("connection", listener);
   }, []);
   return value;
 }
 
-async function readError(reply: Response): Promise<ApiError> {
-  try {
-    const { error, message } = await reply.json();
-    return new ApiError(String(error), String(message));
-  } catch {
-    return new ApiError("broken", `The dashboard answered with status ${reply.status}, without a reason.`);
+/**
+ * Returns the content of a response, or throws its error.
+ *
+ * A proxy without its backend, or the login page of a hotel's network, answers in the place of the dashboard. That is an
+ * outage whatever its status is, and says nothing about the request.
+ */
+async function readContent<T>(reply: Response, advice = ""): Promise<T> {
+  const content: unknown = await reply.json().catch(() => undefined);
+  if (reply.ok && content !== undefined) return content as T;
+  const { error, message, ...others } = (content ?? {}) as Record<string, unknown>;
+  // The dashboard has status 502 only with a code of gRPC, or for the identity provider.
+  const isOwn = typeof error === "string" && typeof message === "string" && !Object.keys(others).length && (reply.status !== 502 || /^([A-Z_]+|provider)$/.test(error));
+  if (isOwn) {
+    if (error === "UNAUTHENTICATED") setConnection({ ...connection, needsLogin: true });
+    throw new ApiError(error, message, reply.status);
   }
+  if (reply.status === TOO_LARGE) throw new ApiError("too large", "This is more than a proxy in front of the server accepts.", TOO_LARGE);
+  if (reply.status >= 500) throw new ApiError("unreachable", `The server is not available at the moment (status ${reply.status}).${advice}`);
+  throw new ApiError("unreachable", `Something other than the server has answered (status ${reply.status}). If this lasts, reload the page.${advice}`);
 }
 
 async function send(address: string, init: RequestInit): Promise<Response> {
@@ -90,8 +108,9 @@ async function send(address: string, init: RequestInit): Promise<Response> {
   try {
     return await fetch(address, { cache: "no-store", credentials: "same-origin", signal: AbortSignal.timeout(TIMEOUT_MS), ...init });
   } catch (error) {
-    if ((error as Error).name !== "TimeoutError") throw new ApiError("unreachable", "The dashboard does not answer. Is the server still running?");
-    const advice = init.method === "POST" ? " It may have made the change nevertheless: check before you repeat it." : "";
+    if (!navigator.onLine) throw new ApiError("unreachable", OFFLINE);
+    const advice = init.method === "POST" ? MAYBE_CHANGED : "";
+    if ((error as Error).name !== "TimeoutError") throw new ApiError("unreachable", `There is no connection to the server.${advice}`);
     throw new ApiError("unreachable", `The server has not answered for ${TIMEOUT_MS / 1000} s.${advice}`);
   } finally {
     clearInterval(slow);
@@ -108,17 +127,13 @@ async function fetchView<T>(address: string): Promise<T> {
   const headers: HeadersInit = before?.tag ? { "If-None-Match": before.tag } : {};
   const requestedAt = Date.now();
   const reply = await send(address, { headers });
-  if (reply.status !== 304 && !reply.ok) {
-    const error = await readError(reply);
-    if (error.reason === "UNAUTHENTICATED") setConnection({ ...connection, needsLogin: true });
-    throw error;
-  }
+  const isUnchanged = reply.status === 304 && before !== undefined;
+  const data = isUnchanged ? before.data : await readContent<T>(reply);
   setConnection({ asOf: Number(reply.headers.get("As-Of")), trouble: "" });
-  if (reply.status === 304 && before) {
+  if (isUnchanged) {
     before.requestedAt = requestedAt;
-    return before.data;
+    return data;
   }
-  const data = (await reply.json()) as T;
   if (before && before.requestedAt <= changedAt + INDEX_DELAY_MS) resultShownAt = Date.now();
   cachedViews.delete(address);
   cachedViews.set(address, { tag: reply.headers.get("ETag"), data, requestedAt });
@@ -171,7 +186,7 @@ export function useView<T>(name: string, fields: QueryFields, seconds: number): 
         const reason = error instanceof ApiError ? error : new ApiError("broken", String(error));
         if (isConnectionError(reason)) {
           setConnection({ ...connection, trouble: reason.message });
-          retryMs = 2000;
+          retryMs = RETRY_MS;
         }
         // Earlier data stays visible. The frame shows its time.
         const cached = cachedViews.get(address)?.data as T | undefined;
@@ -198,15 +213,19 @@ export function useView<T>(name: string, fields: QueryFields, seconds: number): 
       changed.removeEventListener("write", update);
     };
   }, [address, seconds]);
-  if (state.address === address) return state;
-  return { data: cachedViews.get(address)?.data as T | undefined };
+  const view = state.address === address ? state : { data: cachedViews.get(address)?.data as T | undefined };
+  useReportedGaps((view.data as { gaps?: string[] } | undefined)?.gaps);
+  return view;
+}
+
+/** Returns whether a view can be shown without a connection. */
+export function isCached(name: string, fields: QueryFields): boolean {
+  return cachedViews.has(apiAddress(`view/${name}`, fields));
 }
 
 /** Waits for what the tasks of a run report after a position, up to ten seconds. */
 export async function fetchProgress(id: string, after: string, signal: AbortSignal): Promise<{ position: string; hasChanged: boolean; progress: TaskProgress[] }> {
-  const reply = await send(apiAddress("progress", { id, after }), { signal });
-  if (!reply.ok) throw await readError(reply);
-  return reply.json();
+  return readContent(await send(apiAddress("progress", { id, after }), { signal }));
 }
 
 /** Refreshes all views, because the server has reported a change. */
@@ -242,18 +261,42 @@ async function change<T>(address: string, content: object): Promise<T> {
 export async function post<T>(address: string, content: object): Promise<T> {
   const headers = { "Content-Type": "application/json", "X-Littlehorse-Dashboard": "1" };
   const reply = await send(address, { method: "POST", headers, body: JSON.stringify(content) });
-  if (!reply.ok) throw await readError(reply);
-  return (await reply.json()) as T;
+  return readContent<T>(reply, MAYBE_CHANGED);
 }
 
-/** Returns the login. It is requested once per page, because logging in or out reloads the page. */
+let login: LoginInfo = { name: "", provider: null, isLoading: true };
+
+/** Requests the login until it arrives. Once is enough, because logging in or out reloads the page. */
+async function fetchLogin(): Promise<void> {
+  try {
+    login = await readContent<LoginInfo>(await send("api/login", {}));
+    changed.dispatchEvent(new Event("login"));
+  } catch {
+    // Views report the same error.
+    setTimeout(fetchLogin, RETRY_MS);
+  }
+}
+
+export function currentLogin(): LoginInfo {
+  return login;
+}
+
 export function useLogin(): LoginInfo {
-  const [who, set] = useState<LoginInfo>({ name: "", provider: null, isLoading: true });
+  const [value, set] = useState(login);
   useEffect(() => {
-    // Views report connection errors, so they are ignored here.
-    send("api/login", {}).then((reply) => reply.json()).then(set, () => undefined);
+    const listener = () => set(login);
+    listener();
+    changed.addEventListener("login", listener);
+    return () => changed.removeEventListener("login", listener);
   }, []);
-  return who;
+  return value;
+}
+
+/** Requests the login, and follows the network state of the device. */
+export function connect(): void {
+  void fetchLogin();
+  addEventListener("offline", () => setConnection({ ...connection, trouble: OFFLINE }));
+  addEventListener("online", refreshViews);
 }
 
 /** Converts the id of a run to a message. The id of a child run is joined with `_`, from the root on. */

@@ -4,9 +4,10 @@
 export interface Value { type: string; text: string; isCut?: boolean }
 export interface Named { name: string; value: Value }
 
+/** `since` is null if the run does not record when this state began. */
 export interface WaitReason {
   kind: string; subject: string; words: string; moment: number | null;
-  thread: number; position: number; since: number;
+  thread: number; position: number; since: number | null;
   failure?: string; text?: string; cause?: string; child?: string | null; carries?: string; queue?: string;
 }
 
@@ -30,7 +31,7 @@ export interface Advice { tone: "bad" | "wait" | "busy" | "good"; text: string }
 
 export interface Now {
   servers: Advice[]; failed: number; failures: Failures[]; known: Failures[]; exceptions: Failures[]; leftOut: number; days: number; queues: Queue[]; repairs: Repair[];
-  halted: Row[]; waiting: Row[]; recent: Row[];
+  gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
 }
 
 export interface Runs { rows: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
@@ -95,6 +96,7 @@ export interface Run {
   origin: { run: string; step: string } | null; reruns: string[];
   corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string; tasks: string[] }[];
   positions: { thread: number; position: number; state: string; lines: SourceLine[] }[]; traceback: string;
+  trace?: { id: string; url: string | null } | null;
   stepsLeftOut: number; threadsLeftOut: number;
 }
 
@@ -114,18 +116,4 @@ export interface Detail {
 export interface StepDetail {
   title: string; node: string; kind: string; status: string; arrived: number; ended: number | null;
   detail: Detail | null; failures: { problem: Problem; is_handled: boolean }[]; error: Problem | null;
-}
-
-export interface Task {
-  run: string; task: string; title: string; description: string; status: string; user: string; group: string;
-  since: number; deadline: { at: number; what: string } | null; hint: string; about: Named[];
-}
-export interface Inbox { mine: Task[]; free: Task[]; done: Task[]; groups: string[] }
-export interface Field {
-  name: string; title: string; help: string; type: string; isRequired: boolean; value: Value | null;
-}
-export interface TaskDetails extends Task {
-  notes: string; fields: Field[];
-  comments: { by: string; text: string; time: number; isEdited: boolean }[];
-  history: { time: number; text: string }[];
 }

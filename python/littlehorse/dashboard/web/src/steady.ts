@@ -7,6 +7,8 @@ type Item = Record<string, unknown>;
 
 const held = new EventTarget();
 let heldRows = 0;
+let isTouching = false;
+addEventListener("pointerover", ({ pointerType }) => (isTouching = pointerType === "touch"), { capture: true });
 
 /** Returns the number of newer rows that appear as soon as the pointer leaves the list. */
 export function useHeldRows(): number {
@@ -26,7 +28,8 @@ function setHeldRows(rows: number): void {
 }
 
 function isPointing(): boolean {
-  return !hasJustWritten() && document.querySelector("main :is(tbody tr, li):hover") !== null;
+  // On a touch screen, the last place that was touched stays hovered.
+  return !isTouching && !hasJustWritten() && document.querySelector("main :is(tbody tr, li):hover") !== null;
 }
 
 function idOf(item: Item): string {
@@ -51,8 +54,8 @@ function keepRows(old: Item, data: Item): { data: Item; rows: number } {
   return { data: Object.fromEntries(merged), rows };
 }
 
-/** Returns a view whose lists do not move while the pointer is on a row. The content of the rows is always up to date. */
-export function useListView<T extends object>(name: string, fields: QueryFields, seconds: number): View<T> {
+/** Returns a view whose lists do not move while the pointer is on a row. The content of the rows is always up to date, and so is `newest`. */
+export function useListView<T extends object>(name: string, fields: QueryFields, seconds: number): View<T> & { newest?: T | undefined } {
   const view = useView<T>(name, fields, seconds);
   const place = JSON.stringify([name, fields]);
   const shown = useRef<{ place: string; source: T | undefined; data: T | undefined; rows: number }>({ place, source: undefined, data: undefined, rows: 0 });
@@ -79,5 +82,5 @@ export function useListView<T extends object>(name: string, fields: QueryFields,
       setHeldRows(0);
     };
   }, [data, view.data, rows]);
-  return data ? { ...view, data } : view;
+  return data ? { ...view, data, newest: view.data } : view;
 }

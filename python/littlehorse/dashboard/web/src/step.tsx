@@ -74,7 +74,7 @@ function About({ detail, latest }: { detail: Detail; latest: Attempt | undefined
       {facts.length > 0 && <dl class="values">{facts.map(([name, text]) => <div key={name}><dt>{name}</dt><dd><bdi>{text}</bdi></dd></div>)}</dl>}
       {detail.is === "Sleep" && detail.until !== undefined && <p>until <Moment at={detail.until} /></p>}
       {detail.is === "ChildRun" && detail.id && <p><a href={to("run", { id: detail.id })}>Run <bdi>{detail.id}</bdi></a></p>}
-      {detail.is === "UserTask" && detail.guid && detail.status !== "DONE" && <p class="soft">Complete it in the <a href={to("inbox")}>inbox</a>.</p>}
+      {detail.is === "UserTask" && detail.guid && ["ASSIGNED", "UNASSIGNED"].includes(detail.status ?? "") && <p class="soft">Complete it in the <a href={to("inbox")}>inbox</a>.</p>}
     </>
   );
 }

@@ -1,10 +1,11 @@
 // Stores the preferences of this browser: theme, time zone, user name for the inbox. They contain no secrets.
 
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 
 export interface Stored {
   get(): string;
-  set(value: string): void;
+  /** Returns whether the value outlasts this page. */
+  set(value: string): boolean;
   use(): string;
 }
 
@@ -27,16 +28,18 @@ export function stored(name: string, otherwise: string): Stored {
     get: () => value,
     set(next) {
       value = next;
+      let isStored = true;
       try {
         localStorage.setItem(name, next);
       } catch {
-        // See above.
+        isStored = false;
       }
       listeners.forEach((listener) => listener());
+      return isStored;
     },
     use() {
       const [, draw] = useState(0);
-      useEffect(() => {
+      useLayoutEffect(() => {
         const listener = () => draw((times) => times + 1);
         listeners.add(listener);
         return () => void listeners.delete(listener);

@@ -8,17 +8,18 @@ import type { Failures, Named, Value } from "../shapes";
 import { clock, count, duration } from "../text";
 
 interface ComparedRun { id: string; workflow: string; version: string; status: string; about: Named[]; started: number; ended: number | null }
-interface Side { does: string; step: string; position: number | null; when: string }
+/** `run` is a child run if the compared runs themselves took the same steps. */
+interface Side { run: string; does: string; step: string; thread: number; position: number | null; when: string }
 interface StepTotals { times: number; ms: number; failed: number }
 interface ComparedStep { thread: string; title: string; one: StepTotals | null; other: StepTotals | null }
 interface Comparison {
-  one: ComparedRun; other: ComparedRun | null; isComplete: boolean;
+  one: ComparedRun; other: ComparedRun | null; isComplete: boolean; gaps?: string[];
   parting?: { after: string; one: Side; other: Side } | null;
   result?: { step: string; one: Value; other: Value } | null;
   variables?: { name: string; one: Value | null; other: Value | null }[]; steps?: ComparedStep[];
 }
 interface Version { version: string; created: number; runs: number; failed: number }
-interface Versions { one: Version; other: Version; changes: { sign: "+" | "-"; text: string }[]; causes: Failures[]; steps: ComparedStep[] }
+interface Versions { one: Version; other: Version; changes: { sign: "+" | "-"; text: string }[]; causes: Failures[]; leftOut: number; steps: ComparedStep[] }
 
 // A step is slower or faster if its duration differs by this factor, and by this time.
 const FACTOR = 1.5;
@@ -54,17 +55,17 @@ function CompareRuns({ fields }: { fields: URLSearchParams }) {
       </table>
       {data.parting && (
         <Section title={data.parting.after ? <>The runs diverge after <bdi>{data.parting.after}</bdi></> : "They differ from the start"}>
-          <ul class="cards beside">{([["one", one], ["other", other]] as const).map(([key, run]) => <PartingSide key={key} run={run} side={data.parting![key]} />)}</ul>
+          <ul class="cards beside"><PartingSide side={data.parting.one} /><PartingSide side={data.parting.other} /></ul>
         </Section>
       )}
       {data.result && (
-        <Section title={<>First different result: <bdi>{data.result.step}</bdi></>}>
+        <Section title={<>First different result: <bdi>{data.result.step}</bdi></>} aside={<span class="soft">apart from ids and numbers</span>}>
           <div class="beside"><Lines run={one.id} text={data.result.one.text} other={data.result.other.text} /><Lines run={other.id} text={data.result.other.text} other={data.result.one.text} /></div>
         </Section>
       )}
       {data.steps && <Steps steps={data.steps} heads={[one.id, other.id]} isMedian={false} />}
       {data.variables && data.variables.length > 0 && (
-        <Section title="Different values">
+        <Section title="Different values" aside={<span class="soft">of the main thread</span>}>
           <table aria-label="Different values" class="fixed">
             <thead><tr><th>Variable</th><th><bdi>{one.id}</bdi></th><th><bdi>{other.id}</bdi></th></tr></thead>
             <tbody>{data.variables.map((variable) => (
@@ -88,19 +89,20 @@ function Lines({ run, text, other }: { run: string; text: string; other: string 
   );
 }
 
-function headline({ one, parting, steps }: Comparison): string {
+function headline({ one, parting, steps, gaps }: Comparison): string {
   const slower = steps?.find((step) => pace(step) === "slower");
+  if (!parting && gaps) return "The same steps, as far as they were compared.";
   if (!parting) return slower ? `Same steps, but ${slower.title} took ${duration(slower.one!.ms - slower.other!.ms)} longer in ${one.id}.` : "Both runs took the same steps.";
   const step = parting.other.step === parting.one.step ? "it" : parting.other.step;
-  return `${one.id} ${parting.one.does}${parting.one.step && ` ${parting.one.step}`}, the other ${parting.other.does}${step && ` ${step}`}.`;
+  return `${parting.one.run} ${parting.one.does}${parting.one.step && ` ${parting.one.step}`}, the other ${parting.other.does}${step && ` ${step}`}.`;
 }
 
-function PartingSide({ run, side }: { run: ComparedRun; side: Side }) {
+function PartingSide({ side }: { side: Side }) {
   return (
     <li class="card">
       <div>
-        <h3><bdi>{run.id}</bdi></h3>
-        <p>{side.does} {side.position !== null && <a href={to("run", { id: run.id, step: `0-${side.position}` })}><bdi>{side.step}</bdi></a>}</p>
+        <h3><bdi>{side.run}</bdi></h3>
+        <p>{side.does} {side.position !== null && <a href={to("run", { id: side.run, step: `${side.thread}-${side.position}` })}><bdi>{side.step}</bdi></a>}{side.position !== null && side.thread > 0 && <span class="soft"> in thread {side.thread}</span>}</p>
         {side.when && <p class="soft">because <bdi>{side.when}</bdi></p>}
       </div>
     </li>
@@ -112,7 +114,7 @@ function CompareVersions({ fields }: { fields: URLSearchParams }) {
   const { data: all, error: problem } = useView<{ versions: string[] }>("workflow", { name: workflow }, 60);
   const one = fields.get("one") ?? all?.versions[0];
   const other = fields.get("other") ?? all?.versions[(all.versions.indexOf(one ?? "") + 1) % all.versions.length];
-  const { data, error } = useView<Versions>(one && other ? "compare-versions" : "", { workflow, one, other }, 30);
+  const { data, error } = useView<Versions>(one && other ? "compare-versions" : "", { workflow, one, other }, 10);
   if (!data || !all) return <Blank error={error ?? problem} />;
   const select = (name: "one" | "other", value: string | undefined) => (
     <select aria-label={name === "one" ? "Version" : "Compared with version"} value={value} onChange={(event) => change({ [name]: event.currentTarget.value }, true)}>
@@ -139,11 +141,11 @@ function CompareVersions({ fields }: { fields: URLSearchParams }) {
         <Section title={`Failures that began since ${data.one.created > data.other.created ? data.one.version : data.other.version}`}>
           <ul class="cards">{data.causes.map((cause) => (
             <li class="card bad" key={`${cause.step} ${cause.cause}`}>
-              <p class="number">{cause.count.toLocaleString("en")}</p>
+              <p class="number">{cause.count.toLocaleString("en")}{data.leftOut > 0 && "+"}</p>
               <div>
                 <h3><a href={to("run", { id: cause.sample })} data-row><bdi>{cause.step}</bdi></a></h3>
                 <p class="error"><bdi>{cause.text || cause.failure}</bdi></p>
-                <p class="soft">since {clock(cause.first)}, {duration(cause.first - Math.max(data.one.created, data.other.created), true)} after the version; last <Ago at={cause.last} /></p>
+                {data.leftOut === 0 && <p class="soft">since {clock(cause.first)}, {duration(cause.first - Math.max(data.one.created, data.other.created), true)} after the version; last <Ago at={cause.last} /></p>}
               </div>
             </li>
           ))}</ul>
@@ -153,7 +155,7 @@ function CompareVersions({ fields }: { fields: URLSearchParams }) {
       <Section title="Definition">
         {data.changes.length ? <ul class="changes">{data.changes.map(({ sign, text }, index) => (
           <li key={index} class={sign === "-" ? "soft" : ""}><span aria-label={sign === "-" ? "gone:" : "new:"} role="img">{sign === "-" ? "−" : "+"}</span> <bdi>{text}</bdi></li>
-        ))}</ul> : <p class="soft">Both are the same.</p>}
+        ))}</ul> : <p class="soft">No difference in steps, conditions or variables.</p>}
       </Section>
     </>
   );

@@ -6,8 +6,8 @@ import { find, useView } from "../server";
 import { count } from "../text";
 
 interface Hit { kind: string; title: string; page: string; fields: Record<string, string> }
-/** `left` has the workflows whose values were not searched, because there are too many. */
-export interface Found { hits: Hit[]; left: string[] }
+/** `left` has the workflows whose values were not searched, because there are too many. `gaps` says what else was not. */
+export interface Found { hits: Hit[]; left: string[]; gaps?: string[] }
 
 const KINDS: [kind: string, title: string][] = [
   ["run", "Runs"], ["runs", "Lists of runs"], ["user task", "User tasks"], ["workflow", "Workflows"], ["schedule", "Schedules"], ["task", "Tasks"],
@@ -22,13 +22,18 @@ export function search(text: string): Promise<Found> {
   return find<Found>("find", { text });
 }
 
+/** Returns whether there may be further results. */
+export function isPartial({ left, gaps }: Found): boolean {
+  return left.length > 0 || gaps !== undefined;
+}
+
 export function FoundPage({ fields }: { fields: URLSearchParams }) {
   const text = fields.get("text") ?? "";
   const { data, error } = useView<Found>("find", { text }, SECONDS);
   if (!data) return <Blank error={error} />;
   return (
     <>
-      <h1>{data.hits.length ? <>{count(data.hits.length, "result")} for <bdi>{text}</bdi></> : <>Nothing found for <bdi>{text}</bdi></>}</h1>
+      <h1>{data.hits.length ? `${isPartial(data) ? "At least " : ""}${count(data.hits.length, "result")}` : `Nothing found${isPartial(data) ? " so far" : ""}`} for <bdi>{text}</bdi></h1>
       <Trouble error={error} />
       {KINDS.map(([kind, title]) => {
         const hits = data.hits.filter((hit) => hit.kind === kind);
@@ -38,7 +43,6 @@ export function FoundPage({ fields }: { fields: URLSearchParams }) {
           </Section>
         );
       })}
-      <p class="soft">This page lists exact matches. While you type, the search box also suggests similar names and ids.</p>
       {data.left.length > 0 && (
         <p class="trouble">The search took too long, so the values of these workflows were not searched: <bdi>{data.left.join(", ")}</bdi>. Write <code>name=value</code> to search faster.</p>
       )}

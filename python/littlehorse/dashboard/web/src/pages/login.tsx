@@ -1,7 +1,7 @@
 // The login page, for servers that require it. The input is sent to the dashboard once, and never stored in the browser.
 
 import { useEffect, useState } from "preact/hooks";
-import { discardAnswers, sendQueue, useAnswers } from "../answers";
+import { discardAnswers, sendQueue, useOwnAnswers, useWaitingCount } from "../inbox/answers";
 import { claimDrafts, discardDrafts } from "../drafts";
 import { Entry } from "../fields";
 import { Action } from "../parts";
@@ -12,10 +12,11 @@ import { count } from "../text";
 const place = () => new URL(".", location.href).href;
 
 export function LoginPage() {
-  const { provider: issuer, hasCode } = useLogin();
+  const { provider: issuer, hasCode, problem } = useLogin();
   const [token, enter] = useState("");
+  const waiting = useWaitingCount();
   const provider = async () => {
-    const { address } = await post<{ address: string }>("api/login", { place: place() });
+    const { address } = await post<{ address: string }>("api/login", { place: place(), page: location.hash });
     location.assign(address);
   };
   const paste = async () => {
@@ -26,6 +27,8 @@ export function LoginPage() {
     <form class="who" onSubmit={(event) => event.preventDefault()}>
       <h1>Log in</h1>
       <p class="soft">{hasCode ? "This page acts for the person who started it." : "This server requires a login. You will have your own rights here."}</p>
+      {problem && <p class="trouble" role="alert"><bdi>{problem}</bdi></p>}
+      {waiting > 0 && <p class="notes">This device has {count(waiting, "unsent answer")}. Log in again as the same person to send {waiting === 1 ? "it" : "them"}.</p>}
       {issuer && <Action isMain act={provider}>{`Log in at ${new URL(issuer).host}`}</Action>}
       <Entry field={{ name: "token", title: hasCode ? "The code in your terminal" : issuer ? "Or with a token" : "Your token", help: hasCode ? "“lh dashboard” printed it." : "One long word without spaces, like the token of a program.", type: "SECRET", isRequired: true }} value={token} enter={(text) => enter(text ?? "")} />
       <Action isMain={!issuer} act={paste}>{hasCode ? "Log in" : "Log in with the token"}</Action>
@@ -34,21 +37,21 @@ export function LoginPage() {
 }
 
 /** The name of the user, and a button to log out. */
-export function Me() {
+export function Me({ shown }: { shown?: string | undefined }) {
   const { name } = useLogin();
   useEffect(() => {
-    if (!name || !claimDrafts(name)) return;
-    discardAnswers();
-    location.reload();
+    if (name && claimDrafts(name)) location.reload();
   }, [name]);
-  const waiting = useAnswers().length;
+  const waiting = useOwnAnswers().length;
   if (!name) return null;
   const leave = async () => {
     await sendQueue();
-    await post("api/logout", { place: place() });
-    discardDrafts();
+    const { address } = await post<{ address?: string }>("api/logout", { place: place() });
+    discardDrafts(name);
     discardAnswers();
-    location.reload();
+    // The provider ends its own session there.
+    if (address) location.assign(address);
+    else location.reload();
   };
-  return <p><bdi>{name}</bdi> <Action act={leave} {...(waiting > 0 && { ask: `The server has not accepted ${count(waiting, "answer")} yet. Log out?` })}>Log out</Action></p>;
+  return <p class="me"><bdi>{shown || name}</bdi> <Action act={leave} {...(waiting > 0 && { ask: `The server has not accepted ${count(waiting, "answer")} yet. Logging out deletes ${waiting === 1 ? "it" : "them"}. Log out?` })}>Log out</Action></p>;
 }

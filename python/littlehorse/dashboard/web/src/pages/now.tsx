@@ -17,6 +17,7 @@ export function NowPage() {
   const chart = useHistory();
   const history = chart.data;
   if (!data) return <Blank error={error} />;
+  const isPartial = data.leftOut > 0;
   return (
     <>
       <header class="row">
@@ -34,9 +35,8 @@ export function NowPage() {
         </Section>
       )}
       {data.failures.length > 0 && (
-        <Section title="What failed" aside={<span class="soft">by cause, of the last {data.days} days</span>}>
-          <Causes history={history} of={data.failures} />
-          {data.leftOut > 0 && <p class="soft">{count(data.leftOut, "further failure")} will be added in a moment.</p>}
+        <Section title="What failed" aside={<span class="soft">by cause, of the last {data.days} days; those of the last hour first</span>}>
+          <Causes history={history} of={data.failures} isPartial={isPartial} />
         </Section>
       )}
       {data.queues.length > 0 && (
@@ -46,19 +46,19 @@ export function NowPage() {
       )}
       {data.known.length > 0 && (
         <Section title="Known failures" aside={<span class="soft">acknowledged, so they are not counted above</span>}>
-          <Causes history={history} of={data.known} />
+          <Causes history={history} of={data.known} isPartial={isPartial} />
         </Section>
       )}
       {data.exceptions.length > 0 && (
         <Section title="Ended by an exception" aside={<span class="soft">raised by the workflow on purpose</span>}>
-          <Causes history={history} of={data.exceptions} />
+          <Causes history={history} of={data.exceptions} isPartial={isPartial} />
         </Section>
       )}
       {data.halted.length > 0 && (
-        <Section title="Stopped runs"><Waits rows={data.halted} /></Section>
+        <Section title="Stopped runs" aside={<a href={to("runs", { status: "HALTED" })}>All stopped</a>}><Waits rows={data.halted} /></Section>
       )}
       {data.waiting.length > 0 && (
-        <Section title="Longest waits" aside={<a href={to("runs", { status: "RUNNING" })}>All running</a>}>
+        <Section title="Oldest unfinished runs" aside={<a href={to("runs", { status: "RUNNING" })}>All running</a>}>
           <Waits rows={data.waiting} />
         </Section>
       )}
@@ -71,22 +71,24 @@ export function NowPage() {
 
 function headline(data: Now): string {
   const parts = [];
-  if (data.failed) parts.push(`${count(data.failed, "run")} failed`);
+  if (data.failed) parts.push(`${data.leftOut && data.known.length ? "Up to " : ""}${count(data.failed, "run")} failed`);
   if (data.queues.length) parts.push(`${count(data.queues.length, "queue has", "queues have")} no worker`);
   if (parts.length) return `${parts.join(", ")}.`;
-  return data.servers.length ? "No run failed, but servers need attention." : "Everything is fine.";
+  if (data.servers.length) return "No run failed, but servers need attention.";
+  return data.gaps ? "No problem found so far." : "Everything is fine.";
 }
 
-function Causes({ of, history }: { of: Failures[]; history: History | undefined }) {
-  return <ul class="cards">{of.map((group) => <Cause key={`${group.workflow} ${group.step} ${group.failure} ${group.cause}`} group={group} history={history} />)}</ul>;
+/** `isPartial`: the server has not examined all failures, so a cause may have more and earlier ones. */
+function Causes({ of, history, isPartial }: { of: Failures[]; history: History | undefined; isPartial: boolean }) {
+  return <ul class="cards">{of.map((group) => <Cause key={`${group.workflow} ${group.step} ${group.failure} ${group.cause}`} group={group} history={history} isPartial={isPartial} />)}</ul>;
 }
 
-function Cause({ group, history }: { group: Failures; history: History | undefined }) {
+function Cause({ group, history, isPartial }: { group: Failures; history: History | undefined; isPartial: boolean }) {
   const filter = { workflow: group.workflow, status: group.status, step: group.step, cause: group.cause };
   const acknowledge = () => write("AcknowledgeCause", {
     wf_spec: group.workflow, status: group.status, step: group.step, failure_name: group.failure, cause: group.cause, withdraw: Boolean(group.acknowledged),
   });
-  const number = group.count.toLocaleString("en");
+  const number = group.count.toLocaleString("en") + (isPartial ? "+" : "");
   return (
     <li class={group.status === "ERROR" && !group.acknowledged ? "card bad" : "card"}>
       <p class="number">{number}</p>
@@ -95,7 +97,8 @@ function Cause({ group, history }: { group: Failures; history: History | undefin
         <p class="error"><bdi>{group.text || group.failure}</bdi></p>
         <p class="soft">
           {group.acknowledged && <>acknowledged by <bdi>{group.acknowledged.by}</bdi> <Ago at={group.acknowledged.at} />, </>}
-          <Began at={group.first} workflow={group.workflow} history={history} />{group.count > 1 && <>, last <Ago at={group.last} />, <a href={to("runs", filter)}>all {number}</a></>}
+          {isPartial ? <>one <Ago at={group.last} /></> : <Began at={group.first} workflow={group.workflow} history={history} />}
+          {group.count > 1 && <>{!isPartial && <>, last <Ago at={group.last} /></>}, <a href={to("runs", filter)}>all {number}</a></>}
         </p>
       </div>
       <p class="links">
@@ -140,7 +143,7 @@ function Waits({ rows }: { rows: Row[] }) {
         <li key={row.id}>
           <RunName id={row.id} about={row.about} />
           <span class="short">{row.stands && <bdi>{sentence(row.stands)}</bdi>}</span>
-          <span class="soft"><Ago at={row.stands?.since ?? row.started} /></span>
+          <span class="soft">{row.stands?.since ? <>waiting for <Took from={row.stands.since} to={null} /></> : <>started <Ago at={row.started} /></>}</span>
         </li>
       ))}
     </ul>

@@ -27,7 +27,7 @@ export function NumbersPage() {
       <div class="pair">
         <div>
           <Section title="By workflow"><ByWorkflow data={data} /></Section>
-          {data.people.length > 0 && <Section title="Open user tasks" aside={<a href={to("inbox", { list: "free" })}>Inbox</a>}><People rows={data.people} /></Section>}
+          {data.people.length > 0 && <Section title="Open user tasks" aside={<a href={to("inbox")}>Inbox</a>}><People rows={data.people} /></Section>}
         </div>
         <Section title="By day" aside={<span class="soft">from midnight UTC</span>}><Days days={data.days} /></Section>
       </div>

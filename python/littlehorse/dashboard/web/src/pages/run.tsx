@@ -56,6 +56,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
               : <bdi>{value.text}</bdi>}
           </span>
         ))}
+        {data.trace && <> · {data.trace.url ? <a href={data.trace.url} target="_blank" rel="noreferrer">Trace</a> : <>trace <code class="trace">{data.trace.id}</code></>}</>}
       </p>
       <Progress key={data.id} run={data} />
       {shown && <History run={data} thread={shown} position={thread === shown.number ? position : -1} view={fields.get("view") ?? (data.workflow.source.length ? "source" : "diagram")} fields={fields} />}
@@ -91,7 +92,9 @@ function headline(run: Run, stands: WaitReason | undefined): string {
   if (!stands) return run.status === "RUNNING" ? "Running" : statusWord(run.status);
   if (stands.kind === "failure") return `Failed at ${stands.subject}`;
   const text = sentence(stands);
-  const since = stands.moment === null && !isCancelled(stands) ? `, since ${clock(stands.since)}` : "";
+  // The task may have been in its queue before the last worker left.
+  const lead = stands.kind === "no worker" ? "; the task has waited since" : ", since";
+  const since = stands.since !== null && stands.moment === null && !isCancelled(stands) ? `${lead} ${clock(stands.since)}` : "";
   // Names of tasks keep their letters.
   return (text.startsWith(stands.subject) ? text : text.charAt(0).toUpperCase() + text.slice(1)) + since;
 }

@@ -1,0 +1,199 @@
+// The frame around the pages of operators: navigation, search, and the time of the data.
+
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { isEntering } from "./drafts";
+import { go, to, useAddress } from "./address";
+import { Find } from "./find";
+import { Gaps } from "./gaps";
+import { InboxPage } from "./inbox/page";
+import { AccessPage } from "./pages/access";
+import { ComparePage } from "./pages/compare";
+import { Definitions } from "./pages/definitions";
+import { EventsPage } from "./pages/events";
+import { FoundPage } from "./pages/found";
+import { LoginPage, Me } from "./pages/login";
+import { NotificationsPage } from "./pages/notifications";
+import { NowPage } from "./pages/now";
+import { NumbersPage } from "./pages/numbers";
+import { RepairPage } from "./pages/repair";
+import { RunPage } from "./pages/run";
+import { RunsPage } from "./pages/runs";
+import { ServersPage } from "./pages/servers";
+import { TasksPage } from "./pages/tasks";
+import { WorkflowPage, WorkflowsPage } from "./pages/workflow";
+import { SavedViews, SaveView } from "./saved";
+import { OFFLINE, useConnection } from "./server";
+import { Preferences, Tenant } from "./preferences";
+import { useHeldRows } from "./steady";
+import { clock, count, zone } from "./text";
+
+const PAGES: Record<string, (props: { fields: URLSearchParams }) => preact.JSX.Element> = {
+  now: NowPage,
+  notifications: NotificationsPage,
+  runs: RunsPage,
+  run: RunPage,
+  repair: RepairPage,
+  compare: ComparePage,
+  tasks: TasksPage,
+  servers: ServersPage,
+  events: EventsPage,
+  numbers: NumbersPage,
+  workflows: WorkflowsPage,
+  workflow: WorkflowPage,
+  definitions: Definitions,
+  access: AccessPage,
+  inbox: InboxPage,
+  found: FoundPage,
+  login: LoginPage,
+};
+interface Entry { page: string; title: string; key: string; also?: string[] }
+// Operation, definitions, and the inbox for people without knowledge of either. `also` lists the subpages of an entry.
+const GROUPS: Entry[][] = [
+  [
+    { page: "now", title: "Now", key: "n", also: ["notifications"] },
+    { page: "runs", title: "Runs", key: "r", also: ["run", "repair", "compare"] },
+    { page: "tasks", title: "Tasks and workers", key: "t" },
+    { page: "servers", title: "Servers", key: "s" },
+    { page: "events", title: "Events", key: "e" },
+    { page: "numbers", title: "Numbers", key: "m" },
+  ],
+  [
+    { page: "workflows", title: "Workflows", key: "w", also: ["workflow"] },
+    { page: "definitions", title: "Definitions", key: "d" },
+    { page: "access", title: "Access", key: "a" },
+  ],
+  [{ page: "inbox", title: "Inbox", key: "i" }],
+];
+const ENTRIES = GROUPS.flat();
+const PAGE_SUGGESTIONS = ENTRIES.map(({ page, title }) => ({ kind: "page", title, page, fields: {} }));
+const KEYS = [
+  ["/", "search for an id, a name, a key or a value"],
+  ["j and k", "next and previous row"],
+  ["Enter", "open the row"],
+  ["x", "select the run; with Shift, all up to it"],
+  [".", "actions for the selected runs"],
+  ...ENTRIES.map(({ title, key }) => [`g ${key}`, title]),
+  ["?", "these keys"],
+];
+
+/** Says since when there has been no data, or that a list has newer rows. It covers no row and moves nothing. */
+function Notice({ isInbox }: { isInbox: boolean }) {
+  const { asOf, trouble } = useConnection();
+  const rows = useHeldRows();
+  zone.use();
+  return (
+    <div class="notice" role="status">
+      {trouble && asOf > 0 && !isInbox ? <p class="trouble">{trouble === OFFLINE && `${OFFLINE} `}No news from the server since {clock(asOf)}.</p>
+        : rows > 0 && <p>{count(rows, "newer row")}. Move the pointer off the list to see {rows === 1 ? "it" : "them"}.</p>}
+    </div>
+  );
+}
+
+function Freshness() {
+  const { asOf, trouble } = useConnection();
+  zone.use();
+  return (
+    <p role="status" class={trouble ? "bad" : "soft"}>
+      {asOf > 0 ? `${trouble ? "No news since" : "As of"} ${clock(asOf)}` : trouble && "No connection"}
+    </p>
+  );
+}
+
+function isOf(page: string, entry: Entry): boolean {
+  return entry.page === page || Boolean(entry.also?.includes(page));
+}
+
+/** The navigation. On a narrow screen it is a menu that a button opens. */
+function Side({ page, title, skip }: { page: string; title: string; skip: () => void }) {
+  const [isOpen, open] = useState(false);
+  useEffect(() => open(false), [page]);
+  return (
+    <div class={isOpen ? "side open" : "side"} onKeyDown={(event) => { if (event.key === "Escape") open(false); }}>
+      <button type="button" class="menu" aria-expanded={isOpen} aria-controls="menu" onClick={() => open(!isOpen)}>{title}</button>
+      <div id="menu">
+        <nav aria-label="Pages">
+          <button type="button" class="skip" onClick={skip}>Skip to the page</button>
+          <Tenant />
+          {GROUPS.map((entries) => (
+            <ul key={entries[0]!.page}>
+              {entries.map((entry) => (
+                <li key={entry.page}><a href={to(entry.page)} aria-current={isOf(page, entry) ? "page" : undefined}>{entry.title}</a></li>
+              ))}
+            </ul>
+          ))}
+          <SavedViews />
+        </nav>
+        <footer><Me /><Freshness /><Preferences /></footer>
+      </div>
+    </div>
+  );
+}
+
+function useKeys(showKeys: () => void): void {
+  useEffect(() => {
+    let before = "";
+    const press = (event: KeyboardEvent) => {
+      const at = event.target as HTMLElement;
+      if (event.ctrlKey || event.metaKey || event.altKey || isEntering() || at.closest("input:not(.tick), textarea, select, dialog")) return;
+      const rows = [...document.querySelectorAll<HTMLElement>("[data-row]")];
+      const step = { j: 1, k: -1 }[event.key];
+      const entry = before === "g" && ENTRIES.find(({ key }) => key === event.key);
+      if (entry) go(entry.page);
+      else if (event.key === "/") document.getElementById("find")?.focus();
+      else if (event.key === "?") showKeys();
+      else if (event.key === ".") document.querySelector<HTMLElement>(".selected button")?.focus();
+      else if (event.key.toLowerCase() === "x")
+        at.closest("tr")?.querySelector(".tick")?.dispatchEvent(new MouseEvent("click", { bubbles: true, shiftKey: event.shiftKey }));
+      else if (step && rows.length) {
+        const now = rows.findIndex((row) => row === at || row.closest("tr")?.contains(at));
+        rows[now < 0 ? 0 : Math.max(0, Math.min(rows.length - 1, now + step))]!.focus();
+      } else {
+        before = event.key;
+        return;
+      }
+      before = "";
+      event.preventDefault();
+    };
+    addEventListener("keydown", press);
+    return () => removeEventListener("keydown", press);
+  }, []);
+}
+
+export function OperatorFrame() {
+  const { page, fields, tenant } = useAddress();
+  const keys = useRef<HTMLDialogElement>(null);
+  const content = useRef<HTMLElement>(null);
+  useKeys(() => keys.current?.showModal());
+  const Page = PAGES[page];
+  const title = ENTRIES.find((entry) => isOf(page, entry))?.title ?? (page === "found" ? "Search" : "Not found");
+  const subject = fields.get("id") ?? fields.get("name") ?? fields.get("text");
+  useEffect(() => {
+    document.title = subject ? `${subject} · ${title}` : title;
+  }, [title, subject]);
+  // Moves the focus to the top of a new page, also for screen readers.
+  const place = `${tenant} ${page} ${subject}`;
+  const seen = useRef(place);
+  useLayoutEffect(() => {
+    if (seen.current !== place) {
+      keys.current?.close();
+      content.current?.focus();
+    }
+    seen.current = place;
+  }, [place]);
+  return (
+    <>
+      <Side page={page} title={title} skip={() => content.current?.focus()} />
+      <div class="top"><Find pages={PAGE_SUGGESTIONS} /><span><SaveView /><button type="button" class="quiet" onClick={() => keys.current?.showModal()}>Keys</button></span></div>
+      <main ref={content} tabIndex={-1}>
+        <Gaps />
+        {Page ? <Page fields={fields} /> : <><h1>There is no such page</h1><p><a href={to("now")}>Open the start page</a></p></>}
+      </main>
+      <Notice isInbox={page === "inbox"} />
+      <dialog ref={keys} aria-label="Keys">
+        <dl class="values">{KEYS.map(([key, what]) => <div key={key}><dt><kbd>{key}</kbd></dt><dd>{what}</dd></div>)}</dl>
+        <button type="button" onClick={() => keys.current?.close()}>Close</button>
+      </dialog>
+    </>
+  );
+}
+

@@ -1,0 +1,67 @@
+// What the inbox says above its tasks: outages, answers that have not arrived, and what became of the last one.
+
+import { change, to } from "../address";
+import { OFFLINE, useConnection } from "../server";
+import { clock, count, zone } from "../text";
+import { type Answer, isAccepted, isQueueStored, isRefused, withdraw } from "./answers";
+import type { Task } from "./shapes";
+import { subjectOf, TaskName } from "./words";
+
+/** A task that the user has just finished, with its saved values, and the task that was opened then. */
+export interface Completion { task: Task; summary: string[]; next: Task | undefined }
+
+/** The number of open tasks, whatever is searched, and whether it is current and complete. `group` is the chosen one. */
+export interface Remainder { tasks: number; isCertain: boolean; group: string }
+
+export function Outage({ hasData }: { hasData: boolean }) {
+  const { asOf, trouble } = useConnection();
+  zone.use();
+  return (
+    <div class="outage" role="status">
+      {trouble && (
+        <p>
+          <strong>{trouble === OFFLINE ? "You are offline." : "The server is not available."}</strong>{" "}
+          {hasData ? `These are your tasks as of ${clock(asOf)}. What you enter is kept.` : "This page keeps trying."}
+        </p>
+      )}
+    </div>
+  );
+}
+
+/** An answer that the server has not accepted yet, or has refused. */
+export function WaitingAnswer({ of: answer }: { of: Answer }) {
+  const name = <TaskName form={answer.title} subject={answer.subject} />;
+  const reopen = () => {
+    withdraw(answer);
+    change({ run: answer.run, task: answer.task }, true);
+  };
+  if (!answer.error) {
+    return <p class="notes" role="status">{name} waits for the connection. It will be sent automatically{isQueueStored() ? " when the inbox is open" : ", but only if you do not close or reload this page"}.</p>;
+  }
+  return (
+    <p class="trouble" role="alert">
+      {name} {isRefused(answer) ? "was not accepted" : "has not arrived yet, and will be sent again"}: <bdi>{answer.error}</bdi>{" "}
+      <button type="button" onClick={reopen}>Open it</button>
+    </p>
+  );
+}
+
+function remainderText({ tasks, isCertain, group }: Remainder): string {
+  if (!isCertain) return "There may be more tasks that cannot be loaded now.";
+  const scope = group && ` in ${group}`;
+  return tasks > 0 ? `${count(tasks, "task is", "tasks are")} still to do${scope}.` : `That was your last task${scope}.`;
+}
+
+/** Says what became of the previous task, and what is left. `answer` is that of the task while it is in the queue. */
+export function Confirmation({ of: { task, summary, next }, answer, left }: { of: Completion; answer: Answer | undefined; left: Remainder }) {
+  // A refused answer has its own notice, until the user withdraws it.
+  if (answer ? answer.error : !isAccepted(task)) return null;
+  return (
+    <p class={answer ? "saved queued" : "saved"}>
+      <a href={to("inbox", { list: "done", run: task.run, task: task.task })}><TaskName form={task.title} subject={subjectOf(task)} /></a>
+      {" "}{!answer ? "is done." : isQueueStored() ? "is saved on this device." : "is not sent yet."}
+      {summary.length > 0 && <> Saved: <bdi>{summary.join(" · ")}</bdi></>}
+      <span class="next">{next ? <>Next: <TaskName form={next.title} subject={subjectOf(next)} /></> : remainderText(left)}</span>
+    </p>
+  );
+}

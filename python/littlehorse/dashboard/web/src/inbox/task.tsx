@@ -1,0 +1,174 @@
+// One task of the inbox: what it is about, its form, its comments and its history.
+
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { to } from "../address";
+import { type Draft, useDraftAt } from "../drafts";
+import { Fields, savedText } from "../fields";
+import { Action, Ago, Moment, Until, Waiting } from "../parts";
+import { type ApiError, find, isConnectionError, runId, submit, useView, write } from "../server";
+import { type Answer, complete, draftKey, isRefused, unlessSlow } from "./answers";
+import { linkTo } from "./list";
+import type { Profile, Task, TaskDetails, TaskId } from "./shapes";
+import { answerText, subjectOf, summaryOf, title } from "./words";
+
+const REFRESH_SECONDS = 5;
+// Errors after which a task cannot be done, with the heading and the sentence for each.
+const LOST: Record<string, [heading: string, text: string]> = {
+  PERMISSION_DENIED: ["This task is not for you", "It belongs to another person or group."],
+  NOT_FOUND: ["This task does not exist", "It may have been deleted, or the link is incomplete."],
+};
+
+interface Props {
+  id: TaskId; user: string; profile: Profile;
+  /** The answer to this task, while it is in the queue. */
+  answer: Answer | undefined;
+  openNext: (task: Task, summary: string[], isSent: boolean) => Promise<void>;
+}
+
+function messageOf({ run, task }: TaskId): object {
+  return { wfRunId: runId(run), userTaskGuid: task };
+}
+
+function changeTask(id: TaskId, userId: string, action: "CLAIM" | "RELEASE" | "COMMENT", comment = ""): Promise<unknown> {
+  return write("ChangeInboxTask", { id: messageOf(id), action, userId, comment });
+}
+
+export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
+  const { data, error } = useView<TaskDetails>("piece-of-work", { ...id }, REFRESH_SECONDS);
+  const draft = useDraftAt(draftKey(id));
+  const heading = useRef<HTMLHeadingElement>(null);
+  const lost = LOST[error?.reason ?? ""];
+  useLayoutEffect(() => heading.current?.focus(), [Boolean(data), lost]);
+  const back = <a class="back" href={linkTo({ run: undefined, task: undefined })}>All tasks</a>;
+  if (lost) return <article>{back}<h1 ref={heading} tabIndex={-1}>{lost[0]}</h1><p>{lost[1]}</p><UnsentInput fields={data?.fields ?? []} draft={draft} /></article>;
+  if (!data) return <article>{back}<Unloaded error={error} /></article>;
+  const isQueued = answer !== undefined && !isRefused(answer);
+  const isAvailable = data.status === "UNASSIGNED" || (data.status === "ASSIGNED" && data.user === user);
+  return (
+    <article>
+      {back}
+      <h1 ref={heading} tabIndex={-1}><bdi>{title(data.title)}</bdi></h1>
+      {data.description && <p><bdi>{data.description}</bdi></p>}
+      {data.notes && <p class="notes"><bdi>{data.notes}</bdi></p>}
+      {data.about.length > 0 && <dl class="values">{data.about.map(({ name, value }) => <div key={name}><dt><bdi>{title(name)}</bdi></dt><dd><bdi>{value.text}</bdi></dd></div>)}</dl>}
+      {data.deadline && <p class="due">If it is not done by <Moment at={data.deadline.at} /> (<Until at={data.deadline.at} />), it <bdi>{data.deadline.what}</bdi>.</p>}
+      {error && !isConnectionError(error) && <p class="trouble" role="alert">{error.message}</p>}
+      <State task={data} user={user} profile={profile} />
+      {isAvailable && !isQueued ? <TaskForm task={data} user={user} draft={draft} openNext={openNext} /> : (
+        <>
+          <UnsentInput fields={data.fields} draft={draft} isKept={isQueued} />
+          {!isQueued && <form><Fields fields={data.fields} draft={draft} isLocked /></form>}
+        </>
+      )}
+      <Comments task={data} user={user} />
+      <details>
+        <summary>History</summary>
+        <ol class="plain-list">{data.history.map((event, index) => <li key={index}><Moment at={event.time} /> <bdi>{event.text}</bdi></li>)}</ol>
+        {profile.mayReadRuns && <p class="soft"><a href={to("run", { id: data.run })}>Source</a></p>}
+      </details>
+    </article>
+  );
+}
+
+function Unloaded({ error }: { error: ApiError | undefined }) {
+  if (!error) return <Waiting />;
+  return <><h1>This task cannot be opened now</h1><p>{isConnectionError(error) ? "It opens when the connection is back." : error.message}</p></>;
+}
+
+/** Says who has a task, or how it has ended, unless it is the user's. */
+function State({ task, user, profile }: { task: TaskDetails; user: string; profile: Profile }) {
+  if (task.status === "DONE") return <p class="status good">Done by <bdi>{task.user === user ? "you" : task.user}</bdi></p>;
+  if (task.status === "CANCELLED") return <p class="notes">This task was cancelled. It needs no answer.</p>;
+  if (task.status !== "ASSIGNED" || task.user === user) return null;
+  const takeOver = () => write("AssignUserTaskRun", { userTaskRunId: messageOf(task), userId: user, overrideClaim: true, ...(task.group && { userGroup: task.group }) });
+  return (
+    <p class="actions" role="status">
+      <span><bdi>{task.user}</bdi> is working on it.</span>
+      {profile.mayActForOthers && <Action act={takeOver} ask={`Take it from ${task.user}?`}>Take it over</Action>}
+    </p>
+  );
+}
+
+/** Throws an error that names the required fields without a value. Without a connection, the server cannot do that. */
+function requireAll({ fields }: TaskDetails, { texts }: Draft): void {
+  const missing = fields.filter((field) => field.isRequired && (Object.hasOwn(texts, field.name) ? texts[field.name] : savedText(field)) === null);
+  if (missing.length) throw new Error(`${missing.map((field) => `“${field.title}”`).join(" and ")} ${missing.length === 1 ? "is" : "are"} needed.`);
+}
+
+/** The form of a task that is the user's, or that nobody has taken. Saving and completing it take it. */
+function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: Draft } & Pick<Props, "user" | "openNext">) {
+  const id = { run: task.run, task: task.task };
+  const [word, say] = useState("");
+  useEffect(() => {
+    if (Object.keys(draft.texts).length) say("");
+  }, [draft.texts]);
+  const finish = async () => {
+    requireAll(task, draft);
+    const isSent = await complete({ ...id, user, texts: draft.texts, title: task.title, subject: subjectOf(task) });
+    if (!isSent) return openNext(task, [], false);
+    // The confirmation shows the values as the server has understood them, if they arrive in time.
+    const saved = await unlessSlow(find<TaskDetails>("piece-of-work", id).catch(() => undefined), undefined);
+    draft.discard();
+    await openNext(task, summaryOf(saved?.fields ?? []), true);
+  };
+  const save = async () => {
+    const { texts } = draft;
+    await submit("SaveUserTaskRunProgress", { userTaskRunId: messageOf(id), userId: user }, texts);
+    // The page shows the saved values from now on.
+    await find("piece-of-work", id);
+    draft.discard(texts);
+  };
+  return (
+    <form onSubmit={(event) => event.preventDefault()}>
+      <Fields fields={task.fields} draft={draft} />
+      <p class="actions">
+        <Action isMain act={finish}>Done</Action>
+        {task.fields.length > 0 && <Action act={save} done={() => say("Saved.")}>Save for later</Action>}
+        {!task.user && <Action act={() => changeTask(id, user, "CLAIM")}>Take it</Action>}
+        {task.user && task.group && <Action act={() => changeTask(id, user, "RELEASE")} ask={`Give it back to ${task.group}?`}>Give it back</Action>}
+        <span role="status" class="soft">{word}</span>
+      </p>
+      {!task.user && <p class="soft">Anyone in <bdi>{task.group}</bdi> can do this task. If you need a while, take it so that no colleague starts it too.</p>}
+    </form>
+  );
+}
+
+/** What the user has entered in a form that cannot be sent any more, or that `isKept` in the queue. */
+function UnsentInput({ fields, draft, isKept }: { fields: TaskDetails["fields"]; draft: Draft; isKept?: boolean }) {
+  const entries = Object.entries(draft.texts).flatMap(([name, text]) => {
+    const field = fields.find((one) => one.name === name);
+    const isSaved = field && savedText(field) === text;
+    return text === null || isSaved ? [] : [{ name, label: field?.title ?? title(name), text: field ? answerText(field, text) : text }];
+  });
+  if (!entries.length) return null;
+  return (
+    <section class="unsent">
+      <header class="row"><h2>What you entered</h2>{!isKept && <button type="button" onClick={() => draft.discard()}>Discard</button>}</header>
+      <dl class="values">{entries.map(({ name, label, text }) => <div key={name}><dt><bdi>{label}</bdi></dt><dd><bdi>{text}</bdi></dd></div>)}</dl>
+    </section>
+  );
+}
+
+function Comments({ task, user }: { task: TaskDetails; user: string }) {
+  const draft = useDraftAt(draftKey(task, "comment"));
+  const send = async () => {
+    const { texts } = draft;
+    if (!texts.comment?.trim()) throw new Error("Write a comment first.");
+    await changeTask(task, user, "COMMENT", texts.comment);
+    draft.discard(texts);
+  };
+  return (
+    <section>
+      <h2>Comments</h2>
+      <ul class="comments">
+        {task.comments.map((comment, index) => (
+          <li key={index}><p class="soft"><bdi>{comment.by}</bdi>, {comment.isEdited && "edited "}<Ago at={comment.time} /></p><p><bdi>{comment.text}</bdi></p></li>
+        ))}
+      </ul>
+      <form onSubmit={(event) => event.preventDefault()}>
+        <Fields draft={draft} fields={[{ name: "comment", title: "Your comment", help: "", type: "TEXT", isRequired: true }]} />
+        <Action act={send}>Comment</Action>
+      </form>
+    </section>
+  );
+}
