@@ -11,7 +11,6 @@ import pytest
 
 from littlehorse.model import LHStatus, RunWfRequest, SearchWfRunRequest, VariableValue, WfRunId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server.storage import atomic_replace
 from tests.cluster.servers import Cluster, cluster, is_running
 from tests.faults.soak import specs
 from tests.faults.soak.calls import CHANNEL_OPTIONS
@@ -80,13 +79,12 @@ def test_a_data_copy_restores_a_majority(tmp_path: Path) -> None:
         runs |= write(servers.servers[leader].address, "meanwhile", LONG_TEXTS, secrets.token_hex(LONG_TEXT_BYTES // 2))
         down.kill()
         stale.start()
-        copy = stale.data_dir / atomic_replace.UNFINISHED
-        eventually(lambda: (copy / "log").exists(), f"it gets a copy:\n{stale.log()}", COPY_SECONDS)
+        eventually(lambda: "shard 0: this server is getting" in stale.log(), "it gets a copy", COPY_SECONDS)
         stale.kill()
         stale.start()
         runs |= write(stale.address, "after", 5)
         assert is_running(stale), "nobody has started it again"
-        assert "; restarting" in stale.log()
+        assert "shard 0: this server has a replica now" in stale.log()
         wait_until_found(stale.address, runs)
         servers.servers[leader].kill()
         down.start()

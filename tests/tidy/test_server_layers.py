@@ -38,7 +38,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "resharding bootstrap resync cluster_status unsafe_recovery",
         "local_member",
         "placement",
-        "transfer",
+        "transfer compat",
         "membership",
     ),
 }

@@ -198,6 +198,9 @@ class ClusterView:
 
     def _is_moving(self, shard: str) -> bool:
         group = self.groups[shard]
+        if len(group.planned) == 2 and {*group.planned} == {*group.voters, *group.learners}:
+            # The second of two copies never gets a vote.
+            return not all(server in self._reported[shard] or self.is_silent(server) for server in group.planned)
         return bool(group.planned and group.voters) and set(group.planned) != set(group.voters)
 
     def _move(self, shard: str) -> ReplicaMove:

@@ -18,6 +18,7 @@ from littlehorse.server.backup.backup_list import BackupList
 from littlehorse.server.backup.backup_runner import BackupRunner
 from littlehorse.server.cluster.bootstrap import configured_servers, find_or_begin_cluster
 from littlehorse.server.cluster.cluster_status import own_status
+from littlehorse.server.cluster.compat import whole_server
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.expulsion import require_no_expulsion
 from littlehorse.server.cluster.membership.member_registry import ServerDescription
@@ -136,9 +137,7 @@ class Server:
             self._backups = BackupRunner(
                 directory, self._engine, self._replicas.all_stores, lambda: self._cluster.slot_table().shards
             )
-            self._copy_provider = CopyProvider(
-                directory, self._engine, stores.keep_shards, lambda: bool(self._replicas.plan())
-            )
+            self._copy_provider = CopyProvider(directory, self._engine, stores.keep_shards, self._shards_in_copies)
             self._scrubber = StoreScrubber(stores)
             self.audit = None if config.audit_log is None else AuditLog(config.audit_log, self._engine)
         except OSError as error:
@@ -323,7 +322,6 @@ class Server:
             zone=self._config.zone,
             machine_version=engine.machine_version(),
         )
-        self._replicas.set_cluster(identity.cluster)
         member = Membership(
             this,
             self._engine,
@@ -336,9 +334,10 @@ class Server:
             self._replicas,
             self._threads,
         )
+        self._replicas.set_cluster(identity.cluster, member)
         self._replicas.calls.offer(ClusterStatusRequest, lambda _request: own_status(member))
         member.start()
-        self._replicas.start(identity.server, self._config.replace_after, member.known_servers, member.leads_metadata)
+        self._replicas.start(identity.server, self._config.replace_after, member)
         if self._config.join and not member.has_peers:
             raise StartError(
                 f"{self._config.data_dir} already contains data, and a server can only join a cluster with a new or "
@@ -346,6 +345,10 @@ class Server:
                 is_permanent=True,
             )
         return member
+
+    def _shards_in_copies(self) -> list[int]:
+        cluster = self._cluster
+        return whole_server.shards_to_send(cluster.known_servers().values(), cluster.plan(), cluster.groups())
 
     def _expel(self, reason: str) -> None:
         """Makes `wait` return, and `main` end with an exit code that prevents a restart."""

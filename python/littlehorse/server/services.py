@@ -49,5 +49,5 @@ class Services(DataServices):
         """Returns the run shards that this server does not store, and that no other server confirms to lead."""
         if self.cluster is None:
             return []
-        unknown = [group.shard for group in self.cluster.all_groups() if not group.members]
+        unknown = [group.shard for group in self.cluster.replicas.all_groups() if not group.members]
         return [shard for shard in unknown if shard < self.cluster.slot_table().shards]

@@ -22,6 +22,7 @@ def test_a_busy_server_is_listed_without_its_status() -> None:
         copy=CopyProgress(5, source=2, copied_bytes=1, total_bytes=4),
         problems=["a problem"],
         latest_plan=None,
+        all_groups=list,
         copies=lambda: 3,
         copies_warning=lambda: None,
     )
@@ -29,7 +30,6 @@ def test_a_busy_server_is_listed_without_its_status() -> None:
         this=SimpleNamespace(number=1, cluster=b"\x0a"),
         replicas=replicas,
         groups=list,
-        all_groups=list,
         plan=dict,
         samples=lambda: MetricSamples([("lh_disk_space", [], 2.0)]),
         described_servers=list,

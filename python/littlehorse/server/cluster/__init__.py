@@ -5,11 +5,11 @@ Each part imports only from the rows below its own:
 ```text
 stopped_shards.py    shards without a majority
 resharding/          gives runs more shards             cluster_status.py    describes servers and shards
-bootstrap.py         joins or begins a cluster          resync.py            replaces outdated data by a copy
+bootstrap.py         joins or begins a cluster          resync.py            replaces outdated metadata by a copy
 unsafe_recovery.py   continues without a majority
 local_member.py      this server as a member
 placement/           which servers store and lead each shard
-transfer/            copies and reads between servers
+transfer/            copies and reads between servers   compat/              serves members of older releases
 membership/          the members and their Raft groups
 ```
 

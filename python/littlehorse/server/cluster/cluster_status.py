@@ -4,16 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from littlehorse.admin.admin_pb2 import (
-    ClusterServer,
-    ClusterStatusResponse,
-    MemberProgress,
-    ReplicaCopy,
-    ShardStatus,
-)
+from littlehorse.admin.admin_pb2 import ClusterServer, ClusterStatusResponse, MemberProgress, ShardStatus
 from littlehorse.server.cluster.local_member import Membership
+from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus, shard_name
-from littlehorse.server.cluster.placement.placement_registry import NONE, PlannedReplicas
+from littlehorse.server.cluster.placement.placement_registry import NONE
 
 
 def cluster_status(cluster: Membership, *, with_others: bool) -> ClusterStatusResponse:
@@ -21,10 +16,10 @@ def cluster_status(cluster: Membership, *, with_others: bool) -> ClusterStatusRe
 
     `with_others` adds the status of the other servers. Each of them describes its shards itself then.
     """
-    status = server_status(cluster, cluster.groups() if with_others else cluster.all_groups())
+    status = server_status(cluster, cluster.groups() if with_others else cluster.replicas.all_groups())
     # The stored message has the same fields.
     status.servers.extend(ClusterServer.FromString(it.SerializeToString()) for it in cluster.described_servers())
-    if with_others and cluster.replicas:
+    if with_others:
         # A call to a server that does not respond would take seconds.
         responding = cluster.responding_servers()
         found = cluster.replicas.statuses_of(responding)
@@ -53,28 +48,22 @@ def server_status(cluster: Membership, groups: Iterable[GroupStatus]) -> Cluster
     if leads_metadata := cluster.leads_metadata():
         status.MergeFrom(ClusterStatusResponse(run_move=cluster.run_move(), wanted_shards=cluster.wanted_shards()))
         status.replica_problems.extend(cluster.slot_problems())
-    if replicas := cluster.replicas:
-        report, copy = replicas.own_report(), replicas.copy
-        status.data_bytes = sum(report.store_bytes.values())
-        status.free_bytes = report.free_bytes
-        if report.threads:
-            status.load = min(1.0, sum(report.loads.values()) / report.threads)
-        status.run_shards = len(replicas.run_stores)
-        status.replica_problems.extend(replicas.problems)
-        status.copies = replicas.copies() or 0
-        if warning := replicas.copies_warning():
-            status.replica_problems.append(warning)
-        if copy is not None:
-            status.copy.CopyFrom(
-                ReplicaCopy(
-                    shard=shard_name(copy.shard),
-                    source=copy.source,
-                    copied_bytes=copy.copied_bytes,
-                    total_bytes=copy.total_bytes,
-                )
-            )
-        if (plan := replicas.latest_plan) and leads_metadata:
-            status.delays.CopyFrom(plan.delays())
+    replicas = cluster.replicas
+    report, copy = replicas.own_report(), replicas.copy
+    status.data_bytes = sum(report.store_bytes.values())
+    status.free_bytes = report.free_bytes
+    if report.threads:
+        status.load = min(1.0, sum(report.loads.values()) / report.threads)
+    status.run_shards = len(replicas.run_stores)
+    status.replica_problems.extend(replicas.problems)
+    status.copies = replicas.copies() or 0
+    if warning := replicas.copies_warning():
+        status.replica_problems.append(warning)
+    if copy is not None:
+        status.copy.shard, status.copy.source = shard_name(copy.shard), copy.source
+        status.copy.copied_bytes, status.copy.total_bytes = copy.copied_bytes, copy.total_bytes
+    if (plan := replicas.latest_plan) and leads_metadata:
+        status.delays.CopyFrom(plan.delays())
     return status
 
 

@@ -14,12 +14,14 @@ from littlehorse.admin.admin_pb2 import JoinRequest, RunMove
 from littlehorse.server.cluster.membership.expulsion import record_expulsion
 from littlehorse.server.cluster.membership.group_plan import (
     MemberState,
+    PlannedReplicas,
     best_successor,
     draining_full_servers,
     is_eligible,
 )
 from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, parse_groups
 from littlehorse.server.cluster.membership.member_registry import (
+    FIRST_SERVER,
     LEAVING_STATES,
     MemberRegistry,
     ServerDescription,
@@ -29,7 +31,7 @@ from littlehorse.server.cluster.membership.peer_address import PeerListenConfig,
 from littlehorse.server.cluster.membership.peer_finder import PeerFinder
 from littlehorse.server.cluster.membership.readiness import NOT_CAUGHT_UP, Readiness
 from littlehorse.server.cluster.placement.group_controller import GroupController
-from littlehorse.server.cluster.placement.placement_registry import PlannedReplicas, is_spare
+from littlehorse.server.cluster.placement.placement_registry import is_spare
 from littlehorse.server.cluster.placement.replica_service import ReplicaService
 from littlehorse.server.cluster.placement.server_report import led_groups
 from littlehorse.server.cluster.placement.slot_plan import owners_of
@@ -58,8 +60,6 @@ RECOVERY_TIMEOUT = 600.0
 SILENCE_TIMEOUT = 6.0
 """The connection to a server whose machine has disappeared is considered broken after four seconds."""
 POLL_SECONDS = 0.1
-FIRST_SERVER = 1
-"""Number of the server that started the cluster, or was never in one."""
 
 
 class Membership:
@@ -74,13 +74,13 @@ class Membership:
         peers: PeerListenConfig,
         start_resync: Callable[[Membership, bool], None],
         end: Callable[[str], None],
-        configured: Sequence[str] = (),
-        replicas: ReplicaService | None = None,
-        threads: int = 0,
+        configured: Sequence[str],
+        replicas: ReplicaService,
+        threads: int,
     ) -> None:
-        """`start_resync` is called repeatedly with whether this server needs a new copy of the data, and `end` with the
-        reason if this server must stop for good. `configured` are HOST:PORT of servers from the settings, and `threads`
-        is the number of threads that shards are spread over; 0 = the operator has chosen the number of shards."""
+        """`start_resync` is called repeatedly with whether this server needs a new copy of the metadata, and `end` with
+        the reason if this server must stop for good. `configured` are HOST:PORT of servers from the settings, and
+        `threads` is the number of threads that shards are spread over; 0 = the operator has chosen the shards."""
         self.this = this
         self.copy_provider = copy_provider
         self.members = MemberRegistry(definitions, this.cluster, wall_clock_ms)
@@ -96,7 +96,7 @@ class Membership:
             lambda: self._needed,
         )
         self._needed: set[int] = set()
-        self.readiness = Readiness(this.number, self._groups_in_use, self._catch_up)
+        self.readiness = Readiness(this.number, self._groups_in_use, self._catch_up, self.plan)
         self.threads = threads
         self.wanted_shards: Callable[[], int] = lambda: 0
         """Returns the number of run shards that the servers are getting; 0 = they have all."""
@@ -166,17 +166,13 @@ class Membership:
         """Returns the groups of all shards."""
         return parse_groups(self._engine.group_statuses())
 
-    def all_groups(self) -> list[GroupStatus]:
-        """Returns the same with the members of shards that only other servers store."""
-        return self.replicas.all_groups() if self.replicas else self.groups()
-
     def samples(self) -> MetricSamples:
         """Returns the metrics of this server."""
         return MetricSamples(self._engine.metrics())
 
     def plan(self) -> dict[int, PlannedReplicas]:
-        """Returns the servers that shall store each run shard; empty = all servers store all shards."""
-        return self.replicas.plan() if self.replicas else {}
+        """Returns the servers that shall store each run shard."""
+        return self.replicas.plan()
 
     def leads_metadata(self) -> bool:
         """Returns whether this server leads the metadata group, whose leader also runs the durable jobs."""
@@ -199,9 +195,8 @@ class Membership:
 
     def slot_table(self) -> SlotTable:
         """Returns the run shard of each hash slot, as far as this server knows, which needs no leader."""
-        shards = len(self.replicas.run_stores) if self.replicas else 1
         stored = self._engine.known_metadata(self._definitions.prefix(Kind.SLOT_TABLE, CLUSTER_SCOPE))
-        return SlotTable.FromString(stored[0]) if stored else SlotTable(shards=shards)
+        return SlotTable.FromString(stored[0]) if stored else SlotTable(shards=len(self.replicas.run_stores))
 
     def _groups_in_use(self) -> list[GroupStatus]:
         """Returns the groups except those of new shards, which all servers open at once and no call needs yet, and
@@ -369,25 +364,23 @@ class Membership:
         if leaving and self.leads_metadata():
             members = self._members_by_shard()
             in_run_groups = {server for shard, found in members.items() if shard != METADATA_SHARD for server in found}
-            # With a plan, a server that returns needs the metadata to serve calls and to delete its replicas.
-            self._needed = leaving & in_run_groups & (leaving if self.plan() else self.responding_servers())
+            # Also a silent one: if it returns, it needs the metadata to serve calls and to delete its replicas.
+            self._needed = leaving & in_run_groups
             for server in leaving - in_run_groups - members[METADATA_SHARD]:
                 self.members.set_state(server, SERVER_REMOVED)
                 logger.info("server %d has left the cluster", server)
-        return draining_full_servers(member_states(entries), self._servers_with_full_disk())
+        return draining_full_servers(member_states(entries), self.full_servers())
 
     def _members_by_shard(self) -> dict[int, frozenset[int]]:
         """Returns the servers that each group may have, also the groups of shards that this server is yet to get."""
         table = self.slot_table()
         members = dict.fromkeys(range(table.shards), frozenset(self.known_servers()))
         members |= dict.fromkeys(range(table.shards, table.wanted_shards), frozenset(table.first_voters))
-        # Servers of an older release send no reports, but have no plan either: this server has all shards then.
-        has_plan = bool(self.plan())
-        groups = [group for group in self.groups() if group.shard == METADATA_SHARD or not has_plan]
-        groups += led_groups(self.replicas.reports()) if self.replicas else []
+        groups = [group for group in self.groups() if group.shard == METADATA_SHARD]
+        groups += led_groups(self.replicas.reports())
         return members | {group.shard: group.members for group in sorted(groups, key=lambda group: group.term)}
 
-    def _servers_with_full_disk(self) -> set[int]:
+    def full_servers(self) -> set[int]:
         """Returns the servers whose disks have no space for new work, as far as this server knows."""
         samples = self.samples()
         others = {int(labels["server"]): space for labels, space in samples.by_name("lh_other_disk_space")}

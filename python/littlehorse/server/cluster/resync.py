@@ -1,13 +1,13 @@
-"""Replaces this server's data by a new copy after an absence so long that its peers have compacted the missing entries.
+"""Replaces this server's metadata by a new copy after an absence so long that its peers have compacted what it lacks.
 
 ```text
-1. fetch the stores of a member                                 long; this server continues meanwhile
+1. fetch the store of a member                                              this server continues meanwhile
 2. stop ──► fetch the changes and the log ──► carry over the own votes      some seconds
-3. replace the data (atomic_replace.py) ──► start again
+3. replace the metadata (atomic_replace.py) ──► start again
 ```
 
 The server keeps its number: the copy has every entry that this server has ever acknowledged, and its votes are carried
-over (decision 028). With `--copies` the copy has metadata only, and the server keeps its run shards.
+over (decision 028). It keeps its run shards, too, whose replicas are replaced one by one while it runs.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from pathlib import Path
 
 from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse, CopyForMemberRequest
 from littlehorse.server import engine
+from littlehorse.server.cluster.compat.whole_server import has_all_shards
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.transfer.copy_client import CopySource, fetch
 from littlehorse.server.errors import StartError
@@ -120,7 +121,7 @@ class Resync:
             status: ClusterStatusResponse = member.call("ClusterStatus", ClusterStatusRequest())
             if status.cluster != cluster.this.cluster.hex() or status.server == self._server:
                 raise StartError(f"{address} is not another server of this cluster.")
-            if cluster.replicas and status.run_shards not in (0, len(cluster.replicas.run_stores)):
+            if status.run_shards not in (0, len(cluster.replicas.run_stores)):
                 raise StartError(f"{address} has another number of shards until all servers have got the new ones.")
             return fetch(
                 member, self._server, atomic_replace.stage(self._data_dir), self._check_cancelled, with_log=False
@@ -153,21 +154,12 @@ class Resync:
         for _ in range(CATCH_UP_TRIES):
             fetch(member, self._server, copy, self._check_cancelled, with_log=True)
             if engine.carry_over_votes(str(self._data_dir), str(copy)):
-                self._keep_omitted_shards(copy, member.address)
+                if not has_all_shards(copy, self._data_dir, member.address):
+                    # Those of this server stay in place.
+                    shutil.rmtree(copy / "shards")
                 member.call("CopyForMember", CopyForMemberRequest(server=self._server, is_done=True))
                 return
         raise StartError(f"{member.address} lacks data that this server has.")
-
-    def _keep_omitted_shards(self, copy: Path, source: str) -> None:
-        """Lets a copy without run shards leave those of this server in place. Raises StartError, OSError."""
-        copied = {path.name for path in (copy / "shards").iterdir() if path.is_dir()}
-        if not copied:
-            shutil.rmtree(copy / "shards")
-            return
-        identity = engine.stored_identity(str(self._data_dir))
-        assert identity is not None, "the server has run on this directory"
-        if len(copied) != identity.run_shards:
-            raise StartError(f"{source} has {len(copied)} shards, and this server has {identity.run_shards}.")
 
     def _on_failure(self, reason: str) -> None:
         problem = (

@@ -40,7 +40,7 @@ def join(services: Services, _call: Call, request: JoinRequest) -> JoinResponse:
 
 
 def copy_for_member(services: Services, _call: Call, request: CopyForMemberRequest) -> CopyForMemberResponse:
-    """Prepares a copy of the data for `server`, `with_log` a complete one; returns the sizes of its files by name."""
+    """Prepares a copy of the metadata for `server`, `with_log` a complete one; returns its files with their sizes."""
     provider = services.require_cluster().copy_provider
     if request.is_done:
         provider.delete(request.server)
@@ -103,7 +103,5 @@ def split_shard(services: Services, _call: Call, request: SplitShardRequest) -> 
 
 def set_copies(services: Services, _call: Call, request: SetCopiesRequest) -> Empty:
     """Changes how many servers store each run shard."""
-    replicas = services.require_cluster().replicas
-    assert replicas is not None, "a server that accepts calls has them"
-    replicas.set_copies(request.copies)
+    services.require_cluster().replicas.set_copies(request.copies)
     return Empty()

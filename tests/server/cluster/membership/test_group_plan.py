@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from typing import Any
 
 import pytest
 
@@ -13,10 +14,11 @@ from littlehorse.server.cluster.membership.group_plan import (
     GroupStep,
     MemberState,
     draining_full_servers,
-    leadership_to_move,
     next_step,
+    plan_metadata,
 )
 from littlehorse.server.cluster.membership.groups import GroupStatus, PeerProgress, parse_groups
+from littlehorse.server.cluster.placement.placement_registry import plan_for_all
 
 MEMBER, JOINING, DRAINING = MemberState.MEMBER, MemberState.JOINING, MemberState.DRAINING
 LAST = 10 * CAUGHT_UP_ENTRIES
@@ -32,6 +34,16 @@ def group(leader: int, voters: set[int], learners: set[int] = frozenset(), **oth
 def members(*numbers: int) -> dict[int, MemberState]:
     """Returns servers that are members."""
     return dict.fromkeys(numbers, MEMBER)
+
+
+def step_for_all(now: GroupStatus, this: int, servers: dict[int, MemberState]) -> GroupStep | None:
+    """Returns the next step of a run shard that every server stores."""
+    return next_step(now, this, servers, plan_for_all([0], servers)[0])
+
+
+def step_of_metadata(now: GroupStatus, servers: dict[int, MemberState], *arguments: Any) -> GroupStep | None:
+    """Returns the next step of the metadata group, with the further arguments of `plan_metadata`."""
+    return next_step(now, now.leader, servers, plan_metadata(now, servers, *arguments))
 
 
 @pytest.mark.parametrize(
@@ -62,15 +74,9 @@ def members(*numbers: int) -> dict[int, MemberState]:
     ],
 )
 def test_next_step(now: GroupStatus, servers: dict[int, MemberState], step: GroupStep | None) -> None:
-    """Checks the next step of server 1."""
-    assert next_step(now, 1, servers) == step
-
-
-def test_a_leader_of_any_shard_keeps_all_shards() -> None:
-    """Server 2 may lack entries of a shard that only server 3 has: it needs a copy of all shards from there."""
-    now = group(1, {1, 2, 3})
-    assert next_step(now, 1, members(1, 2), leaders={1, 3}) is None
-    assert next_step(now, 1, members(1, 2), leaders={1, 2}) == GroupStep((("removed", 3),))
+    """Checks the next step of server 1. With up to five servers, it is the same for a run shard and the metadata."""
+    assert step_for_all(now, 1, servers) == step
+    assert next_step(now, 1, servers, plan_metadata(now, servers, {})) == step
 
 
 FIVE = {1, 2, 3, 4, 5}
@@ -93,24 +99,32 @@ SWAP = GroupStep((("learner", 5), ("voter", 6)))
 )
 def test_five_of_six_servers_vote(now: GroupStatus, zones: dict[int, str], step: GroupStep | None) -> None:
     """A learner replaces a silent voter, and one whose zone has too many votes."""
-    assert next_step(now, now.leader, members(*FIVE, 6), zones=zones) == step
+    assert step_of_metadata(now, members(*FIVE, 6), zones) == step
+
+
+def test_the_metadata_tolerate_as_many_failures_as_the_run_shards() -> None:
+    """Seven servers that store everything continue without three."""
+    step = step_of_metadata(group(1, FIVE, {6, 7}), members(*FIVE, 6, 7), {}, (), 7)
+    assert step == GroupStep((("voter", 6), ("voter", 7)))
 
 
 def test_a_leaving_server_with_replicas_keeps_the_metadata() -> None:
     """Also while it restarts: it could not delete its replicas afterwards. It only loses its vote then."""
     servers, needed = members(1, 2, 3), {4}
-    assert next_step(group(1, {1, 2, 3, 4}), 1, servers, needed, zones={}) is None
-    assert next_step(group(1, {1, 2, 3, 4}, s4=SILENT), 1, servers, needed, zones={}) == GroupStep((("learner", 4),))
-    assert next_step(group(1, {1, 2, 3}, {4}, s4=SILENT), 1, servers, needed, zones={}) is None
+    assert step_of_metadata(group(1, {1, 2, 3, 4}), servers, {}, needed) is None
+    assert step_of_metadata(group(1, {1, 2, 3, 4}, s4=SILENT), servers, {}, needed) == GroupStep((("learner", 4),))
+    assert step_of_metadata(group(1, {1, 2, 3}, {4}, s4=SILENT), servers, {}, needed) is None
+    assert step_of_metadata(group(1, {1, 2, 3, 4}), servers, {}) == GroupStep((("removed", 4),))
 
 
 def test_a_server_with_a_full_disk_leads_nothing() -> None:
     """Fault 7: unless all disks are full."""
     three = group(1, {1, 2, 3})
-    assert next_step(three, 1, draining_full_servers(members(1, 2, 3), {1, 2})) == GroupStep(transfer_to=3)
-    assert next_step(three, 1, draining_full_servers(members(1, 2, 3), {2, 3})) is None
-    assert next_step(three, 1, draining_full_servers(members(1, 2, 3), {1, 2, 3})) is None
-    assert next_step(three, 1, draining_full_servers(members(1, 2) | {3: JOINING}, {1, 2})) is None
+    assert step_for_all(three, 1, draining_full_servers(members(1, 2, 3), {1, 2})) == GroupStep(transfer_to=3)
+    assert step_for_all(three, 1, draining_full_servers(members(1, 2, 3), {2, 3})) is None
+    assert step_for_all(three, 1, draining_full_servers(members(1, 2, 3), {1, 2, 3})) is None
+    two = group(1, {1, 2}, {3})
+    assert step_for_all(two, 1, draining_full_servers(members(1, 2) | {3: JOINING}, {1, 2})) is None
 
 
 class Cluster:
@@ -165,7 +179,10 @@ class Cluster:
 
     def step(self) -> bool:
         """Applies the next step of the plan; returns False if there is none."""
-        step = next_step(self.status(), self.leader, self.servers, zones=self.zones)
+        if self.zones is None:
+            step = step_for_all(self.status(), self.leader, self.servers)
+        else:
+            step = step_of_metadata(self.status(), self.servers, self.zones)
         if step is None:
             return False
         if step.transfer_to:
@@ -208,48 +225,6 @@ def test_a_group_keeps_its_majority_and_matches_metadata(seed: int, has_zones: b
     assert cluster.voters | cluster.learners == set(cluster.servers)
     voters = min(len(cluster.servers), METADATA_VOTERS) if has_zones else len(cluster.servers)
     assert len(cluster.voters) == voters or len(cluster.servers) < VOTERS_MIN
-
-
-def shards(*leaders: int) -> list[GroupStatus]:
-    """Returns shards on three servers with these leaders."""
-    return [group(leader, {1, 2, 3}) for leader in leaders]
-
-
-def test_leaders_are_balanced() -> None:
-    """The server with most shards transfers them until the difference is at most one; a draining server gets none."""
-    servers = members(1, 2, 3)
-    leaders = [1, 1, 1, 1, 2]
-    while found := next(
-        filter(None, (leadership_to_move(shards(*leaders), this, servers, {}) for this in servers)), None
-    ):
-        groups = shards(*leaders)
-        index = next(index for index, candidate in enumerate(groups) if candidate == found[0])
-        leaders[index] = found[1]
-    assert sorted(leaders.count(server) for server in servers) == [1, 2, 2]
-    assert leadership_to_move(shards(1, 1), 1, members(1) | {2: DRAINING, 3: JOINING}, {}) is None
-    assert leadership_to_move(shards(2, 2), 1, servers, {}) is None
-
-
-@pytest.mark.parametrize("seed", range(50))
-def test_leaders_are_balanced_over_zones(seed: int) -> None:
-    """Zones are balanced as far as the servers stay balanced. The plan terminates from any initial distribution."""
-    chance = random.Random(seed)
-    servers = members(1, 2, 3)
-    zones = {server: chance.choice("ab") for server in servers}
-    leaders = [chance.choice([1, 2, 3]) for _ in range(chance.randrange(1, 9))]
-    for _ in range(20):
-        found = next(
-            filter(None, (leadership_to_move(shards(*leaders), this, servers, zones) for this in servers)), None
-        )
-        if found is None:
-            break
-        leaders[next(index for index, candidate in enumerate(shards(*leaders)) if candidate == found[0])] = found[1]
-    else:
-        pytest.fail(f"it goes on for ever: {leaders}")
-    leads = [leaders.count(server) for server in servers]
-    assert max(leads) - min(leads) <= 1
-    if len(leaders) == 2 and len(set(zones.values())) == 2:
-        assert {zones[leader] for leader in leaders} == {"a", "b"}
 
 
 def test_rows_of_the_extension() -> None:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.cluster.membership.readiness import Readiness
 from littlehorse.server.engine_port import METADATA_SHARD
@@ -28,6 +29,15 @@ GROUPS = [GROUP, replace(GROUP, shard=METADATA_SHARD)]
 def test_every_shard_must_be_served(change: dict[str, object], obstacle: str | None) -> None:
     """The second of two servers never votes, and is ready all the same."""
     readiness = Readiness(1, lambda: [GROUP, replace(GROUPS[1], **change)], lambda _shard: None)  # type: ignore[arg-type]
+    readiness.check()
+    assert readiness.obstacle == obstacle
+
+
+@pytest.mark.parametrize(("has_all_members", "obstacle"), [(True, "it has no replica of shard 0"), (False, None)])
+def test_a_new_server_needs_the_shards_that_all_store(has_all_members: bool, obstacle: str | None) -> None:
+    """A shard that only moves to it has all its copies meanwhile."""
+    plan = {0: PlannedReplicas(GROUP.voters, has_all_members=has_all_members)}
+    readiness = Readiness(1, lambda: [replace(GROUP, voters=frozenset()), GROUPS[1]], lambda _shard: None, lambda: plan)
     readiness.check()
     assert readiness.obstacle == obstacle
 

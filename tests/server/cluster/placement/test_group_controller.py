@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-import contextlib
 import threading
 import time
 from collections.abc import Mapping
 
 import pytest
 
-from littlehorse.server.cluster.membership.group_plan import MemberState
+from littlehorse.server.cluster.membership.group_plan import MemberState, PlannedReplicas
 from littlehorse.server.cluster.membership.groups import Row
 from littlehorse.server.cluster.placement.group_controller import (
     PROBLEM_AFTER_SECONDS,
-    ROUNDS_BEFORE_BALANCING,
     GroupController,
     parse_groups,
 )
-from littlehorse.server.cluster.placement.placement_registry import PlannedReplicas
+from littlehorse.server.cluster.placement.placement_registry import plan_for_all
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.monitoring.metric_samples import Sample
@@ -64,7 +62,7 @@ def row(shard: int, leader: int, *, lacks: bool = False) -> Row:
 
 def controller(engine: FakeEngine, servers: Mapping[int, MemberState] = SERVERS) -> GroupController:
     """Returns the controller of server 1."""
-    return GroupController(engine, lambda: servers, lambda: None, 1)
+    return GroupController(engine, lambda: servers, lambda: None, 1, plan=lambda: plan_for_all(range(3), servers))
 
 
 def test_only_led_groups_are_changed() -> None:
@@ -99,16 +97,18 @@ def test_lasting_problems_are_reported() -> None:
 
 
 def test_a_server_that_lacks_entries_requests_a_resync(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only if the lack of entries lasts, because it can be reported wrongly for a moment."""
-    engine, now, resyncs = FakeEngine(row(0, 2, lacks=True)), [100.0], []
+    """Only if the lack of entries lasts, because it can be reported wrongly for a moment. A run shard needs none."""
+    engine, now, resyncs = FakeEngine(row(METADATA_SHARD, 2, lacks=True)), [100.0], []
     monkeypatch.setattr(time, "monotonic", lambda: now[0])
     group_controller = GroupController(engine, lambda: SERVERS, lambda: None, 1, resyncs.append)
     for moment in (0.0, 1.0, PROBLEM_AFTER_SECONDS):
         now[0] = 100.0 + moment
         group_controller.monitor()
-    engine.rows = [row(0, 2)]
-    group_controller.monitor()
-    assert resyncs == [False, False, True, False]
+    engine.rows = [row(0, 2, lacks=True), row(METADATA_SHARD, 2)]
+    for _ in range(2):
+        now[0] += PROBLEM_AFTER_SECONDS
+        group_controller.monitor()
+    assert resyncs == [False, False, True, False, False]
 
 
 def test_a_resync_does_not_wait_for_metadata() -> None:
@@ -138,16 +138,3 @@ def test_a_new_shard_waits_for_the_plan() -> None:
     servers = dict.fromkeys((1, 2, 4), MemberState.MEMBER)
     GroupController(engine, lambda: servers, lambda: None, 1, plan=lambda: plan, needed=lambda: {3}).reconcile()
     assert engine.requests == [(METADATA_SHARD, ("learner", 4))]
-
-
-def test_leaders_are_spread_soon_after_the_first_transfer() -> None:
-    """The first transfer waits for servers that have just started. The others need not wait as long again."""
-    engine = FakeEngine(*(row(shard, 1) for shard in range(6)))
-    group_controller = controller(engine)
-    for _ in range(ROUNDS_BEFORE_BALANCING - 1):
-        group_controller.reconcile()
-    assert engine.requests == []
-    for _ in range(ROUNDS_BEFORE_BALANCING // 4):
-        with contextlib.suppress(RpcError):
-            group_controller.reconcile()
-    assert sorted(leader for _, leader, *_ in engine.rows) == [1, 1, 2, 2, 3, 3]

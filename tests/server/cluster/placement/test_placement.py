@@ -6,8 +6,9 @@ import threading
 from types import SimpleNamespace
 from typing import Any
 
+from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus
-from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry, PlannedReplicas, is_spare
+from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry, is_spare
 from littlehorse.server.cluster.placement.replica_service import ReplicaService
 from tests.server.fakes import FakeServer
 

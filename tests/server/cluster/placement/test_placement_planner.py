@@ -9,13 +9,13 @@ from collections.abc import Mapping
 import pytest
 
 from littlehorse.admin.admin_pb2 import PlacementDelays
+from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.placement.placement_planner import (
     INTERVAL_SECONDS,
     ROUNDS_BEFORE_BALANCING,
     PlacementPlanner,
 )
-from littlehorse.server.cluster.placement.placement_registry import PlannedReplicas
-from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING, SERVER_MEMBER, ServerEntry
+from littlehorse.server.internal.cluster_pb2 import SERVER_DRAINING, SERVER_LEAVING, SERVER_MEMBER, ServerEntry
 from littlehorse.server.internal.server_calls_pb2 import LedGroup, ServerReport
 
 SHARDS = 6
@@ -45,6 +45,7 @@ class SimulatedCluster:
     def __init__(self, servers: int, copies: int, lost_seconds: float = LOST_SECONDS) -> None:
         self.entries = {number: ServerEntry(number=number, state=SERVER_MEMBER) for number in range(1, servers + 1)}
         self.silent: set[int] = set()
+        self.full: set[int] = set()
         self.plan: dict[int, PlannedReplicas] = {}
         self.leaders = dict.fromkeys(range(SHARDS), 1)
         self.first_voters: dict[int, frozenset[int]] = {}
@@ -62,6 +63,7 @@ class SimulatedCluster:
             self.reports,
             self.transfer,
             lambda: self.now,  # type: ignore[arg-type]
+            lambda: self.full,
         )
 
     def current(self) -> dict[int, PlannedReplicas]:
@@ -112,11 +114,34 @@ class SimulatedCluster:
         return Counter(server for shard in self.leaders for server in self.voters(shard))
 
 
-def test_a_cluster_with_few_servers_has_no_plan() -> None:
-    """Every server stores every shard, as without the setting."""
-    cluster = SimulatedCluster(3, 3)
-    cluster.run()
+@pytest.mark.parametrize(("servers", "copies"), [(3, 3), (3, 0), (6, 0)])
+def test_servers_that_store_everything_share_the_leaders(servers: int, copies: int) -> None:
+    """No plan is stored for them. No leader moves in the first minute, in which servers may still apply their logs."""
+    cluster = SimulatedCluster(servers, copies)
+    cluster.run(ROUNDS_BEFORE_BALANCING - 1)
+    assert set(cluster.leaders.values()) == {1}
+    cluster.run(1)
+    assert Counter(cluster.leaders.values()) == dict.fromkeys(cluster.entries, SHARDS // servers)
     assert cluster.plan == {}
+
+
+def test_a_server_that_drains_or_has_a_full_disk_gets_no_leader() -> None:
+    """It would give it up again at once."""
+    cluster = SimulatedCluster(4, 0)
+    cluster.entries[2].state, cluster.full = SERVER_DRAINING, {3}
+    cluster.run()
+    assert Counter(cluster.leaders.values()) == {1: 3, 4: 3}
+
+
+def test_a_further_server_needs_no_copy_of_everything() -> None:
+    """The plan is stored as soon as it is a member, and it gets only its share."""
+    cluster = SimulatedCluster(4, 3)
+    cluster.first_voters = dict.fromkeys(range(SHARDS), frozenset({1, 2, 3}))
+    for _ in range(20):
+        cluster.run(1)
+        assert cluster.plan.keys() == cluster.leaders.keys()
+        assert cluster.copies()[4] < SHARDS
+    assert sorted(cluster.copies().values()) == [4, 4, 5, 5]
 
 
 def test_servers_share_the_shards_and_the_leaders() -> None:

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import zstandard
 
+from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.placement import replica_keeper
-from littlehorse.server.cluster.placement.placement_registry import PlannedReplicas
 from littlehorse.server.cluster.placement.replica_keeper import FAILURES_REPORTED, CopyProgress, ReplicaKeeper
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.server_calls_pb2 import (

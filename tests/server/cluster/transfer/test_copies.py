@@ -16,6 +16,7 @@ import pytest
 from littlehorse.server.cluster.membership.groups import Row, parse_groups
 from littlehorse.server.cluster.resync import BACKOFF_RESET_SECONDS, PAUSE_SECONDS, PAUSE_SECONDS_MAX, Resync
 from littlehorse.server.cluster.transfer.copy_provider import IDLE_SECONDS, CopyInProgress, CopyProvider
+from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import CopyError
 from littlehorse.server.storage.data_dir import DataDir
 
@@ -43,18 +44,18 @@ class OneTable:
         (path / "1.sst").write_bytes(b"table")
 
 
-def copy_provider(path: Path, *, lacks: bool = False) -> CopyProvider:
+def copy_provider(path: Path, *, lacks: bool = False, run_shards: tuple[int, ...] = ()) -> CopyProvider:
     """Returns the provider of a server with one run shard."""
-    row: Row = (0, 1, 1, [1, 2, 3], [], False, 9, 9, [], lacks)
+    row: Row = (METADATA_SHARD, 1, 1, [1, 2, 3], [], False, 9, 9, [], lacks)
     engine: Any = SimpleNamespace(group_statuses=lambda: [row])
     stores: Any = [OneTable(), OneTable()]
-    return CopyProvider(DataDir(path, 1), engine, lambda: nullcontext(stores))
+    return CopyProvider(DataDir(path, 1), engine, lambda: nullcontext(stores), lambda: run_shards)
 
 
 def test_one_server_gets_a_copy_at_a_time(tmp_path: Path, move: Clock) -> None:
     """The next server is served when the copy for the first one is complete, or no longer requested."""
     provider = copy_provider(tmp_path)
-    assert provider.prepare(2, with_log=False) == {"shards/0/1.sst": 5, "meta/1.sst": 5}
+    assert provider.prepare(2, with_log=False) == {"shards/0.remote": 0, "meta/1.sst": 5}
     move(IDLE_SECONDS - 1)
     assert provider.read_chunk(2, "meta/1.sst", 0)
     move(IDLE_SECONDS - 1)
@@ -73,9 +74,15 @@ def test_one_server_gets_a_copy_at_a_time(tmp_path: Path, move: Clock) -> None:
     assert not (tmp_path / "copies/2").exists(), "it would keep old tables on the disk"
 
 
+def test_a_copy_for_an_older_release_has_the_run_shards(tmp_path: Path) -> None:
+    """It would never fetch them."""
+    files = copy_provider(tmp_path, run_shards=(0,)).prepare(2, with_log=False)
+    assert files == {"shards/0/1.sst": 5, "meta/1.sst": 5}
+
+
 def test_no_copy_from_a_server_that_lacks_entries(tmp_path: Path) -> None:
     """The other server would lack the same entries."""
-    with pytest.raises(CopyError, match="lacks entries of shard 0"):
+    with pytest.raises(CopyError, match="lacks entries of shard metadata"):
         copy_provider(tmp_path, lacks=True).prepare(2, with_log=False)
 
 

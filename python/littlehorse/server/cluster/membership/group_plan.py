@@ -1,20 +1,17 @@
-"""Decides which changes the group of a shard needs: pure functions, which the controller of the group's leader calls.
+"""Decides which changes the group of a shard needs until the planned servers store it: pure functions.
 
-* A new server first gets the log as a learner, without a vote.
+* A new server first gets the log as a learner. It votes from the moment at which the replaced one leaves.
 * There are one or at least three voters, never two unless they were three: with two, the failure of either would stop
   all work. As soon as three servers can vote, they become voters at the same moment.
-* If servers store only some shards, five of them vote for the metadata, in as many zones as possible. The others are
-  learners, and one of them replaces a voter that does not respond.
-* A server with a full disk leads no shard, if another one has space.
-* A removed server leaves the group. If it leads, it first transfers the leadership. As long as it leads any shard, it
-  stays in all groups: others may need a copy of all its data, which only it may have.
+* A leader that must leave, drains, or has a full disk first transfers the leadership.
+* A move ends as planned even if one of its servers is being removed meanwhile: only the next move replaces that one.
 * No change may leave less than a majority of voters that respond and can receive the log.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Container, Iterable, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 
@@ -37,58 +34,80 @@ class MemberState(Enum):
 
 
 @dataclass(frozen=True, slots=True)
+class PlannedReplicas:
+    """The servers that shall store a shard."""
+
+    voters: frozenset[int]
+    learners: frozenset[int] = frozenset()
+    """Servers that store it in addition, without a vote."""
+    planned_ms: int = 0
+    """When `voters` was planned, in ms since the epoch; 0 = unknown."""
+    has_all_members: bool = False
+    """Whether every member of the cluster stores it, so that the shard never returns to a server."""
+
+    @property
+    def servers(self) -> frozenset[int]:
+        """All servers that shall store the shard."""
+        return self.voters | self.learners
+
+
+@dataclass(frozen=True, slots=True)
 class GroupStep:
     """The leader's next step: changes of members, all at the same moment, or a new leader."""
 
     changes: tuple[tuple[str, int], ...] = ()
-    """New role of a server ("voter", "learner" or "removed") and its number."""
+    """New role of a server and its number: "voter", "learner", "removed", or "replica", which is a learner with a new
+    peer id (decision 032)."""
     transfer_to: int | None = None
 
 
 def next_step(
-    group: GroupStatus,
-    this: int,
-    servers: Mapping[int, MemberState],
-    leaders: Collection[int] = (),
-    zones: Mapping[int, str] | None = None,
+    group: GroupStatus, this: int, servers: Mapping[int, MemberState], planned: PlannedReplicas
 ) -> GroupStep | None:
     """Returns what the group needs next, if server `this` leads it; None = nothing, or not now.
 
-    `servers` excludes removed ones; `leaders` are those that lead any shard. With the `zones` of the servers, only
-    `METADATA_VOTERS` of them vote, and a removed server in `leaders` loses its vote if it does not respond.
+    `servers` excludes those that leave the cluster.
     """
     if group.leader != this or group.is_changing:
         return None
-    if servers.get(this) in (None, MemberState.DRAINING) and (successor := best_successor(group, servers)):
+    staying = {server: state for server, state in servers.items() if server in planned.voters}
+    if staying.get(this) is not MemberState.MEMBER and (successor := best_successor(group, staying)):
         return GroupStep(transfer_to=successor)
-    leaving = group.members - servers.keys() - {this, *leaders}
-    promotable = {server for server in group.learners & servers.keys() if is_eligible(group, server, servers)}
-    staying = group.voters & servers.keys()
+    if missing := (planned.servers & servers.keys()) - group.members:
+        role = "learner" if planned.has_all_members else "replica"
+        return GroupStep(tuple((role, server) for server in sorted(missing)))
+    states = dict.fromkeys(planned.voters, MemberState.DRAINING) | staying
+    ready = {server for server in group.learners & planned.voters if is_eligible(group, server, states)}
+    voters = (group.voters & planned.voters) | ready
+    going = group.voters - planned.voters - {this}
+    if voters != planned.voters:
+        # As long as a planned server cannot vote, the others keep their votes. A lost one only raises the majority.
+        lost = frozenset(server for server in going - servers.keys() if not group.progress[server].is_active)
+        going = lost if len(voters | (group.voters - lost)) >= VOTERS_MIN else frozenset()
     # A leader that must leave but has no successor needs another voter in any case.
-    promoted = promotable if len(staying | promotable) >= VOTERS_MIN or this not in servers else set()
-    voters = staying | promoted
-    if zones is not None:
-        voters = _best_voters(group, this, voters, servers, zones)
-    demoted = staying - voters
-    if zones is not None:
-        kept = group.voters - staying - leaving - {this}
-        demoted |= {server for server in kept if server in group.progress and not group.progress[server].is_active}
-    if not has_majority(group, this, voters | {this}):
-        leaving, demoted = leaving - group.voters, frozenset()
-    changes = [("removed", server) for server in sorted(leaving)]
-    changes += [("learner", server) for server in sorted((servers.keys() - group.members) | demoted)]
-    changes += [("voter", server) for server in sorted(promoted & voters)]
+    promoted = ready if len(voters) >= VOTERS_MIN or this not in planned.voters else set()
+    if not has_majority(group, this, (group.voters | promoted) - going):
+        going = frozenset()
+    changes = [("removed", server) for server in sorted((going | group.learners) - planned.servers)]
+    changes += [("learner", server) for server in sorted(going & planned.learners)]
+    changes += [("voter", server) for server in sorted(promoted)]
     return GroupStep(tuple(changes)) if changes else None
 
 
-def _best_voters(
+def plan_metadata(
     group: GroupStatus,
-    this: int,
-    candidates: Collection[int],
     servers: Mapping[int, MemberState],
     zones: Mapping[int, str],
-) -> frozenset[int]:
-    """Returns up to `METADATA_VOTERS` of the candidates, the leader first. Among equally good ones, voters stay."""
+    leaving: Collection[int] = (),
+    copies: int = 0,
+) -> PlannedReplicas:
+    """Returns the plan of the metadata group, as its leader sees it: every server stores it.
+
+    `METADATA_VOTERS` of them vote, or as many as a run shard has `copies`, in as many zones as possible. The others are
+    learners, and one of them replaces a voter that does not respond. The `leaving` servers still have run shards, and
+    need the metadata for as long; they keep a vote while they respond.
+    """
+    candidates = {server for server in servers if server in group.voters or is_eligible(group, server, servers)}
     chosen: set[int] = set()
     in_zone = Counter[str]()
 
@@ -96,13 +115,14 @@ def _best_voters(
         is_fit = is_eligible(group, server, servers)
         is_member = servers[server] is MemberState.MEMBER
         neighbours = in_zone[zones.get(server, "")]
-        return server != this, not is_fit, not is_member, neighbours, server not in group.voters, server
+        return server != group.leader, not is_fit, not is_member, neighbours, server not in group.voters, server
 
-    while len(chosen) < min(METADATA_VOTERS, len(candidates)):
+    while len(chosen) < min(max(METADATA_VOTERS, copies), len(candidates)):
         best = min((server for server in candidates if server not in chosen), key=rank)
         chosen.add(best)
         in_zone[zones.get(best, "")] += 1
-    return frozenset(chosen)
+    chosen |= {server for server, it in group.progress.items() if server in leaving and it.is_active} & group.voters
+    return PlannedReplicas(frozenset(chosen), frozenset({*servers, *leaving} - chosen), has_all_members=True)
 
 
 def draining_full_servers(servers: Mapping[int, MemberState], full: Container[int]) -> dict[int, MemberState]:
@@ -144,36 +164,3 @@ def best_successor(group: GroupStatus, servers: Mapping[int, MemberState]) -> in
         if is_eligible(group, server, servers) and servers[server] is MemberState.MEMBER
     ]
     return max(successors, key=lambda server: (group.progress[server].matched, -server), default=None)
-
-
-def leadership_to_move(
-    groups: Sequence[GroupStatus], this: int, servers: Mapping[int, MemberState], zones: Mapping[int, str]
-) -> tuple[GroupStatus, int] | None:
-    """Returns a shard whose leadership `this` should transfer, and the new leader: a server that leads at least two
-    shards less, or one less if its zone leads at least two less. `zones` has those of servers that have one.
-
-    Only the server that leads most shards transfers any, hence no two servers choose the same target at once.
-    """
-    leads = Counter(group.leader for group in groups)
-    in_zone = Counter(zones.get(group.leader, "") for group in groups)
-
-    def load(server: int) -> tuple[int, int]:
-        return leads[server], in_zone[zones.get(server, "")]
-
-    if max(leads, key=lambda server: (*load(server), -server), default=0) != this:
-        return None
-    for group in groups:
-        candidates = [
-            server
-            for server in group.voters - {this}
-            if group.leader == this
-            and servers.get(server) is MemberState.MEMBER
-            and is_eligible(group, server, servers)
-        ]
-        candidate = min(candidates, key=lambda server: (*load(server), server), default=None)
-        if candidate is None or group.is_changing:
-            continue
-        difference, zone_difference = (own - other for own, other in zip(load(this), load(candidate), strict=True))
-        if difference >= 2 or (difference == 1 and zone_difference >= 2):
-            return group, candidate
-    return None

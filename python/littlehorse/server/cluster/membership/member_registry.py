@@ -20,6 +20,10 @@ from littlehorse.server.internal.cluster_pb2 import (
 
 Response = TypeVar("Response")
 
+FIRST_SERVER = 1
+"""Number of the server that started the cluster, or was never in one."""
+PROTOCOL_VERSION = 1
+"""Version of the procedures between servers; `compat/` has what earlier versions need."""
 LEAVING_STATES = (SERVER_LEAVING, SERVER_REMOVED)
 """States from which a server never becomes a member again."""
 STATE_BY_ENTRY = {
@@ -43,7 +47,7 @@ class ServerDescription:
     addresses: tuple[str, ...] = ()
     """HOST:PORT for clients, in the order of the listeners."""
     zone: str = ""
-    protocol_version: int = 0
+    protocol_version: int = PROTOCOL_VERSION
     machine_version: int = 0
 
     def write_to(self, entry: ServerEntry) -> None:

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
-from littlehorse.server.cluster.membership.group_plan import METADATA_VOTERS, VOTERS_MIN
+from littlehorse.server.cluster.membership.group_plan import METADATA_VOTERS, VOTERS_MIN, PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import RpcError
@@ -24,12 +24,19 @@ NOT_CAUGHT_UP = "it has not applied everything yet that the other servers have a
 class Readiness:
     """Checks the groups of this server repeatedly, on a thread of its own from `start` to `stop`."""
 
-    def __init__(self, this: int, groups: Callable[[], Sequence[GroupStatus]], catch_up: Callable[[int], None]) -> None:
+    def __init__(
+        self,
+        this: int,
+        groups: Callable[[], Sequence[GroupStatus]],
+        catch_up: Callable[[int], None],
+        plan: Callable[[], Mapping[int, PlannedReplicas]] = dict,
+    ) -> None:
         """`catch_up` waits until this server has applied everything that a shard has acknowledged; it raises RpcError
         after a timeout."""
         self._this = this
         self._groups = groups
         self._catch_up = catch_up
+        self._plan = plan
         self._caught_up: set[int] = set()
         self.obstacle: str | None = None
         """Why this server is not ready; None = it is."""
@@ -61,8 +68,10 @@ class Readiness:
     def check(self) -> None:
         """Updates `obstacle`."""
         groups = self._groups()
+        # A shard that moves here has all its copies meanwhile. One that all members store waits for this one.
+        needed = {shard for shard, it in self._plan().items() if it.has_all_members and self._this in it.servers}
         for group in groups:
-            if obstacle := self._obstacle(group):
+            if obstacle := self._obstacle(group, is_needed=group.shard in needed):
                 self.obstacle = obstacle
                 self._caught_up.discard(group.shard)
                 return
@@ -80,10 +89,10 @@ class Readiness:
         """Returns whether this server has a replica that gets everything from the leader."""
         return group.is_stored and self._obstacle(group) is None and group.shard in self._caught_up
 
-    def _obstacle(self, group: GroupStatus) -> str | None:
+    def _obstacle(self, group: GroupStatus, *, is_needed: bool = False) -> str | None:
         if group.leader == 0:
             return f"it reaches no leader of shard {group.name}"
-        if not group.is_stored:
+        if not (group.is_stored or is_needed):
             return None
         if group.needs_data_copy:
             return f"it lacks entries of shard {group.name} that the others no longer keep"

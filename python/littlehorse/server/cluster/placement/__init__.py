@@ -5,10 +5,10 @@ placement_registry.py  servers of each shard, in metadata    copies.py          
 placement_planner.py   plans them, on one server             placement_delays.py  what moves wait for
 placement_plan.py      which servers store which shard       server_loads.py      what each server stores and can store
 leader_plan.py         which server leads which shard        slot_plan.py         which hash slots move to which shard
-placed_group.py        changes that a group needs for moves  group_controller.py  applies them, if this server leads
-replica_keeper.py      fetches and deletes replicas          server_report.py     state of groups and storage
-load_meter.py          how busy each replica is              replica_service.py   connects these parts
+group_controller.py    changes groups as planned             server_report.py     state of groups and storage
+replica_keeper.py      fetches and deletes replicas          load_meter.py        how busy each replica is
+replica_service.py     connects these parts
 ```
 
-Without a plan, every server stores every shard.
+Every shard has a plan. Until there are more servers than copies, it follows from the list of members and is not stored.
 """

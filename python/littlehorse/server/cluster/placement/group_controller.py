@@ -11,13 +11,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from littlehorse.server.cluster.membership.group_plan import (
     GroupStep,
     MemberState,
+    PlannedReplicas,
     best_successor,
-    leadership_to_move,
     next_step,
+    plan_metadata,
 )
 from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, parse_groups
-from littlehorse.server.cluster.placement.placed_group import next_placed_step
-from littlehorse.server.cluster.placement.placement_registry import PlannedReplicas
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import RpcError
 
@@ -27,11 +26,6 @@ RECONCILE_SECONDS = 0.5
 """Interval between rounds: operators wait for the effect of their commands, and a round costs very little."""
 LEAVING_SECONDS = 0.1
 """Interval of the monitor on a server that leaves: once it is removed, its callers wait until it notices and ends."""
-ROUNDS_BETWEEN_TRANSFERS = 4
-"""Rounds after a transfer of a leadership, in which the new leader becomes known."""
-ROUNDS_BEFORE_BALANCING = 120
-"""Rounds (a minute) for which leaders must be unevenly distributed before one moves. A server that has just started
-must first apply its log and could not serve a shard meanwhile."""
 PROBLEM_AFTER_SECONDS = 10.0
 """Problems are reported after this time: an election, which resolves many of them, takes some seconds at most."""
 TRANSFER_TIMEOUT = 3.0
@@ -59,10 +53,10 @@ class GroupController:
         """`servers` reads the members from metadata, and `register` writes the addresses of this server there; both
         raise RpcError while metadata is unavailable.
 
-        `resync_if_needed` is called in every round with whether this server lacks entries that the others no longer
-        retain. `zones` returns the zones by server; a zone can fail as a whole. `plan` returns the servers that shall
-        store each run shard; without a plan, all of them do. `needed` returns the leaving servers that still have
-        replicas of run shards, and need the metadata for as long.
+        `resync_if_needed` is called in every round with whether this server lacks entries of the metadata that the
+        others no longer retain. `zones` returns the zones by server; a zone can fail as a whole. `plan` returns the
+        servers that shall store each run shard. `needed` returns the leaving servers that still have replicas of run
+        shards, and need the metadata for as long.
         """
         self._engine = engine
         self._servers = servers
@@ -76,7 +70,6 @@ class GroupController:
         self.is_leaving = False
         """Whether this server is being removed from the cluster."""
         self._known: Mapping[int, MemberState] = {}
-        self._uneven = 0
         self._first_seen: dict[str, float] = {}
         self._lasting: list[str] = []
         self._has_failed = False
@@ -128,40 +121,28 @@ class GroupController:
         """Updates the list of problems, and requests a resync if this server needs one. Never waits for a leader."""
         groups = parse_groups(self._engine.group_statuses())
         self._update_problems(groups, time.monotonic())
-        plan = self._plan()
-        # Replicas of planned shards are replaced one by one.
-        unplanned = (group for group in groups if group.shard not in plan)
-        self._resync_if_needed(any(_missing_log_problem(group) in self._lasting for group in unplanned))
+        # Replicas of run shards are replaced while the server runs; see replica_keeper.py.
+        metadata = (group for group in groups if group.shard == METADATA_SHARD)
+        self._resync_if_needed(any(_missing_log_problem(group) in self._lasting for group in metadata))
 
     def reconcile(self) -> None:
         """Applies the next step of each group."""
         if not self._is_registered:
             self._register()
             self._is_registered = True
-        groups, plan = parse_groups(self._engine.group_statuses()), self._plan()
-        if not any(group.leader == self._this for group in groups):
+        led = [group for group in parse_groups(self._engine.group_statuses()) if group.leader == self._this]
+        if not led:
             return
         self._known = self._servers()
-        has_changed = False
-        leaders = {group.leader for group in groups}
-        for group in groups:
-            if group.shard in plan:
-                step = next_placed_step(group, self._this, self._known, plan[group.shard])
-            elif group.shard == METADATA_SHARD:
-                zones = self._zones() if plan else None
-                step = next_step(group, self._this, self._known, {*leaders, *self._needed()}, zones)
-            else:
-                # A new shard keeps its first voters until it is part of the plan.
-                step = None if plan else next_step(group, self._this, self._known, leaders)
-            if step:
-                has_changed = True
+        # Only now does this server have every acknowledged change of the plan.
+        plan = dict(self._plan())
+        copies = max((len(planned.voters) for planned in plan.values()), default=0)
+        for group in led:
+            if group.shard == METADATA_SHARD:
+                plan[group.shard] = plan_metadata(group, self._known, self._zones(), self._needed(), copies)
+            # A new shard keeps its first voters until it is part of the plan.
+            if group.shard in plan and (step := next_step(group, self._this, self._known, plan[group.shard])):
                 self._apply_step(group, step)
-        # With a plan, the leader of the metadata group distributes the leaders, too.
-        uneven = None if has_changed or plan else leadership_to_move(groups, self._this, self._known, self._zones())
-        self._uneven = self._uneven + 1 if uneven else 0
-        if uneven and self._uneven >= ROUNDS_BEFORE_BALANCING:
-            self._uneven -= ROUNDS_BETWEEN_TRANSFERS
-            self._apply_step(uneven[0], GroupStep(transfer_to=uneven[1]))
 
     def _update_problems(self, groups: Sequence[GroupStatus], now: float) -> None:
         """`now` is in seconds of a monotonic clock."""

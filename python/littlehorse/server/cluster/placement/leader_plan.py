@@ -1,7 +1,4 @@
-"""Decides which server should lead each shard, if servers store only some shards: a pure function.
-
-`leadership_to_move` in group_plan.py decides the same where each server stores every shard.
-"""
+"""Decides which server should lead each run shard: a pure function."""
 
 from __future__ import annotations
 

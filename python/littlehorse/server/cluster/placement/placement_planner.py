@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from littlehorse.server.cluster.membership.group_plan import CAUGHT_UP_ENTRIES
 from littlehorse.server.cluster.placement.copies import CopiesRegistry, agreed_copies, provisional_copies
@@ -56,11 +56,13 @@ class PlacementPlanner:
         reports: Callable[[], Mapping[int, ServerReport]],
         transfer: Callable[[int, int, int], None],
         clock: Callable[[], float] = time.monotonic,
+        full_servers: Callable[[], Collection[int]] = tuple,
     ) -> None:
         """A server that is silent for `replace_after_seconds` is replaced. If it returns, it gets no replicas for the
         same time: a server that fails again and again would otherwise make data move back and forth.
 
         `transfer` makes a server transfer the leadership of a shard to another one; it raises RpcError.
+        `full_servers` returns those whose disks have no space for new work.
         """
         self._registry = registry
         self._copies = copies
@@ -69,33 +71,45 @@ class PlacementPlanner:
         self._reports = reports
         self._transfer = transfer
         self._clock = clock
+        self._full_servers = full_servers
         self._last_response: dict[int, float] = {}
         self._returned: dict[int, float] = {}
         self._last_step = 0.0
         self._uneven = 0
         self.latest: PlannedRound | None = None
-        """The latest plan, which says what moves wait for; None if this server has not planned."""
+        """The latest plan, which says what moves wait for; None if this server has not planned any."""
 
-    def step(self) -> float | None:
-        """Plans the next moves; returns the seconds to pause, None if every server stores every shard."""
+    def step(self) -> float:
+        """Plans the next moves of replicas and leaders; returns the seconds to pause."""
         plan = {shard: planned.voters for shard, planned in self._registry.current().items()}
         entries = {number: entry for number, entry in self._servers().items() if entry.state != SERVER_REMOVED}
         reports = self._reports()
         copies = self._number_of_copies(entries, reports, max(map(len, plan.values()), default=0))
-        if not copies:
-            return None
         groups = {group.shard: (leader, group) for leader, it in reports.items() for group in it.groups}
         groups.pop(METADATA_SHARD, None)
-        if not plan:
-            members = {number for number, entry in entries.items() if entry.state != SERVER_JOINING}
-            stored = {shard for report in reports.values() for shard in report.store_bytes}
-            is_settled = groups.keys() == stored and all(set(group.voters) == members for _, group in groups.values())
-            if len(members) > copies and is_settled:
-                self._registry.store_voters({shard: frozenset(members) for shard in groups})
-            return INTERVAL_SECONDS
-        if new := {shard: frozenset(group.voters) for shard, (_, group) in groups.items() if shard not in plan}:
-            self._registry.store_voters(new)
-            plan |= new
+        members = sum(entry.state in (SERVER_MEMBER, SERVER_DRAINING) for entry in entries.values())
+        has_all_leaders = all(shard in groups for report in reports.values() for shard in report.store_bytes)
+        is_moving = False
+        if copies and (plan or (members > copies and has_all_leaders)):
+            # A shard enters the stored plan with the servers that have its data.
+            new = {shard: _replicas(group) for shard, (_, group) in groups.items() if shard not in plan}
+            if new:
+                self._registry.store_voters(new)
+            is_moving = self._move_replicas(plan | new, copies, entries, reports, groups)
+        if not is_moving:
+            self._balance_leaders(entries, groups, {shard for shard in groups if _load(shard, reports) > HOT_LOAD})
+        self._replace_leaving_leaders(entries, groups)
+        return INTERVAL_SECONDS
+
+    def _move_replicas(
+        self,
+        plan: Mapping[int, frozenset[int]],
+        copies: int,
+        entries: Mapping[int, ServerEntry],
+        reports: Mapping[int, ServerReport],
+        groups: Mapping[int, tuple[int, LedGroup]],
+    ) -> bool:
+        """Stores the next moves; returns whether any are under way."""
         loads = {shard: ShardLoad(plan[shard], _size(shard, reports), _load(shard, reports)) for shard in plan}
         moving = {shard: move for shard in plan if (move := _move_under_way(shard, plan[shard], groups.get(shard)))}
         capacities = self._capacities(entries, reports)
@@ -107,10 +121,7 @@ class PlacementPlanner:
             for move in moves:
                 logger.info("shard %d: planned %s", move.shard, _describe(move))
             self._registry.store_voters({move.shard: planned_servers(plan[move.shard], move) for move in moves})
-        elif not moving:
-            self._balance_leaders(entries, groups, loads)
-        self._replace_leaving_leaders(entries, groups)
-        return INTERVAL_SECONDS
+        return bool(moves or moving)
 
     def _number_of_copies(
         self, entries: Mapping[int, ServerEntry], reports: Mapping[int, ServerReport], planned: int
@@ -178,21 +189,17 @@ class PlacementPlanner:
         return {server: max(0.0, self._lost_seconds - (now - moment)) for server, moment in since.items()}
 
     def _balance_leaders(
-        self,
-        entries: Mapping[int, ServerEntry],
-        groups: Mapping[int, tuple[int, LedGroup]],
-        shards: Mapping[int, ShardLoad],
+        self, entries: Mapping[int, ServerEntry], groups: Mapping[int, tuple[int, LedGroup]], hot: Collection[int]
     ) -> None:
         members = {number for number, entry in entries.items() if entry.state == SERVER_MEMBER}
+        members.difference_update(self._full_servers())
         candidates = {
             shard: (_up_to_date(group) & set(group.voters) | {leader}) & members
             for shard, (leader, group) in groups.items()
         }
         leaders = {shard: leader for shard, (leader, _) in groups.items()}
         zones = {number: entry.zone for number, entry in entries.items()}
-        transfers = plan_leaders(
-            candidates, leaders, zones, {shard for shard in groups if shards[shard].load > HOT_LOAD}
-        )
+        transfers = plan_leaders(candidates, leaders, zones, hot)
         self._uneven = self._uneven + 1 if transfers else 0
         if self._uneven >= ROUNDS_BEFORE_BALANCING:
             self._uneven = 0
@@ -219,13 +226,17 @@ def _up_to_date(group: LedGroup) -> set[int]:
     }
 
 
+def _replicas(group: LedGroup) -> frozenset[int]:
+    return frozenset(group.voters) | _up_to_date(group)
+
+
 def _move_under_way(shard: int, planned: frozenset[int], led: tuple[int, LedGroup] | None) -> Move | None:
     """Returns the move that a shard has not finished; one without servers if the state of its group is unknown."""
     if led is None:
         return Move(shard, None, None)
     group = led[1]
-    # A learner that is up to date may wait for a second one, because an even number of voters has no use.
-    coming = sorted(planned - set(group.voters) - _up_to_date(group))
+    # A learner that is up to date may wait for a second one, because two voters tolerate no failure.
+    coming = sorted(planned - _replicas(group))
     going = sorted(set(group.voters) - planned)
     if not coming and not going:
         return None

@@ -3,32 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from littlehorse.server.cluster.membership.group_plan import MemberState, PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus
 from littlehorse.server.data_services import wall_clock_ms
 from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind, MetadataChange
 from littlehorse.server.engine_port import EnginePort
 from littlehorse.server.internal.server_calls_pb2 import Placement
 
-
-@dataclass(frozen=True, slots=True)
-class PlannedReplicas:
-    """The servers that shall store a shard."""
-
-    voters: frozenset[int]
-    learners: frozenset[int] = frozenset()
-    """Servers that store it in addition, without a vote, while they make a backup."""
-    planned_ms: int = 0
-    """When `voters` was planned, in ms since the epoch; 0 = unknown."""
-
-    @property
-    def servers(self) -> frozenset[int]:
-        """All servers that shall store the shard."""
-        return self.voters | self.learners
-
-
 NONE = PlannedReplicas(frozenset())
+
+
+def plan_for_all(shards: Iterable[int], servers: Mapping[int, MemberState]) -> dict[int, PlannedReplicas]:
+    """Returns the plan that puts every shard on every server. It applies until a plan is stored."""
+    joining = frozenset(server for server, state in servers.items() if state is MemberState.JOINING)
+    return dict.fromkeys(shards, PlannedReplicas(frozenset(servers) - joining, joining, has_all_members=True))
 
 
 def is_spare(server: int, group: GroupStatus, plan: Mapping[int, PlannedReplicas]) -> bool:
@@ -38,7 +28,7 @@ def is_spare(server: int, group: GroupStatus, plan: Mapping[int, PlannedReplicas
 
 
 class PlacementRegistry:
-    """The servers of each run shard in metadata. Without entries, every server stores every shard."""
+    """The servers of each run shard in metadata. It has entries once there were more servers than copies."""
 
     def __init__(self, engine: EnginePort, definitions: Definitions) -> None:
         self.cluster = b""

@@ -24,9 +24,9 @@ from typing import Protocol
 
 import zstandard
 
+from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, parse_groups
 from littlehorse.server.cluster.membership.server_calls import CallingEngine, call
-from littlehorse.server.cluster.placement.placement_registry import PlannedReplicas
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.server_calls_pb2 import (
     FinishReplicaRequest,
@@ -188,7 +188,7 @@ class ReplicaKeeper:
         Raises an error with the reasons if some shards had to wait: OSError if the disk is among them, else RpcError.
         """
         plan = self._plan()
-        if not plan:
+        if all(planned.servers == {self._this} for planned in plan.values()) and None not in self._stores.in_order():
             return
         errors: list[RpcError | OSError] = []
         for group in parse_groups(self._engine.group_statuses()):
@@ -317,8 +317,13 @@ class ReplicaKeeper:
         needed, free = sum(missing.values()), shutil.disk_usage(copy).free
         if free < needed + FREE_SPACE_MIN_BYTES:
             raise OSError(f"shard {shard} needs {needed >> 20} MiB, but only {free >> 20} MiB are free")
+        if not progress.total_bytes:
+            logger.info("shard %d: this server is getting %.1f MiB from server %d", shard, needed / 2**20, leader)
         progress.total_bytes += needed
         for name, size in missing.items():
+            planned = self._plan().get(shard)
+            if planned and self._this not in planned.servers and self._stores.get(shard) is None:
+                raise RpcError(Code.UNAVAILABLE, f"Shard {shard} is no longer planned for this server.")
             self._fetch_file(progress, copy, name, size)
         sync(copy)
         return needed

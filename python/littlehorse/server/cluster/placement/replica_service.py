@@ -8,15 +8,18 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
+from typing import Protocol
 
 from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
+from littlehorse.server.cluster.membership.group_plan import MemberState, PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus, parse_groups
+from littlehorse.server.cluster.membership.member_registry import FIRST_SERVER, member_states
 from littlehorse.server.cluster.membership.server_calls import ServerCalls, call
 from littlehorse.server.cluster.placement.copies import CopiesRegistry
 from littlehorse.server.cluster.placement.load_meter import LoadMeter
 from littlehorse.server.cluster.placement.placement_delays import PlannedRound
 from littlehorse.server.cluster.placement.placement_planner import PlacementPlanner
-from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry, PlannedReplicas
+from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry, plan_for_all
 from littlehorse.server.cluster.placement.replica_keeper import CopyProgress, ReplicaKeeper
 from littlehorse.server.cluster.placement.server_report import (
     all_groups,
@@ -62,6 +65,18 @@ PROBLEM_SECONDS = 30.0
 """How long a backup waits although this server cannot get a replica."""
 
 
+class Members(Protocol):
+    """Methods of `littlehorse.server.cluster.local_member.Membership` that are used here."""
+
+    def known_servers(self) -> dict[int, ServerEntry]: ...
+
+    def responding_servers(self) -> set[int]: ...
+
+    def full_servers(self) -> set[int]: ...
+
+    def leads_metadata(self) -> bool: ...
+
+
 class ReplicaService:
     """The replicas of this server, for the other parts of the server and for other servers."""
 
@@ -83,6 +98,7 @@ class ReplicaService:
         self._views = ViewProvider(stores, engine)
         self._source = ReplicaSource(stores, engine)
         self._servers: Callable[[], Mapping[int, ServerEntry]] = dict
+        self._responding: Callable[[], set[int]] = set
         self._keeper: ReplicaKeeper | None = None
         self._planner: PlacementPlanner | None = None
         self._jobs: list[JobThread] = []
@@ -117,13 +133,16 @@ class ReplicaService:
         """Lets readers use the next run shard, which the engine has opened."""
         self.run_stores.append(ShardStore(len(self.run_stores), self._stores, self._engine))
 
-    def set_cluster(self, cluster: bytes) -> None:
-        """Sets the identity of the cluster, before the plan is read."""
+    def set_cluster(self, cluster: bytes, members: Members) -> None:
+        """Sets the identity and the members of the cluster, before the plan is read."""
         self._registry.cluster = self._copies.cluster = cluster
+        self._servers, self._responding = members.known_servers, members.responding_servers
 
     def plan(self) -> dict[int, PlannedReplicas]:
-        """Returns the servers that shall store each run shard; empty = all servers store all shards."""
-        return self._registry.known()
+        """Returns the servers that shall store each run shard, as far as this server knows, which needs no leader."""
+        # The members are read first: a server that was admitted after the plan was stored has no place in all shards.
+        members = member_states(self._servers()) or {FIRST_SERVER: MemberState.MEMBER}
+        return self._registry.known() or plan_for_all(range(len(self.run_stores)), members)
 
     def copies(self) -> int | None:
         """Returns how many servers should store each run shard; None if the cluster has stored no number."""
@@ -153,34 +172,35 @@ class ReplicaService:
             return None
         return f"--copies {flag} is not applied, because {reason}: {remedy}, or run `lh cluster set copies {flag}`"
 
-    def _may_limit_copies(self) -> bool:
-        """Returns whether there can be anything to plan. Other clusters are spared the reports of all servers."""
-        return bool(self._copies_flag or self.copies() or self.plan())
-
     def _log_copies_warning(self) -> None:
         warning = self.copies_warning()
         if warning and warning != self._logged_warning:
             logger.warning("%s", warning)
         self._logged_warning = warning
 
-    def start(
-        self,
-        this: int,
-        replace_after_seconds: float,
-        servers: Callable[[], Mapping[int, ServerEntry]],
-        leads_metadata: Callable[[], bool],
-    ) -> None:
+    def start(self, this: int, replace_after_seconds: float, members: Members) -> None:
         """Starts to manage the replicas of server `this`. The engine must run."""
         self.calls.offer(ServerReportRequest, lambda _request: self.own_report())
-        self._source.this, self._servers = this, servers
+        self._source.this = this
         self._keeper = ReplicaKeeper(this, self._stores, self._engine, self.plan)
         self._keeper.start()
         self._planner = PlacementPlanner(
-            self._registry, self._copies, replace_after_seconds, servers, self.reports, self._request_transfer
+            self._registry,
+            self._copies,
+            replace_after_seconds,
+            self._servers,
+            self.reports,
+            self._request_transfer,
+            full_servers=members.full_servers,
         )
+
+        def has_to_plan() -> bool:
+            """A server that never had peers only stores its `--copies`."""
+            return members.leads_metadata() and bool(self._copies_flag or self._servers())
+
         self._jobs = [
             JobThread("idle-copies", self._source.delete_idle, lambda: True),
-            JobThread("placement", self._planner.step, lambda: leads_metadata() and self._may_limit_copies()),
+            JobThread("placement", self._planner.step, has_to_plan),
             JobThread("copies-flag", self._log_copies_warning, lambda: True),
             JobThread("backup-replicas", self._release_backup_replicas, lambda: True),
         ]
@@ -199,7 +219,7 @@ class ReplicaService:
     def _release_backup_replicas(self) -> None:
         """Gives up the replicas of a backup that a restart or a failure has ended."""
         this = self._source.this
-        if any(this in planned.learners for planned in self.plan().values()) and self._backup_lock.acquire(False):
+        if any(this in it.learners for it in self._registry.known().values()) and self._backup_lock.acquire(False):
             try:
                 self._registry.store_learner(this, is_learner=False)
             finally:
@@ -214,21 +234,24 @@ class ReplicaService:
     def all_stores(self, check_cancelled: Callable[[], None]) -> Iterator[Sequence[Store | None]]:
         """Yields the stores of all shards, run shards in order, then metadata, for a backup.
 
-        In a cluster whose servers store only some shards, this one gets a replica of each first, without a vote, and
-        deletes them after the block. `check_cancelled` may raise. Raises CopyError if it does not get them, for
-        example for lack of space.
+        This server first gets the replicas that it lacks. Those that are not planned for it have no vote, and are
+        deleted after the block. `check_cancelled` may raise. Raises CopyError if it does not get them, for example for
+        lack of space.
         """
-        if not self.plan():
-            with self.own_stores() as stores:
-                yield stores
-            return
         this = self._source.this
         with self._backup_lock, self.own_stores(), contextlib.ExitStack() as stack:
-            self._registry.store_learner(this, is_learner=True)
-            stack.callback(self._registry.store_learner, this, is_learner=False)
+            is_learner = False
             healthy_at = time.monotonic()
-            while self._lacks_replicas(this):
+            while True:
+                if not is_learner and self._registry.known():
+                    self._registry.store_learner(this, is_learner=True)
+                    stack.callback(self._registry.store_learner, this, is_learner=False)
+                    is_learner = True
+                if not self._lacks_replicas(this):
+                    break
                 check_cancelled()
+                if this not in member_states(self._servers()):
+                    raise CopyError("This server is leaving the cluster, and lacks some shards: call another one.")
                 if not self.problems:
                     healthy_at = time.monotonic()
                 elif time.monotonic() - healthy_at > PROBLEM_SECONDS:
@@ -286,7 +309,7 @@ class ReplicaService:
     def reports(self) -> dict[int, ServerReport]:
         """Returns the same of all servers that respond."""
         this = self._source.this
-        return {this: self.own_report()} | reports_of(self._engine, self._servers().keys() - {this})
+        return {this: self.own_report()} | reports_of(self._engine, self._servers().keys() & self._responding())
 
     def statuses_of(self, servers: Iterable[int]) -> dict[int, ClusterStatusResponse]:
         """Returns the status of those servers that respond."""

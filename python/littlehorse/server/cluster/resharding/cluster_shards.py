@@ -80,7 +80,7 @@ class ClusterShards:
         voters of the metadata group.
         """
         groups = {group.shard: group for group in self._cluster.groups()}
-        if known_shards not in groups and self._replicas.plan():
+        if known_shards not in groups and not self._replicas.plan()[0].has_all_members:
             plan = self._replicas.latest_plan
             return (first_servers(plan.servers, plan.shards, plan.copies) if plan else []) or self._planned_voters()
         group = groups.get(known_shards, groups[METADATA_SHARD])

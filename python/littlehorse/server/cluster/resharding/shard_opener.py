@@ -68,8 +68,8 @@ class ShardOpener:
         table = self._persist_slot_table()
         identity = stored_identity(str(self._stores.directory.path))
         assert identity is not None, "the engine has made one"
-        # With `--copies`, only the first voters create the store.
-        is_stored = identity.server in first_voters or not self._replicas.plan()
+        # Other servers get a copy later, as the plan says.
+        is_stored = identity.server in first_voters
         self._stores.make_room_for_next(StoreMemory.buffer_bytes(self._memory_bytes, shard + 2), files)
         shard_growth.add_shard(self._stores, table, conf_state(identity.cluster, first_voters) if is_stored else None)
         self._files_in_use += files

@@ -1,4 +1,4 @@
-"""Fetches a copy of the data from another server of the cluster in chunks; copy_provider.py is the other side."""
+"""Fetches a copy of the metadata from another server of the cluster in chunks; copy_provider.py is the other side."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from littlehorse.server.storage.data_copy import FREE_SPACE_MIN_BYTES
 from littlehorse.shard.durable import sync, sync_file
 
 RESPONSE_TIMEOUT = 120.0
-"""Copying a long log takes some seconds, and a new server first has to become a member of every group."""
+"""Copying a long log takes some seconds, and a new server first has to become a member of the group."""
 
 
 class CopyInterrupted(StartError):

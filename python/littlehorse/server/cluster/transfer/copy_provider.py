@@ -1,8 +1,8 @@
-"""Provides copies of this server's data to other servers, one at a time: the stores, then the log that follows.
+"""Provides copies of the metadata to servers that join or lag, one at a time: the store, then the log that follows.
 
 ```text
-1. checkpoint of each store (hard links) ──► send their files in chunks        long; the log is compacted as usual
-2. wait until the server is a member of every group ──► pin the log ──► checkpoint, copy of the log ──► send new files
+1. checkpoint of the store (hard links) ──► send its files in chunks           the log is compacted as usual
+2. wait until the server is a member of the group ──► pin the log ──► checkpoint, copy of the log ──► send new files
 ```
 
 The second copy shares most tables with the first one, because tables are immutable. So the log is pinned for a moment
@@ -15,7 +15,7 @@ import math
 import shutil
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractContextManager
 
 from littlehorse.server.cluster.membership.groups import parse_groups
@@ -28,7 +28,7 @@ from littlehorse.server.storage.data_dir import DataDir
 from littlehorse.shard.store import Store
 
 MEMBERSHIP_TIMEOUT = 30.0
-"""How long the leaders of all shards may take to add the new server to their groups."""
+"""How long the leader may take to add the new server to its group."""
 POLL_SECONDS = 0.05
 IDLE_SECONDS = 30.0
 """After this time without a request, the server is considered gone, and the next one is served."""
@@ -46,11 +46,11 @@ class CopyProvider:
         directory: DataDir,
         engine: Engine,
         stores: Callable[[], AbstractContextManager[Sequence[Store | None]]],
-        has_plan: Callable[[], bool] = lambda: False,
+        run_shards: Callable[[], Collection[int]] = tuple,
     ) -> None:
-        """`stores` provides those of this server in the order of `directory.stores`. `has_plan`: not every server has
-        every shard, so a new one gets metadata only. Deletes the leftovers of a killed server."""
-        self._has_plan = has_plan
+        """`stores` provides those of this server in the order of `directory.stores`. `run_shards` returns those that
+        a copy includes for an older release; it raises CopyError. Deletes the leftovers of a killed server."""
+        self._run_shards = run_shards
         self._engine = engine
         self._stores = stores
         self._copies_dir = directory.path / "copies"
@@ -69,10 +69,10 @@ class CopyProvider:
     def prepare(self, server: int, *, with_log: bool) -> dict[str, int]:
         """Makes a new copy for a server, in place of the previous one; returns its files by name, with their sizes.
 
-        With the log the copy is complete, and the server is a member of every group. Raises CopyError.
+        With the log the copy is complete, and the server is a member of the group. Raises CopyError.
         """
-        if lacking := [group.name for group in parse_groups(self._engine.group_statuses()) if group.needs_data_copy]:
-            raise CopyError(f"This server itself lacks entries of shard {' and '.join(lacking)}: ask another server.")
+        if any(it.shard == METADATA_SHARD and it.needs_data_copy for it in parse_groups(self._engine.group_statuses())):
+            raise CopyError("This server itself lacks entries of shard metadata: ask another server.")
         self._mark_started(server)
         try:
             return self._prepare(server, with_log=with_log)
@@ -96,7 +96,8 @@ class CopyProvider:
             self._delete(server)
             copy = DataDir(self._copies_dir / str(server), len(own) - 1)
             log_target = copy.path if with_log else None
-            stores = [*[None] * copy.run_shards, own[-1]] if self._has_plan() else own
+            shards = self._run_shards()
+            stores = [*(store if shard in shards else None for shard, store in enumerate(own[:-1])), own[-1]]
             checkpoint_stores(self._engine, stores, copy, log_target=log_target, for_member=True)
         files = (path for path in copy.path.rglob("*") if path.is_file())
         return {path.relative_to(copy.path).as_posix(): path.stat().st_size for path in files}
@@ -128,12 +129,12 @@ class CopyProvider:
         shutil.rmtree(self._copies_dir / str(server), ignore_errors=True)
 
     def _wait_until_member(self, server: int) -> None:
-        """Waits until the server is a member of every group, so that the leaders retain all new log entries for it."""
+        """Waits until the server is a member of each copied group, whose leader then retains new entries for it."""
         deadline = time.monotonic() + MEMBERSHIP_TIMEOUT
         while missing := [
             group.name
             for group in parse_groups(self._engine.group_statuses())
-            if server not in group.members and (group.shard == METADATA_SHARD or not self._has_plan())
+            if server not in group.members and (group.shard == METADATA_SHARD or group.shard in self._run_shards())
         ]:
             if self._stopping.wait(POLL_SECONDS):
                 raise RpcError(Code.UNAVAILABLE, "The server is shutting down.")

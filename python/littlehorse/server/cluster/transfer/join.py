@@ -1,5 +1,5 @@
-"""Turns a new data directory into that of a cluster member: an existing member assigns the number and sends its
-data."""
+"""Turns a new data directory into that of a cluster member: an existing member assigns the number and sends the
+metadata. The run shards follow when the server runs (placement/replica_keeper.py)."""
 
 from __future__ import annotations
 
