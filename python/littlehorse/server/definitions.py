@@ -176,6 +176,13 @@ class Definitions:
                 return change.response
         raise RpcError(Code.UNAVAILABLE, "Other clients keep changing this definition; try again.")
 
+    def change_unread(self, evaluate: Callable[[], MetadataChange[Response]]) -> Response:
+        """Like `change`, for entries that no run shard reads: a stopped one only delays it briefly.
+
+        Two callers that write the same values may both succeed.
+        """
+        return self.change(evaluate, lambda: True)
+
     def write(self, change: MetadataChange[Response], is_delivered: Callable[[], bool] | None = None) -> bool:
         """Writes a change once; returns False if an entry has changed since it was seen.
 
@@ -218,7 +225,8 @@ class Definitions:
                     raise
 
     def _is_stored(self, change: MetadataChange[Response]) -> bool:
-        return all((self._engine.meta_get(key) or (0, None))[1] == value for key, value in change.writes)
+        # Of several writes of a key, the last one stays.
+        return all((self._engine.meta_get(key) or (0, None))[1] == value for key, value in dict(change.writes).items())
 
     def _require_short_names(self, change: MetadataChange[Response]) -> None:
         for key, value in change.writes:

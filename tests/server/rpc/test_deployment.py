@@ -9,13 +9,31 @@ from typing import cast
 
 import pytest
 from google.protobuf.empty_pb2 import Empty
+from google.protobuf.message import Message
 
-from littlehorse.model import DeleteTaskDefRequest, PutTaskDefRequest, TaskDef, TaskDefId
+from littlehorse.model import (
+    DeleteTaskDefRequest,
+    Principal,
+    PutPrincipalRequest,
+    PutQuotaRequest,
+    PutTaskDefRequest,
+    PutTenantRequest,
+    Quota,
+    TaskDef,
+    TaskDefId,
+    Tenant,
+    TenantId,
+)
 from littlehorse.server import definitions
 from littlehorse.server.cluster.local_member import Membership
-from littlehorse.server.definitions import Kind
+from littlehorse.server.cluster.membership.member_registry import MemberRegistry, ServerDescription
+from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry
+from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.internal.cluster_pb2 import SERVER_DRAINING
 from littlehorse.server.internal.record_pb2 import AppliedRecord
+from littlehorse.server.rpc.identity import store_first_objects
+from littlehorse.server.rpc.principal import all_rights
 from littlehorse.server.storage.stored_state import KEY
 from littlehorse.shard.scan import FORMAT
 from tests.server.fakes import TENANT, FakeServer, FakeStore
@@ -32,7 +50,7 @@ class Scene:
         self.sequence = 0
         self.steps: Iterator[Callable[[], None]] = iter([])
         self._metadata = FakeStore()
-        self._write = server.engine.meta_write
+        self.write_at_once = server.engine.meta_write
         services = replace(
             server.services,
             cluster=cast(Membership, SimpleNamespace(has_peers=True)),
@@ -42,7 +60,7 @@ class Scene:
         server.rpcs.serve(services)
 
     def meta_write(self, expects: list[tuple[bytes, int]], writes: Writes, timeout_ms: int) -> bool:
-        if not self._write(expects, writes, timeout_ms):
+        if not self.write_at_once(expects, writes, timeout_ms):
             return False
         self.sequence += 1
         self._metadata.entries[KEY] = FORMAT + AppliedRecord(outbox_sequence=self.sequence).SerializeToString()
@@ -89,6 +107,36 @@ def test_a_deployment_waits_for_the_working_shards_only(scene: Scene) -> None:
     scene.steps = iter([scene.deliver(2), scene.deliver(0)])
     scene.delete()
     assert (list(scene.steps), scene.is_stored) == ([], False)
+
+
+@pytest.mark.parametrize(
+    ("rpc", "request_", "response"),
+    [
+        ("PutTenant", PutTenantRequest(id="shop"), Tenant),
+        ("PutPrincipal", PutPrincipalRequest(id="clerk", global_acls=all_rights()), Principal),
+        ("PutQuota", PutQuotaRequest(tenant=TenantId(id=TENANT), write_requests_per_second=5), Quota),
+    ],
+)
+def test_tenants_and_their_rights_wait_for_the_working_shards_only(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch, rpc: str, request_: Message, response: type[Message]
+) -> None:
+    with monkeypatch.context() as before:
+        before.setattr(scene.server.engine, "meta_write", scene.write_at_once)
+        store_first_objects(scene.server.services)
+    scene.steps = iter([scene.deliver(0), scene.deliver(2)])
+    scene.server.call(rpc, request_, response)
+    assert (list(scene.steps), scene.sequence) == ([], 1)
+
+
+def test_members_and_plans_wait_for_no_shard(scene: Scene) -> None:
+    """A server that restarts registers, also without a change, before it manages the groups that it leads."""
+    stored = scene.server.services.definitions
+    members, plan = MemberRegistry(stored, b"", lambda: 0), PlacementRegistry(scene.server.engine, stored)
+    for _ in range(2):
+        members.register(ServerDescription(1, b""))
+    assert members.set_state(1, SERVER_DRAINING)
+    plan.store_voters({0: frozenset({1})})
+    assert (members.all()[1].state, plan.current()[0].voters, scene.sequence) == (SERVER_DRAINING, {1}, 3)
 
 
 def test_a_shard_may_stop_during_a_deployment(scene: Scene) -> None:

@@ -20,6 +20,7 @@ from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange
 from littlehorse.server.errors import invalid
 from littlehorse.server.permissions import ANONYMOUS
 from littlehorse.server.rpc import cluster_objects
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.principal import all_rights, expect_grant
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
@@ -67,7 +68,7 @@ def put_tenant(services: Services, call: Call, request: PutTenantRequest) -> Ten
         cluster_objects.put(services, Kind.TENANT, tenant, before, change)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def get_tenant(services: Services, _call: Call, request: TenantId) -> Tenant:

@@ -37,6 +37,7 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import RpcError, invalid, not_found
 from littlehorse.server.jobs.limit_counter import CountState, LimitCount
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.services import Services
 
@@ -81,7 +82,7 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
             change.put(key, limit.SerializeToString(deterministic=True), before)
         return change
 
-    limit = services.definitions.change(evaluate)
+    limit = deploy(services, evaluate)
     if limit.is_counting:
         limit.is_counting = not _count(services, key)
     return _public(limit)
@@ -104,8 +105,10 @@ def _count(services: Services, key: bytes) -> bool:
         if entry is None or not Limit.FromString(entry[1]).is_counting:
             return True
         count = LimitCount(services, key, *entry)
-        while (state := count.step()) is CountState.CONTINUES and time.monotonic() < until:
-            pass
+        # The count needs every shard.
+        state = CountState.BLOCKED if services.stopped_shards() else count.step()
+        while state is CountState.CONTINUES and time.monotonic() < until:
+            state = count.step()
         if state is CountState.ENDED:
             return True
     except RpcError as error:
@@ -142,7 +145,7 @@ def delete(services: Services, call: Call, request: DeleteLimitRequest) -> Empty
         change.delete(_stored(services, call, request.name))
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def _stored(services: Services, call: Call, name: str) -> StoredDefinition:

@@ -31,6 +31,7 @@ from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, 
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.permissions import ANONYMOUS, GROUP_PREFIX, granting_principal, is_admin, principals_of
 from littlehorse.server.rpc import cluster_objects
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.search.run_index import time_range
 from littlehorse.server.services import Services
@@ -67,7 +68,7 @@ def put(services: Services, call: Call, request: PutPrincipalRequest) -> Princip
         cluster_objects.put(services, Kind.PRINCIPAL, principal, before, change)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def delete(services: Services, call: Call, request: DeletePrincipalRequest) -> Empty:
@@ -92,7 +93,7 @@ def delete(services: Services, call: Call, request: DeletePrincipalRequest) -> E
         change.delete(before)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def get(services: Services, _call: Call, request: PrincipalId) -> Principal:

@@ -17,6 +17,7 @@ from littlehorse.model import (
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange
 from littlehorse.server.errors import RpcError, invalid, not_found
+from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
@@ -47,7 +48,7 @@ def put(services: Services, call: Call, request: PutQuotaRequest) -> Quota:
         change.put(key, quota.SerializeToString(deterministic=True), before)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def get(services: Services, _call: Call, request: QuotaId) -> Quota:
@@ -72,7 +73,7 @@ def delete(services: Services, call: Call, request: DeleteQuotaRequest) -> Empty
         change.delete(before)
         return change
 
-    return services.definitions.change(evaluate)
+    return deploy(services, evaluate)
 
 
 def search(services: Services, _call: Call, request: SearchQuotaRequest) -> QuotaIdList:

@@ -12,7 +12,16 @@ import grpc
 import pytest
 
 from littlehorse import _core
-from littlehorse.model import OutputTopicConfig, PutTenantRequest, RunWfRequest, SearchWfRunRequest
+from littlehorse.admin.admin_pb2 import DeleteLimitRequest, Limit
+from littlehorse.admin.client import AdminClient
+from littlehorse.model import (
+    OutputTopicConfig,
+    PutQuotaRequest,
+    PutTenantRequest,
+    RunWfRequest,
+    SearchWfRunRequest,
+    TenantId,
+)
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.workflow import WorkflowThread
 from tests.cluster.servers import JOIN_SECONDS, Cluster, cluster
@@ -65,6 +74,21 @@ def is_deployed(stub: LittleHorseStub) -> bool:
     return False
 
 
+def are_settings_changed(channel: grpc.Channel) -> bool:
+    """Changes a tenant, its quota and a limit, none of which concerns the runs. An election may interrupt that."""
+    stub, admin = LittleHorseStub(channel), AdminClient(channel)
+    quota = PutQuotaRequest(tenant=TenantId(id="shop"), write_requests_per_second=5)
+    with suppress(grpc.RpcError):
+        stub.PutTenant(PutTenantRequest(id="shop"), timeout=DEADLINE_SECONDS)
+        stub.PutQuota(quota, timeout=DEADLINE_SECONDS)
+        stub.PutWfSpec(specs.wf_spec("limited", lambda thread: None), timeout=DEADLINE_SECONDS)
+        limit = admin.call("PutLimit", Limit(name="few", workflow="limited", running=1), DEADLINE_SECONDS)
+        assert limit.is_counting, "the runs of the stopped shard are unknown"
+        admin.call("DeleteLimit", DeleteLimitRequest(name="few"), DEADLINE_SECONDS)
+        return True
+    return False
+
+
 def search_error(stub: LittleHorseStub) -> str:
     """Returns the message with which a search fails."""
     with pytest.raises(grpc.RpcError) as refused:
@@ -77,7 +101,7 @@ def search_error(stub: LittleHorseStub) -> str:
 def test_the_other_shards_continue(tmp_path: Path) -> None:
     """Webhooks and notifications do, at a server that lacks the stopped shard. Its changes follow when it is back.
 
-    Deployments succeed, and searches name the shard.
+    Deployments and changes of settings succeed, and searches name the shard.
     """
     with cluster(tmp_path, SERVERS, SHARDS, copies=COPIES) as servers, receiver() as (received, url):
         servers.start_first()
@@ -127,6 +151,7 @@ def test_the_other_shards_continue(tmp_path: Path) -> None:
 
             eventually(lambda: is_deployed(stub), "a deployment succeeds", JOIN_SECONDS)
             eventually(lambda: STOPPED.search(search_error(stub)), "a search names the shard", JOIN_SECONDS)
+            eventually(lambda: are_settings_changed(channel), "a tenant, a quota and a limit change", JOIN_SECONDS)
             late = start_run(stub, "late", working)
             start_run(stub, "failed", working, fails=True)
             servers.call_admin(sender, "PutWebhook", name="shop", url=url, position="oldest")

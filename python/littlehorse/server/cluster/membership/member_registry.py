@@ -104,7 +104,7 @@ class MemberRegistry:
             this.write_to(entry)
             return MetadataChange(None) if entry == before else self._put(MetadataChange(None), entry, stored)
 
-        self._definitions.change(evaluate)
+        self._definitions.change_unread(evaluate)
 
     def set_state(self, server: int, state: ServerState) -> bool:
         """Changes the state of a server; returns False if there is none with this number, or if it is being removed."""
@@ -123,7 +123,7 @@ class MemberRegistry:
             entry.state = state
             return self._put(MetadataChange(True), entry, stored)
 
-        return self._definitions.change(evaluate)
+        return self._definitions.change_unread(evaluate)
 
     def _stored(self) -> dict[int, StoredDefinition]:
         return {int(stored.name): stored for stored in self._definitions.all(Kind.SERVER, CLUSTER_SCOPE)}

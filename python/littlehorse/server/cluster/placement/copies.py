@@ -44,7 +44,7 @@ class CopiesRegistry:
             change.put(self._definitions.key(Kind.PLACEMENT, SCOPE, "copies"), value, stored)
             return change
 
-        return self._definitions.change(evaluate)
+        return self._definitions.change_unread(evaluate)
 
     def _number(self, value: bytes) -> int | None:
         entry = Copies.FromString(value)

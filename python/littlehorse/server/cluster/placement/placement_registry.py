@@ -84,7 +84,7 @@ class PlacementRegistry:
                 result.put(key, entry.SerializeToString(), stored.get(str(shard)))
             return result
 
-        self._definitions.change(evaluate)
+        self._definitions.change_unread(evaluate)
 
     def _by_shard(self, values: Iterable[bytes]) -> dict[int, PlannedReplicas]:
         return {

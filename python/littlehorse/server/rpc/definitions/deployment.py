@@ -1,7 +1,7 @@
-"""Stores and deletes definitions without waiting for run shards that have lost their majority.
+"""Changes definitions, tenants, principals, quotas and limits without waiting for run shards that lack a majority.
 
 Such a shard executes nothing. The outbox of the metadata group keeps its changes, and delivers them in order when it
-has a leader again. Limits, tenants and erasures promise more than eventual delivery, so they do wait.
+has a leader again. Erasures promise more than eventual delivery, so they do wait.
 """
 
 from __future__ import annotations
