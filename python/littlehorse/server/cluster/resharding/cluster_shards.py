@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Collection, Sequence
 
 from littlehorse.server.cluster.local_member import Membership
@@ -10,7 +9,7 @@ from littlehorse.server.cluster.membership.member_registry import LEAVING_STATES
 from littlehorse.server.cluster.membership.server_calls import CallingEngine, call
 from littlehorse.server.cluster.placement.placement_plan import first_servers
 from littlehorse.server.cluster.placement.replica_service import ReplicaService
-from littlehorse.server.cluster.resharding.shard_needs import ClusterSize, ReplicaLoad
+from littlehorse.server.cluster.resharding.shard_needs import ClusterSize, ReplicaLoad, shards_for_all
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import RpcError
 from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING
@@ -96,18 +95,20 @@ class ClusterShards:
         others = self._others()
         statuses = self._replicas.statuses_of(self._cluster.responding_servers() & others) if others else {}
         threads = [self._cluster.threads, *(statuses[server].threads if server in statuses else 0 for server in others)]
-        reports = self._replicas.reports().values()
+        reports = self._replicas.reports()
         store_bytes: dict[int, int] = {}
         loads: dict[int, ReplicaLoad] = {}
-        for report in reports:
+        for report in reports.values():
             for shard, size in report.store_bytes.items():
                 store_bytes[shard] = max(size, store_bytes.get(shard, 0))
             for shard, load in report.loads.items():
                 if shard not in loads or load > loads[shard].load:
                     loads[shard] = ReplicaLoad(load, report.threads)
-        responding_threads = sum(report.threads for report in reports)
+        responding_threads = sum(report.threads for report in reports.values())
         copies = self._replicas.copies()
-        shards_min = math.ceil(len(reports) / copies) if copies else 0
+        entries = self._cluster.known_servers().items()
+        zones = {server: it.zone for server, it in entries if server in reports and it.state not in LEAVING_STATES}
+        shards_min = shards_for_all(zones, copies) if copies else 0
         return ClusterSize(sum(threads) if all(threads) else 0, store_bytes, loads, responding_threads, shards_min)
 
     def slot_load(self, shard: int) -> dict[int, int]:

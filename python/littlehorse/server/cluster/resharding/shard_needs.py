@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping
@@ -46,6 +47,19 @@ class ClusterSize:
     """Number of engine threads of the servers that respond."""
     shards_min: int = 0
     """Number of shards with which each server can have a replica."""
+
+
+def shards_for_all(zones: Mapping[int, str], copies: int) -> int:
+    """Returns the number of shards with which each server can have a replica. `zones` has every server, "" = none.
+
+    The copies of a shard spread over the zones, so the largest zone may need more shards than the servers as a whole.
+    """
+    sizes = Counter(zone or server for server, zone in zones.items())
+    needed = math.ceil(len(zones) / copies)
+    for size in sizes.values():
+        copies_in_zone = max(math.ceil(copies / len(sizes)), copies - (len(zones) - size))
+        needed = max(needed, math.ceil(size / copies_in_zone))
+    return needed
 
 
 class GrowthPolicy:
