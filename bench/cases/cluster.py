@@ -50,7 +50,7 @@ def _three_servers(setting: Setting) -> Iterator[Server]:
         assert first is not None
         with grpc.insecure_channel(first.address) as channel:
             wait_until(lambda: _is_replicated(channel), f"{SERVERS} servers vote")
-            # A server that leads two groups more than another one transfers one after a minute, during a drive.
+            # Earlier releases transfer one of the two groups after a minute, during a drive.
             _call_admin(channel, "TransferShard", shard="metadata")
             wait_until(
                 lambda: _leaders(channel)["metadata"] != _leaders(channel)["0"], "another server leads the metadata"

@@ -133,8 +133,8 @@ def _is_split(status: ClusterStatusResponse) -> bool:
 def move(setting: Setting) -> Summary:
     """Grows a server with waiting runs to a cluster of five, while a client calls at each server.
 
-    The fourth server copies everything, and the cluster then drops a surplus replica. The fifth is in a new zone, so
-    a replica moves there. The voter with the highest number leads the shard then, because it usually loses its replica.
+    The fourth server gets the metadata only, because the shard has its copies. The fifth is in a new zone, so a
+    replica moves there. The voter with the highest number leads the shard then, because it usually loses its replica.
     """
     with contextlib.ExitStack() as running:
         servers = [running.enter_context(_filled_server("move-1", 1, setting, [*MOVE_FLAGS, "--zone", "a"]))]
@@ -148,6 +148,7 @@ def move(setting: Setting) -> Summary:
             progress(f"server {len(servers)} is ready after {servers[-1].ready_s:.0f} s")
 
         add_server("b")
+        wait_until(_store(2, setting).exists, "server 2 has the shard", CHANGE_TIMEOUT_S)
         _share_tables(_store(1, setting), _store(2, setting))
         add_server("b")
         _await_replicas(3, servers, setting)

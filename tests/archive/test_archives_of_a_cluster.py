@@ -68,9 +68,9 @@ def test_servers_archive_the_shards_that_they_store(tmp_path: Path) -> None:
         servers.call_admin(servers.servers[0], "SetArchive", directory=str(archive))
         for server in servers.servers[1:]:
             servers.join(server)
+        servers.wait_for_shares()
 
         def is_shared() -> bool:
-            # Before the fourth server votes, each shard has three voters as well.
             shards = [shard for name, shard in servers.shards().items() if name != "metadata"]
             deleted = [marker for server in servers.servers for marker in server.data_dir.glob("shards/*.remote")]
             return len(shards) == len(deleted) == 4 and all(len(shard["voters"]) == 3 for shard in shards)

@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import urllib.error
 import urllib.request
+from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -69,10 +70,10 @@ class Cluster:
         """Returns the number in the cluster of the server at this index, which must be running."""
         return int(self.call_admin(self.servers[at])["server"])
 
-    def add(self) -> int:
+    def add(self, through: ServerProcess | None = None) -> int:
         """Adds a server to the cluster; returns its index."""
         self.servers.append(self._new(f"127.0.0.1:{free_port()}"))
-        self.join(self.servers[-1])
+        self.join(self.servers[-1], through)
         return len(self.servers) - 1
 
     @property
@@ -106,10 +107,24 @@ class Cluster:
         for server in self.servers[1:]:
             self.join(server)
         self.wait_for_voters()
+        if self._copies:
+            self.wait_for_shares()
 
-    def join(self, server: ServerProcess) -> None:
-        """Starts a new server as a member."""
-        member = next(other for other in self.servers if other is not server and is_running(other))
+    def wait_for_shares(self) -> None:
+        """Waits until the shards are on their planned servers, and no server has two more of them than another one."""
+
+        def are_spread() -> bool:
+            groups = [shard for name, shard in self.shards().items() if name != "metadata"]
+            shares = Counter(server for shard in groups for server in shard["voters"])
+            least = min(shares.values()) if len(shares) == len(self.servers) else 0
+            is_settled = all(it["voters"] == it["planned"] and not it["learners"] for it in groups)
+            return len(groups) == self._shards and is_settled and max(shares.values()) - least <= 1
+
+        eventually(are_spread, "each server has its share", JOIN_SECONDS)
+
+    def join(self, server: ServerProcess, through: ServerProcess | None = None) -> None:
+        """Starts a new server as a member. It calls `through`, or else the first server that runs."""
+        member = through or next(other for other in self.servers if other is not server and is_running(other))
         server.arguments += ("--join", member.address)
         server.start()
 

@@ -118,6 +118,7 @@ def test_four_servers_share_the_shards(tmp_path: Path) -> None:
             stubs[0].PutTenant(PutTenantRequest(id="default", output_topic_config=OutputTopicConfig()))
             early = [f"early-{number:02}" for number in range(RUNS)]
             _start(stubs[0], early)
+            servers.wait_for_shares()
             _wait_for_copies(servers)
             assert all(0 < len(_stored(server)) < SHARDS for server in servers.servers)
             late = [f"late-{number:02}" for number in range(RUNS)]

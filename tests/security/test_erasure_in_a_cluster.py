@@ -55,10 +55,16 @@ def lacks_a_shard(server: ServerProcess) -> bool:
 def test_a_server_without_run_shards_erases_after_its_return(tmp_path: Path) -> None:
     """07/T-10: it was down during the erasure, and had been killed while it copied a shard or deleted one."""
     with cluster(tmp_path, COPIES + 1, copies=COPIES) as servers:
+        # The last server brings a third zone, so one of the first two gives up its replica.
+        for server, zone in zip(servers.servers, "aabc", strict=True):
+            server.arguments += ("--zone", zone)
         servers.start_first()
         values = start_runs(servers.servers[0], 1)
-        servers.grow()
-        spare = eventually(lambda: list(filter(lacks_a_shard, servers.servers)), "one has no shard", JOIN_SECONDS)[0]
+        for server in servers.servers[1:]:
+            servers.join(server)
+            eventually(lambda server=server: not lacks_a_shard(server), "it has the shard", JOIN_SECONDS)
+        former = servers.servers[:2]
+        spare = eventually(lambda: list(filter(lacks_a_shard, former)), "one has no shard", JOIN_SECONDS)[0]
         spare.kill()
         for name in ("0.copy", "0"):
             remains = spare.data_dir / "shards" / name

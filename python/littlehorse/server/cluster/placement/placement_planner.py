@@ -92,7 +92,7 @@ class PlacementPlanner:
         is_moving = False
         if copies and (plan or (members > copies and has_all_leaders)):
             # A shard enters the stored plan with the servers that have its data.
-            new = {shard: _replicas(group) for shard, (_, group) in groups.items() if shard not in plan}
+            new = {shard: _with_data(group) for shard, (_, group) in groups.items() if shard not in plan}
             if new:
                 self._registry.store_voters(new)
             is_moving = self._move_replicas(plan | new, copies, entries, reports, groups)
@@ -226,8 +226,9 @@ def _up_to_date(group: LedGroup) -> set[int]:
     }
 
 
-def _replicas(group: LedGroup) -> frozenset[int]:
-    return frozenset(group.voters) | _up_to_date(group)
+def _with_data(group: LedGroup) -> frozenset[int]:
+    """Returns the members except the learners that still wait for their copy."""
+    return frozenset(group.voters) | {peer.server for peer in group.peers if peer.matched}
 
 
 def _move_under_way(shard: int, planned: frozenset[int], led: tuple[int, LedGroup] | None) -> Move | None:
@@ -236,7 +237,7 @@ def _move_under_way(shard: int, planned: frozenset[int], led: tuple[int, LedGrou
         return Move(shard, None, None)
     group = led[1]
     # A learner that is up to date may wait for a second one, because two voters tolerate no failure.
-    coming = sorted(planned - _replicas(group))
+    coming = sorted(planned - set(group.voters) - _up_to_date(group))
     going = sorted(set(group.voters) - planned)
     if not coming and not going:
         return None

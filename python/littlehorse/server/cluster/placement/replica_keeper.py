@@ -91,8 +91,15 @@ class ReplicaKeeper:
     others delete them."""
 
     def __init__(
-        self, this: int, stores: ShardStores, engine: ReplicaEngine, plan: Callable[[], Mapping[int, PlannedReplicas]]
+        self,
+        this: int,
+        stores: ShardStores,
+        engine: ReplicaEngine,
+        plan: Callable[[], Mapping[int, PlannedReplicas]],
+        copies: Callable[[], int | None] = lambda: None,
     ) -> None:
+        """`copies` returns how many servers shall store a shard; None = all."""
+        self._copies = copies
         self._this = this
         self._stores = stores
         self._engine = engine
@@ -197,7 +204,7 @@ class ReplicaKeeper:
             if group.shard in plan:
                 try:
                     with self._shard_locks[group.shard]:
-                        self._follow_plan(group, plan[group.shard].servers)
+                        self._follow_plan(group, plan[group.shard])
                 except (RpcError, OSError) as error:
                     errors.append(error)
         if any(isinstance(error, OSError) for error in errors):
@@ -205,21 +212,29 @@ class ReplicaKeeper:
         if errors:
             raise errors[0]
 
-    def _follow_plan(self, group: GroupStatus, planned: frozenset[int]) -> None:
+    def _follow_plan(self, group: GroupStatus, planned: PlannedReplicas) -> None:
         """Fetches or deletes the replica of a shard if that is necessary. Raises RpcError, OSError."""
         shard = group.shard
         is_stored = self._stores.get(shard) is not None
         is_outdated = is_stored and group.needs_data_copy and group.leader != self._this
         self._outdated[shard] = self._outdated.get(shard, 0) + 1 if is_outdated else 0
-        if self._outdated[shard] >= OUTDATED_ROUNDS or (self._this in planned and not is_stored):
+        if self._outdated[shard] >= OUTDATED_ROUNDS or (not is_stored and self._is_due(planned)):
             try:
-                self._fetch(shard, planned)
+                self._fetch(shard, planned.servers)
             finally:
                 self.copy = None
                 # A partial copy is never continued, and no erasure would reach it.
                 shutil.rmtree(self._stores.directory.stores[shard].with_name(f"{shard}.copy"), ignore_errors=True)
-        elif self._this not in planned:
+        elif self._this not in planned.servers:
             self._delete_if_departed(shard)
+
+    def _is_due(self, planned: PlannedReplicas) -> bool:
+        """Returns whether this server shall get a shard. With more servers than copies, it waits for the plan that is
+        about to be stored, which gives it only a share."""
+        if not planned.has_all_members:
+            return self._this in planned.servers
+        copies = self._copies()
+        return self._this in planned.voters and (copies is None or len(planned.voters) <= copies)
 
     def _delete_if_departed(self, shard: int) -> None:
         if self._stores.get(shard) is not None and self._this not in self._members(shard):
