@@ -28,7 +28,7 @@ from littlehorse.server import definitions
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.member_registry import MemberRegistry, ServerDescription
 from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry
-from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
+from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.cluster_pb2 import SERVER_DRAINING
 from littlehorse.server.internal.record_pb2 import AppliedRecord
