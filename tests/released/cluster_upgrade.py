@@ -1,6 +1,6 @@
 """Upgrades a cluster from a build of an older release, while servers of both releases join and lag behind.
 
-python -m tests.cluster.older_release ../older/python [--copies 3]
+python -m tests.released.cluster_upgrade ../older/python [--copies 3]
 """
 
 from __future__ import annotations
