@@ -16,7 +16,7 @@ from littlehorse import create_workflow_spec
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy, workflow
 from littlehorse.mcp_server import tool_changes
-from littlehorse.mcp_server.catalog import Workflow as OfferedWorkflow
+from littlehorse.mcp_server.catalog import OfferedWorkflow
 from littlehorse.mcp_server.names import argument_names, tool_name
 from littlehorse.model import DeleteWfSpecRequest, GetLatestWfSpecRequest, WfSpec
 from littlehorse.pydantic_ai import DurableAgent

@@ -171,18 +171,23 @@ class AsyncConnection:
         self.config = LHConfig() if config is None else config
 
     @property
+    def address(self) -> str:
+        """HOST:PORT of the server, for error messages."""
+        return self.config.bootstrap_server
+
+    @property
     def rpcs(self) -> LittleHorseAsyncStub:
         """All RPCs of the contract, for the running event loop."""
         return cast("LittleHorseAsyncStub", _AsyncRpcs(self.config))
 
     async def call(self, rpc: Callable[..., Awaitable[T]], request: Any, seconds: float = CALL_SECONDS) -> T:
         """Calls an RPC; returns its response. Raises ClientError."""
-        with as_client_errors(self.config.bootstrap_server):
+        with as_client_errors(self.address):
             return await rpc(request, timeout=seconds)
 
     async def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = CALL_SECONDS) -> list[Any]:
         """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
-        address, method = self.config.bootstrap_server, getattr(self.config.stub(async_channel=True), rpc)
+        address, method = self.address, getattr(self.config.stub(async_channel=True), rpc)
         calls = [method(request, timeout=seconds) for request in requests]
 
         async def repeat(position: int) -> None:
@@ -227,12 +232,12 @@ class AsyncConnection:
         def call(name: str, request: Any) -> Any:
             return asyncio.run_coroutine_threadsafe(send(name, request), loop).result()
 
-        with as_client_errors(self.config.bootstrap_server):
+        with as_client_errors(self.address):
             return await asyncio.to_thread(fetch, call)
 
     async def call_admin(self, rpc: str, request: Any, seconds: float, channel: str) -> Any:
         """Calls an RPC that is no part of the contract, on a channel with this name. Raises ClientError."""
-        with as_client_errors(self.config.bootstrap_server):
+        with as_client_errors(self.address):
             return await rpc_on(self.config.channel(name=channel, async_channel=True), rpc)(request, timeout=seconds)
 
     async def sleep(self, seconds: float) -> None:

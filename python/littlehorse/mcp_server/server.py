@@ -13,10 +13,11 @@ from mcp.server.mcpserver.exceptions import ToolError, UnexpectedToolError
 from mcp.shared.exceptions import MCPError
 from mcp.types import INTERNAL_ERROR, CallToolResult, InputRequiredResult, TextContent, Tool, ToolAnnotations
 
+from littlehorse.catalog.workflow import Workflow
 from littlehorse.client import ClientError
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.config import LHConfig
-from littlehorse.mcp_server.catalog import Catalog, Workflow
+from littlehorse.mcp_server.catalog import ToolCatalog
 from littlehorse.mcp_server.names import tool_name
 from littlehorse.mcp_server.run_state import WAIT_SECONDS
 from littlehorse.mcp_server.tool_changes import ToolChanges
@@ -49,7 +50,7 @@ class WorkflowServer(MCPServer[Any]):
         version: str = "",
         wait_seconds: float = WAIT_SECONDS,
     ) -> None:
-        self._catalog = Catalog(AsyncConnection(config), workflows)
+        self._catalog = ToolCatalog(AsyncConnection(config), workflows)
         self._changes = ToolChanges(self._catalog)
         super().__init__(
             "littlehorse", instructions=INSTRUCTIONS, version=version, log_level=None, subscriptions=self._changes

@@ -8,8 +8,9 @@ from collections.abc import Callable
 
 from mcp.server.subscriptions import InMemorySubscriptionBus, ServerEvent, ToolsListChanged
 
+from littlehorse.catalog.catalog import Versions
 from littlehorse.client import ClientError
-from littlehorse.mcp_server.catalog import Catalog, Versions
+from littlehorse.mcp_server.catalog import ToolCatalog
 
 logger = logging.getLogger(__name__)
 
@@ -20,7 +21,7 @@ POLL_SECONDS = 3.0
 class ToolChanges(InMemorySubscriptionBus):
     """The subscriptions of assistants."""
 
-    def __init__(self, catalog: Catalog) -> None:
+    def __init__(self, catalog: ToolCatalog) -> None:
         super().__init__()
         self._catalog = catalog
         self._announced: Versions | None = None

@@ -11,6 +11,10 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
+from littlehorse.catalog.catalog import Catalog
+from littlehorse.catalog.descriptions import describe_user_task, field_type, summary
+from littlehorse.catalog.schemas import from_json
+from littlehorse.catalog.workflow import Workflow
 from littlehorse.client import (
     AsyncClient,
     AsyncRun,
@@ -27,9 +31,9 @@ from littlehorse.client.forms import answers_for
 from littlehorse.client.keys import user_task_id_of
 from littlehorse.client.values import read, timestamp
 from littlehorse.config import LHConfig
-from littlehorse.mcp_server.catalog import KEY, Catalog, Workflow
-from littlehorse.mcp_server.run_state import describe, describe_user_task, field_type, summary, wait_for_end
-from littlehorse.mcp_server.schemas import Schema, from_json
+from littlehorse.converter.json_schema import Schema
+from littlehorse.mcp_server.catalog import KEY
+from littlehorse.mcp_server.run_state import describe, wait_for_end
 from littlehorse.model import CompleteUserTaskRunRequest, SearchWfRunRequest, VariableMatch, WfRunId
 from littlehorse.run_ids import run_name
 

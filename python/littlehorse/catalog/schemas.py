@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import base64
 import json
+import math
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
 
@@ -12,7 +14,9 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.composites import typed_value
 from littlehorse.cli.input.values import read_value
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.client.values import read
+from littlehorse.client.values import read, timestamp
+from littlehorse.converter.json_schema import INTEGER, Schema, key_schema, or_null, record_schema, text_schema
+from littlehorse.converter.json_values import dump_json, require_supported
 from littlehorse.model import (
     StructDef,
     StructDefId,
@@ -27,8 +31,6 @@ from littlehorse.run_ids import run_name
 StructDefs = Mapping[tuple[str, int], StructDef]
 """StructDefs by name and version."""
 
-Schema = dict[str, Any]
-
 _PRIMITIVES: dict[VariableType, Schema] = {
     VariableType.STR: {"type": "string"},
     VariableType.INT: {"type": "integer"},
@@ -42,36 +44,52 @@ _PRIMITIVES: dict[VariableType, Schema] = {
 }
 
 
-def schema_of(declared: TypeDefinition, struct_defs: StructDefs, outer: tuple[str, ...] = ()) -> Schema:
-    """Returns the JSON Schema of a type. `outer` has the names of the structs that contain it."""
+_EXACT_PRIMITIVES: dict[VariableType, Schema] = _PRIMITIVES | {
+    VariableType.INT: INTEGER,
+    VariableType.BYTES: text_schema("byte"),
+    VariableType.WF_RUN_ID: text_schema("run-id"),
+}
+
+
+def schema_of(
+    declared: TypeDefinition, struct_defs: StructDefs, is_exact: bool = False, outer: tuple[str, ...] = ()
+) -> Schema:
+    """Returns the JSON Schema of a type. `outer` has the names of the structs that contain it.
+
+    With `is_exact`, it also has ranges, patterns and null, which some providers of models refuse.
+    """
     kind = declared.WhichOneof("defined_type")
     if kind == "inline_array_def":
-        return {"type": "array", "items": schema_of(declared.inline_array_def.array_type, struct_defs, outer)}
+        return {"type": "array", "items": schema_of(declared.inline_array_def.array_type, struct_defs, is_exact, outer)}
     if kind == "inline_map_def":
-        values = schema_of(declared.inline_map_def.value_type, struct_defs, outer)
-        return {"type": "object", "additionalProperties": values}
+        keys, values = declared.inline_map_def.key_type, declared.inline_map_def.value_type
+        schema = {"type": "object", "additionalProperties": schema_of(values, struct_defs, is_exact, outer)}
+        return {**schema, "propertyNames": key_schema(schema_of(keys, {}, is_exact))} if is_exact else schema
     if kind == "inline_struct_def":
-        return _struct_schema(declared.inline_struct_def.fields, struct_defs, outer)
+        return _struct_schema(declared.inline_struct_def.fields, struct_defs, is_exact, outer)
     if kind == "struct_def_id":
         id = declared.struct_def_id
         found = struct_defs.get((id.name, id.version))
         if found is None or id.name in outer:  # not readable for this caller, or recursive
             return {"type": "object", "description": f"a {id.name}"}
-        schema = _struct_schema(found.struct_def.fields, struct_defs, (*outer, id.name))
+        schema = _struct_schema(found.struct_def.fields, struct_defs, is_exact, (*outer, id.name))
         return {**schema, "description": found.description} if found.description else schema
-    return dict(_PRIMITIVES[declared.primitive_type])
+    return dict((_EXACT_PRIMITIVES if is_exact else _PRIMITIVES)[declared.primitive_type])
 
 
-def _struct_schema(fields: Mapping[str, StructFieldDef], struct_defs: StructDefs, outer: tuple[str, ...]) -> Schema:
+def _struct_schema(
+    fields: Mapping[str, StructFieldDef], struct_defs: StructDefs, is_exact: bool, outer: tuple[str, ...]
+) -> Schema:
     properties = {}
     for name, field in sorted(fields.items()):
-        properties[name] = schema_of(field.field_type, struct_defs, outer)
+        schema = schema_of(field.field_type, struct_defs, is_exact, outer)
+        properties[name] = or_null(schema) if is_exact and field.is_nullable else schema
         if field.description:
             properties[name]["description"] = field.description
     required = [
         name for name, field in sorted(fields.items()) if not (field.HasField("default_value") or field.is_nullable)
     ]
-    return {"type": "object", "properties": properties, "required": required, "additionalProperties": False}
+    return record_schema(properties, required)
 
 
 def struct_ids(declared: TypeDefinition) -> list[StructDefId]:
@@ -96,15 +114,35 @@ def from_json(content: Any, declared: TypeDefinition, name: str, struct_defs: St
         return found
 
     try:
-        return typed_value(content, declared, _primitive, struct_def)
+        return _plain_value(content, declared) or typed_value(content, declared, _primitive, struct_def)
     except (ValueError, CliError) as error:  # a UnicodeEncodeError is a ValueError
         raise InvalidRequest(f"{name} is invalid, where $ is its whole value: {str(error).rstrip('.')}") from error
+
+
+def _plain_value(content: Any, declared: TypeDefinition) -> VariableValue | None:
+    """Converts the most frequent values directly, which the general way formats and parses again; None for others."""
+    cls, kind = type(content), declared.primitive_type
+    if cls is str and kind == VariableType.STR and content.isascii():
+        return VariableValue(str=content)
+    if cls is int and kind == VariableType.INT and content.bit_length() < 64:
+        return VariableValue(int=content)
+    if cls is float and kind == VariableType.DOUBLE and math.isfinite(content):
+        return VariableValue(double=content)
+    if cls is dict and kind == VariableType.JSON_OBJ and declared.HasField("primitive_type"):
+        require_supported(text := dump_json(content))
+        return VariableValue(json_obj=text)
+    return None
 
 
 def _primitive(text: str, kind: VariableType) -> VariableValue:
     """Parses text like `lh`, but leaves strings as they are: an assistant does not type them in a shell."""
     if kind == VariableType.STR:
         return VariableValue(str=text)
+    if kind == VariableType.TIMESTAMP:
+        with suppress(ValueError, OverflowError):  # `lh` reads other forms, and explains errors
+            # RFC 3339 also permits offsets that no zone has, which `lh` takes for typing errors.
+            if (moment := datetime.fromisoformat(text)).tzinfo and moment.isoformat() == text:
+                return VariableValue(utc_timestamp=timestamp(moment.astimezone(UTC)))
     return read_value(text, TypeDefinition(primitive_type=kind))
 
 

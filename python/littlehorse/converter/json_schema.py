@@ -1,0 +1,55 @@
+"""Builds the parts of JSON Schemas that describe values in the form that the converter gives them inside JSON."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from typing import Any
+
+Schema = dict[str, Any]
+
+INTEGER: Schema = {"type": "integer", "format": "int64", "minimum": -(2**63), "maximum": 2**63 - 1}
+
+_ZONE = "(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])"
+_ID = "[A-Za-z0-9]([A-Za-z0-9-]{0,4094}[A-Za-z0-9])?"
+_SECONDS = r"[0-9]{1,9}(\.[0-9]{1,6})?S"
+_CLOCK = f"T([0-9]{{1,9}}H([0-9]{{1,9}}M)?({_SECONDS})?|[0-9]{{1,9}}M({_SECONDS})?|{_SECONDS})"
+
+PATTERNS = {
+    "byte": "([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?",
+    "day-duration": f"-?P([0-9]{{1,8}}D({_CLOCK})?|{_CLOCK})",
+    "decimal": r"-?[0-9]{1,100}(\.[0-9]{1,100})?([eE][+-]?[0-9]{1,3})?",
+    "integer-text": "0|-?[1-9][0-9]{0,17}",
+    # Each parent is a level of a message, and protobuf reads at most 100 levels.
+    "run-id": f"{_ID}(_{_ID}){{0,63}}",
+    "time-of-day": rf"([01][0-9]|2[0-3]):[0-5][0-9](:[0-5][0-9](\.[0-9]{{1,6}})?)?{_ZONE}?",
+}
+"""Regular expressions of the formats that JSON Schema does not define. Its own `duration` has months, and its `time`
+needs a zone."""
+
+
+def text_schema(format: str) -> Schema:
+    """Returns the schema of texts in a format of JSON Schema or of `PATTERNS`."""
+    schema = {"type": "string", "format": format}
+    return {**schema, "pattern": f"^({PATTERNS[format]})$"} if format in PATTERNS else schema
+
+
+def record_schema(properties: dict[str, Schema], required: Iterable[str] = ()) -> Schema:
+    """Returns the schema of objects that have no other properties than these."""
+    return {"type": "object", "properties": properties, "required": list(required), "additionalProperties": False}
+
+
+def or_null(schema: Schema) -> Schema:
+    """Returns a schema that accepts null, too."""
+    return {"anyOf": [schema, {"type": "null"}]}
+
+
+def key_schema(schema: Schema) -> Schema:
+    """Returns the schema of such values as keys of an object, which are text."""
+    if "enum" in schema:
+        return {"enum": [each if isinstance(each, str) else json.dumps(each) for each in schema["enum"]]}
+    if schema.get("type") == "boolean":
+        return {"enum": ["true", "false"]}
+    if schema.get("type") == "integer":
+        return text_schema("integer-text")
+    return schema if schema.get("type") == "string" else {"type": "string"}
