@@ -24,7 +24,9 @@ from littlehorse.durable.compiler.parse.source import source_of
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.steps import BUILT_IN_STEPS, UserCode, step_function
+from littlehorse.durable.values.signature import signature_text
 from littlehorse.model.service_pb2 import PutWfSpecRequest
+from littlehorse.worker.task_definition import input_name
 
 __all__ = ["CompileError", "CompiledWorkflow", "compile_workflow"]
 
@@ -54,9 +56,12 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
         )
     user_code = UserCode(source.function.__globals__)
     graph = lower_workflow(definition, source, user_code)
+    described = emit_source(source, graph)
+    inputs = {input_name(each): each.annotation for each in definition.signature.parameters.values()}
+    described.signature = signature_text(inputs, definition.signature.return_annotation)
     return CompiledWorkflow(
         request=emit_request(definition.name, graph),
-        source=emit_source(source, graph),
+        source=described,
         tasks=graph.tasks,
         steps={name: BUILT_IN_STEPS.get(name) or step_function(user_code) for name in sorted(graph.step_tasks)},
         children=graph.children,
