@@ -35,6 +35,7 @@ from bench.server import BenchError
 from bench.setting import Setting
 from bench.summary import Durability, Summary
 from bench.web import cases as web
+from bench.web.http_starts import http_starts
 
 
 @dataclass(frozen=True)
@@ -116,6 +117,9 @@ CASES: dict[str, Case] = {
         dashboard.dashboard, (Figure("ratio_to_none", "", True), Figure("now_ms", "ms"), Figure("runs_ms", "ms"))
     ),
     "web_process": Case(web.web_process, (Figure("worst_ratio", ""), Figure("saturated_p50_ms", "ms"))),
+    "http_starts": Case(
+        http_starts, (Figure("ratio_to_empty", "", True), Figure("web_cpu_us_per_start", "µs"))
+    ),
     "following": Case(
         following.following, (Figure("ratio_to_none", "", True), Figure("report_p50_ms", "ms"), *SPEED)
     ),

@@ -1,1 +1,1 @@
-"""Measures how the web process affects the server."""
+"""Measures the web process, and how it affects the server."""

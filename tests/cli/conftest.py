@@ -28,6 +28,7 @@ class CannedServer:
     replies: dict[str, Any] = field(default_factory=dict)
     calls: list[tuple[str, Any]] = field(default_factory=list)
     metadata: list[dict[str, str]] = field(default_factory=list)
+    address: str = ""
 
     def handle(self, rpc: str, request: Any, context: grpc.ServicerContext) -> Any:
         """Returns the canned reply of an RPC: a message, a function of the request, or the next item of a list.
@@ -103,6 +104,7 @@ def canned(monkeypatch: pytest.MonkeyPatch) -> Iterator[CannedServer]:
     add_LittleHorseServicer_to_server(Servicer(), server)
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
+    replies.address = f"127.0.0.1:{port}"
     monkeypatch.setenv("LHC_API_HOST", "127.0.0.1")
     monkeypatch.setenv("LHC_API_PORT", str(port))
     monkeypatch.delenv("LHC_TENANT_ID", raising=False)

@@ -9,13 +9,15 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.support.driver import DEADLINE_SECONDS, ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
 # A code block with the paragraph above it.
 _BLOCK = re.compile(r"((?:[^\n]+\n)*)\n```(\w+)\n(.*?)\n```", re.DOTALL)
 _FILE = re.compile(r"\b(write|add to)\b[^`]*`(\w+\.py)`[^`]*:\n$", re.IGNORECASE)
 # Commands that run until they are stopped: the page has a separate terminal for each.
 _SERVER, _WORKER = "lh server start", "lh work"
+# The server of a test has a dashboard on any free port instead.
+_DASHBOARD = "http://127.0.0.1:8080/"
 
 
 @dataclass(frozen=True)
@@ -42,7 +44,7 @@ class Reader:
         self.printed = ""
         self._workers: dict[str, subprocess.Popen[bytes]] = {}
         path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-        self._environment = os.environ | {"PATH": path}
+        self._environment = os.environ | {"PATH": path, "no_proxy": "127.0.0.1"}
 
     def follow(self, block: Block) -> None:
         """Executes a block. Raises AssertionError if a command fails or its output differs."""
@@ -72,6 +74,9 @@ class Reader:
         path.write_text(f"{before}{block.text}\n")
 
     def _type(self, commands: str) -> None:
+        if _DASHBOARD in commands:
+            printed = eventually(lambda: re.search(r"The dashboard is at (\S+)", self.server.log()), "it has a port")
+            commands = commands.replace(_DASHBOARD, printed[1])
         done = subprocess.run(
             ["bash", "-e", "-c", commands],
             cwd=self.folder,

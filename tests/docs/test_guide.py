@@ -12,6 +12,7 @@ from tests.support.driver import eventually
 # Final status of the runs that the page starts by name. `stuck` waits for an event that is never sent.
 ENDS = {
     "first": LHStatus.COMPLETED,
+    "by-curl": LHStatus.COMPLETED,
     "second": LHStatus.COMPLETED,
     "summer": LHStatus.COMPLETED,
     "monday": LHStatus.COMPLETED,

@@ -22,8 +22,8 @@ SILENCE_SECONDS_MAX = 15.0
 whether the browser is still there."""
 
 _log = Log("client")
-_ENDED_ID = "end"
-_HEADERS = [
+ENDED_ID = "end"
+STREAM_HEADERS = [
     (b"content-type", b"text/event-stream"),
     (b"cache-control", b"no-store"),
     (b"x-accel-buffering", b"no"),  # nginx would collect the events
@@ -64,7 +64,7 @@ class RunEvents:
         last_id = headers.get(b"last-event-id", b"").decode("latin-1")
         if scope["method"] != "GET":
             return await _send_status(send, 405)
-        if last_id == _ENDED_ID:
+        if last_id == ENDED_ID:
             return await _send_status(send, 204)  # the browser does not reconnect after this status
         try:
             run = await self._find(scope, scope["path"].removeprefix(scope.get("root_path", "")).strip("/"))
@@ -78,9 +78,9 @@ class RunEvents:
             # reason, which names the server, is only logged.
             _log.warning("The events of a run cannot be read: %s", error.message)
             text = _event("problem", {"message": "The workflow server is unavailable."})
-            await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
+            await send({"type": "http.response.start", "status": 200, "headers": STREAM_HEADERS})
             return await send({"type": "http.response.body", "body": text.encode()})
-        await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
+        await send({"type": "http.response.start", "status": 200, "headers": STREAM_HEADERS})
         sender = asyncio.create_task(_send_events(run, last_id, send))
         disconnected = asyncio.create_task(_wait_for_disconnect(receive))
         try:
@@ -135,7 +135,7 @@ async def event_stream(run: AsyncRun, last_id: str = "") -> AsyncIterator[str]:
                 break
             yield _events(news, follower.position.hex())
             batch = None
-        yield _event("end", {"status": await run.status()}, _ENDED_ID)
+        yield _event("end", {"status": await run.status()}, ENDED_ID)
     except ClientError as error:  # the browser reconnects
         yield _event("problem", {"message": error.message})
     finally:

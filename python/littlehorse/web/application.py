@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import socket
 
-from starlette.routing import BaseRoute, Router
+from starlette.routing import BaseRoute, Mount, Router
 
+from littlehorse.http_api import create_application
 from littlehorse.web.dashboard_routes import DashboardRoutes
-from littlehorse.web.guard import Guard
+from littlehorse.web.guard import API_PATH, Guard
 from littlehorse.web.http_listener import HttpListener
 from littlehorse.web.server_access import ServerAccess
 from littlehorse.web.settings import WebSettings
@@ -30,4 +31,4 @@ def start_listener(settings: WebSettings, listening: socket.socket) -> HttpListe
 
 def _mounts(server: ServerAccess) -> list[BaseRoute]:
     """Returns the applications beside the dashboard."""
-    return []
+    return [Mount(API_PATH, create_application(server, server.settings.inbound_webhooks))]

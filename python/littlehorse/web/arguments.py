@@ -27,6 +27,7 @@ def add_web_arguments(parser: argparse.ArgumentParser) -> None:
     add("--url", type=_argument_type(parse_public_url), help="address that browsers use, with the path of a proxy")
     add("--tls-cert", metavar="FILE", type=Path, help="PEM file of the certificate for browsers")
     add("--tls-key", metavar="FILE", type=Path, help="PEM file of its key")
+    add("--inbound-webhooks", metavar="FILE", type=Path, help="TOML file that defines inbound webhooks")
     add("--issuer", metavar="URL", help="OpenID provider at which users log in")
     add("--client-id", metavar="ID", help=f"client id of the dashboard there; a secret is read from {SECRET_VARIABLE}")
     add("--scopes", metavar="NAMES", help="scopes of a login, separated by spaces")
@@ -49,6 +50,7 @@ def web_settings_of(arguments: argparse.Namespace, server: ServerTarget) -> WebS
         certificate=arguments.tls_cert,
         key=arguments.tls_key,
         provider=provider,
+        inbound_webhooks=arguments.inbound_webhooks,
     )
 
 

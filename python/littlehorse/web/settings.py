@@ -59,6 +59,8 @@ class WebSettings:
     provider: ProviderSettings | None = None
     is_server_checked: bool = False
     """Whether the server is known to demand tokens as long as this process runs."""
+    inbound_webhooks: Path | None = None
+    """The file that defines them."""
 
     @property
     def is_published(self) -> bool:
@@ -86,6 +88,10 @@ class WebSettings:
             from littlehorse.web.tls import load_context
 
             load_context(self.certificate, self.key)
+        if self.inbound_webhooks is not None:
+            from littlehorse.http_api.webhooks.definitions import load_webhooks
+
+            load_webhooks(self.inbound_webhooks)
 
 
 def parse_public_url(text: str) -> str:

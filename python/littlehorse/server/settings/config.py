@@ -167,6 +167,7 @@ class ServerConfig:
     dashboard_client_id: str | None = None
     dashboard_client_secret: str | None = None
     dashboard_scopes: str | None = None
+    inbound_webhooks: Path | None = None
     tls_cert: Path | None = None
     tls_key: Path | None = None
     client_ca: Path | None = None

@@ -40,4 +40,9 @@ DASHBOARD_SETTINGS: tuple[Setting, ...] = (
         "Scopes of a login, besides openid. Unset = those of profile, email, groups and offline_access that the "
         "provider offers.",
     ),
+    Setting(
+        "inbound_webhooks", "FILE", None, Path, "TOML file",
+        "Defines the signed requests of other services that the HTTP API turns into starts and events. It is read "
+        "again when it changes.",
+    ),
 )  # fmt: skip

@@ -26,6 +26,7 @@ def web_settings_of(config: ServerConfig, listeners: Sequence[Listener]) -> WebS
         key=config.dashboard_tls_key,
         provider=_provider(config),
         is_server_checked=True,
+        inbound_webhooks=config.inbound_webhooks,
     )
     usable = [listener for listener in listeners if listener.client_ca is None]
     if settings.is_published or settings.provider is not None:
@@ -58,6 +59,8 @@ def check_web_settings(config: ServerConfig, listeners: Sequence[Listener]) -> N
     """Raises ValueError if the web process cannot or must not run with these settings."""
     if (settings := web_settings_of(config, listeners)) is not None:
         settings.check("--dashboard-")
+    elif config.inbound_webhooks is not None:
+        raise ValueError("--inbound-webhooks needs the dashboard, and a listener that needs no certificate of clients")
 
 
 def link_url(config: ServerConfig) -> str:

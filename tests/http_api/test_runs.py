@@ -1,0 +1,89 @@
+"""Status, results, events, following, cancellation and search."""
+
+import json
+
+import httpx
+
+from littlehorse.client import Client
+from tests.http_api.conftest import config_of, ok, problem
+from tests.http_api.workflows import ORDER
+from tests.support.driver import ServerProcess
+
+
+def test_a_run_waits_for_a_correlated_event(api: httpx.Client) -> None:
+    """From its start to the event that it throws."""
+    started = ok(api.post("/workflows/invoice/runs?wait=0.01", json={"reference": "2026/7"}), 201)
+    run, result = started["run"], f"/workflows/invoice/runs/{started['run']}/result"
+    assert [(each["kind"], each["subject"]) for each in started["reasons"]] == [("event", "paid")]
+    assert ok(api.get(result), 202)["status"] == "RUNNING"
+    assert "content must be a number" in problem(api.post("/events/paid", json={"key": "2026/7", "content": "9"}), 422)
+    assert ok(api.post("/events/paid", json={"key": "2026/7", "content": 9}), 201)["is_new"]
+    assert ok(api.get(result, params={"wait": 50}))["result"] == 9
+    again = ok(api.post("/events/paid", json={"key": "2026/7", "content": 9}))
+    assert again == {"is_new": False, "is_taken": True, "runs": [run]}
+    assert "other content" in problem(api.post("/events/paid", json={"key": "2026/7", "content": 10}), 409)
+    (event,) = ok(api.get(f"/runs/{run}/events"))["events"]
+    assert (event["name"], event["content"]) == ("booked", 9)
+    assert "not of parcel" in problem(api.get(f"/workflows/parcel/runs/{run}/result"), 404)
+
+
+def test_a_follower_sees_the_step_that_an_event_ends(api: httpx.Client) -> None:
+    """The stream has the waiting step before the event is sent, and ends with the run."""
+    run, key = ok(api.post("/workflows/parcel/runs"), 201)["run"], {"Idempotency-Key": "delivery/1"}
+    send = f"/runs/{run}/events/signed"
+    with api.stream("GET", f"/runs/{run}/follow") as response:
+        assert response.headers["content-type"] == "text/event-stream"
+        news = (json.loads(line[5:]) for line in response.iter_lines() if line.startswith("data:"))
+        assert next(news)["status"] == "RUNNING"
+        assert ok(api.post(send, json={"content": "Ada"}, headers=key), 201)["is_taken"]
+        assert list(news)[-1] == {"status": "COMPLETED"}
+    assert api.get(f"/runs/{run}/follow", headers={"Last-Event-ID": "end"}).status_code == 204
+    assert not ok(api.post(send, json={"content": "Ada"}, headers=key))["is_new"]
+    assert "other content" in problem(api.post(send, json={"content": "Bob"}, headers=key), 422)
+    assert not ok(api.post(send, json={"content": "Bob"}), 201)["is_taken"]
+
+
+def test_unknown_things_are_not_found(api: httpx.Client) -> None:
+    """An event for a mistyped run is not stored silently."""
+    for path in ("/runs/none", "/runs/none/follow", "/runs/none/events", "/runs/a b", "/runs/" + "a_" * 5000 + "a"):
+        problem(api.get(path), 404)
+    problem(api.post("/runs/none/events/signed", json={"content": "Ada"}), 404)
+    problem(api.post("/events/none", json={"key": "a"}), 404)
+    problem(api.post("/runs/none/cancel"), 404)
+    problem(api.get("/none"), 404)
+    response = api.delete("/workflows/parcel/runs")
+    problem(response, 405)
+    assert response.headers["allow"] == "POST, GET"
+
+
+def test_failed_stopped_and_cancelled_runs(api: httpx.Client, shop: ServerProcess) -> None:
+    """A failure is a state of the run, and an error only where the caller asks for the result."""
+    failed = ok(api.post("/workflows/doomed/runs?wait=50"), 201)
+    assert (failed["failure"]["name"], failed["failure"]["content"]) == ("out-of-stock", {"left": 0})
+    response = api.get(f"/workflows/doomed/runs/{failed['run']}/result")
+    assert "there is no tea" in problem(response, 409)
+    assert response.json()["failure"] == failed["failure"]
+    problem(api.post(f"/runs/{failed['run']}/cancel"), 409)
+
+    run = ok(api.post("/workflows/parcel/runs"), 201)["run"]
+    with config_of(shop) as config:
+        Client(config).run(run).stop()
+    assert ok(api.get(f"/runs/{run}"))["status"] == "HALTED"
+    ok(api.post(f"/runs/{run}/cancel", json={"reason": "sold out"}))
+    assert ok(api.get(f"/runs/{run}?wait=50"))["failure"]["name"] == "cancelled"
+
+
+def test_searches_have_pages_and_typed_filters(api: httpx.Client) -> None:
+    """A customer named like a number stays text. A mistyped filter is refused, because it would find all runs."""
+    path = "/workflows/checkout/runs"
+    runs = [ok(api.post(path, json={"customer": "42", "order": ORDER, "count": n}), 201)["run"] for n in (5, 5, 5, 6)]
+    query = {"var.customer": "42", "var.count": "5", "status": "COMPLETED", "limit": "2"}
+    first = ok(api.get(path, params=query))
+    second = ok(api.get(path, params=query | {"bookmark": first["next_bookmark"]}))
+    assert sorted(each["run"] for each in first["runs"] + second["runs"]) == sorted(runs[:3])
+    assert "next_bookmark" not in second
+    assert ok(api.get(path, params=query | {"latest": "2020-01-01T00:00:00Z"})) == {"runs": []}
+    assert "it can name: customer, count" in problem(api.get(path, params={"var.costumer": "42"}), 422)
+    assert "no parameter 'state'" in problem(api.get(path, params={"state": "ERROR"}), 400)
+    assert "at most 100" in problem(api.get(path, params={"limit": 101}), 400)
+    problem(api.get(path, params={"bookmark": "AAAA"}), 422)
