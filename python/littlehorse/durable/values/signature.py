@@ -23,12 +23,13 @@ from enum import Enum, Flag
 from typing import Any, get_args, get_origin
 from uuid import UUID
 
-from littlehorse.converter import UnsupportedAnnotation, codec_for, json_text
+from littlehorse.converter import codec_for, json_text
 from littlehorse.converter.codec_builder import hints_of
 from littlehorse.converter.json_schema import INTEGER, Schema, key_schema, record_schema, text_schema
 from littlehorse.converter.json_values import is_pydantic_model
 from littlehorse.converter.unions import UnionCodec
 from littlehorse.durable.values.annotations import known_fields
+from littlehorse.durable.values.passing import is_checked
 from littlehorse.durable.values.types import ANY
 
 RESULT = "return"
@@ -75,19 +76,18 @@ def signature_text(parameters: abc.Mapping[str, Any], result: Any) -> str:
     """Returns the signature for the annotations of the inputs, by name, and that of the result."""
     inputs, outputs = _SchemaBuilder(_SINGLE), _SchemaBuilder(_RESULTS)
     properties = {name: inputs.schema(annotation) for name, annotation in parameters.items()}
+    # The compiler does not check the annotation of a function that never returns.
+    result_schema = outputs.schema(result) if result is None or is_checked(result) else {}
     signature = {
         "inputs": {"properties": properties, "$defs": inputs.definitions},
-        "result": {**outputs.schema(result), "$defs": outputs.definitions},
+        "result": {**result_schema, "$defs": outputs.definitions},
         "wrapped": [name for name, each in {**parameters, RESULT: result}.items() if _is_wrapped(each)],
     }
     return json.dumps(signature, separators=(",", ":"))
 
 
 def _is_wrapped(annotation: Any) -> bool:
-    try:
-        codec = codec_for(annotation)
-    except UnsupportedAnnotation:  # None, or no annotation
-        return False
+    codec = codec_for(annotation) if is_checked(annotation) else None
     return isinstance(codec, UnionCodec) and not codec.stands_alone
 
 
