@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 
+from bench import traces
 from bench.cases import (
     abuse,
     archive,
@@ -126,6 +127,9 @@ CASES: dict[str, Case] = {
     "limited": Case(limits.limited, (Figure("ratio_to_unlimited", "", True), *SPEED)),
     "flood": Case(limits.flood, (Figure("ratio_to_idle", ""), Figure("p50_ms", "ms"))),
     "archived": Case(archive.archived, (Figure("ratio_to_plain", "", True), *SPEED)),
+    "traced": Case(
+        traces.traced, (Figure("ratio_to_plain", "", True), Figure("dead_ratio_to_plain", "", True), *SPEED)
+    ),
     "compiled_chain": Case(compiled.chain, (Figure("ratio_to_builder", "", True), *SPEED)),
     "compiled_growth": Case(compiled.growth, (Figure("worst_growth", ""),), is_quick=False),
     "compile_time": Case(compiled.compile_time, (Figure("compile_s", "s"),)),

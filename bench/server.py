@@ -1,13 +1,14 @@
 """Starts a server for the bench, with an empty data directory and a free port, and stops it afterwards."""
 
 import contextlib
+import os
 import shutil
 import signal
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -43,6 +44,7 @@ def running_server(
     is_kept: bool = False,
     ends_by_kill: bool = False,
     flags: Sequence[str] = (),
+    environment: Mapping[str, str] = {},
     ready_timeout_s: float = READY_TIMEOUT_S,
 ) -> Iterator[Server]:
     """Runs `lh server start` in `folder`. Stops it with SIGTERM and removes the folder at the end.
@@ -56,6 +58,7 @@ def running_server(
         is_kept: whether to keep the folder for another server.
         ends_by_kill: whether to stop it with SIGKILL, so that it cannot flush anything.
         flags: additional options of the server.
+        environment: additional variables of the server.
         ready_timeout_s: how long the start may take.
 
     Raises:
@@ -70,7 +73,9 @@ def running_server(
     with log.open("w", encoding="utf-8") as errors:
         start = time.monotonic()
         try:
-            process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors, text=True)
+            process = subprocess.Popen(
+                command, stdout=subprocess.PIPE, stderr=errors, text=True, env={**os.environ, **environment}
+            )
         except FileNotFoundError:
             raise BenchError(f"{program} is missing: run `make build` first") from None
         try:

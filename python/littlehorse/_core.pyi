@@ -14,7 +14,24 @@ class EngineConfig:
     settings.
     """
 
-    def __new__(cls, settings: bytes, identity_provider: IdentityProvider | None = None, /) -> EngineConfig: ...
+    def __new__(
+        cls, settings: bytes, identity_provider: IdentityProvider | None = None, tracer: Tracer | None = None, /
+    ) -> EngineConfig: ...
+
+@final
+class Tracer:
+    """Samples the runs of an engine, and queues their spans. `settings` is a serialized `TracerSettings`."""
+
+    def __new__(cls, settings: bytes, /) -> Tracer: ...
+    def take_request(self, timeout_ms: int, /) -> tuple[bytes, int]:
+        """Returns a serialized OTLP request with the oldest spans, and their number, which may be 0.
+
+        Waits until a batch is full, the time has passed, or `close` was called.
+        """
+    def counts(self, /) -> tuple[int, int]:
+        """Returns the number of queued spans, and that of all spans that were dropped because the queue was full."""
+    def close(self, /) -> None:
+        """Ends the waiting of `take_request`, now and in later calls."""
 
 @final
 class Engine:

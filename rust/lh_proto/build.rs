@@ -1,6 +1,15 @@
 //! Compiles `proto/` with protox (no protoc needed). Maps become `BTreeMap`s, so that the iteration order is fixed.
 use std::{env, fs, io, path::PathBuf};
 
+use protox::prost_reflect::prost_types::{
+    FieldDescriptorProto, FileDescriptorSet,
+    field_descriptor_proto::{Label, Type},
+};
+
+/// Fields in which a task carries the W3C trace context of its attempt. Published workers ignore them;
+/// `python/littlehorse/trace_context.py` has the same numbers.
+const TRACE_FIELDS: [(&str, i32); 2] = [("traceparent", 1000), ("tracestate", 1001)];
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
     let includes = [root.join("littlehorse"), root.join("internal"), root.join("admin")];
@@ -16,9 +25,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
     files.sort();
-    let descriptors = protox::compile(&files, &includes)?;
+    let mut descriptors = protox::compile(&files, &includes)?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;
+    add_trace_fields(&mut descriptors)?;
     let mut config = prost_build::Config::new();
     // The field is large, and few NodeRuns have it.
     config.btree_map(["."]).boxed(".lhinternal.NodeRecord.user_task_run");
@@ -29,6 +39,25 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.TaskState.described").boxed(".lhinternal.ChildRun.cause");
     config.boxed(".lhinternal.ThreadState.cause").boxed(".lhinternal.ThreadState.origin");
     config.boxed(".lhinternal.RunHistory.cancellation");
+    config.boxed(".lhinternal.RunHistory.trace").boxed(".lhinternal.RunWf.trace").boxed(".lhinternal.RerunWfRun.trace");
     config.compile_fds(descriptors).map_err(io::Error::other)?;
+    Ok(())
+}
+
+/// Adds [`TRACE_FIELDS`] to `ScheduledTask`. The files of the contract must not change, and prost keeps no unknown fields.
+fn add_trace_fields(descriptors: &mut FileDescriptorSet) -> Result<(), &'static str> {
+    let file = descriptors.file.iter_mut().find(|file| file.name() == "service.proto").ok_or("no service.proto")?;
+    // prost would look for the comments of the new fields.
+    file.source_code_info = None;
+    let task = file.message_type.iter_mut().find(|message| message.name() == "ScheduledTask");
+    task.ok_or("the contract has no ScheduledTask")?.field.extend(TRACE_FIELDS.map(|(name, number)| {
+        FieldDescriptorProto {
+            name: Some(name.to_owned()),
+            number: Some(number),
+            label: Some(Label::Optional.into()),
+            r#type: Some(Type::String.into()),
+            ..Default::default()
+        }
+    }));
     Ok(())
 }

@@ -20,7 +20,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "server",
         "server_jobs engine_settings",
         "rpc",
-        "notifications jobs",
+        "notifications jobs traces",
         "delivery",
         "services",
         "backup",

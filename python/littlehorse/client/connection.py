@@ -24,6 +24,7 @@ from littlehorse.config import LHConfig
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.server_choice import can_try_another
 from littlehorse.story.run_data import Call
+from littlehorse.trace_context import call_options
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
@@ -44,11 +45,11 @@ class _Rpcs:
         def call(request: Any, timeout: float) -> Any:
             for _ in self._config.bootstrap_servers[1:]:
                 try:
-                    return self._rpc(name)(request, timeout=timeout)
+                    return self._rpc(name)(request, timeout=timeout, **call_options(name))
                 except grpc.RpcError as error:
                     if not can_try_another(name, error):
                         raise
-            return self._rpc(name)(request, timeout=timeout)
+            return self._rpc(name)(request, timeout=timeout, **call_options(name))
 
         return call
 
@@ -66,11 +67,11 @@ class _AsyncRpcs:
         async def call(request: Any, timeout: float) -> Any:
             for _ in self._config.bootstrap_servers[1:]:
                 try:
-                    return await self._rpc(name)(request, timeout=timeout)
+                    return await self._rpc(name)(request, timeout=timeout, **call_options(name))
                 except grpc.RpcError as error:
                     if not can_try_another(name, error):
                         raise
-            return await self._rpc(name)(request, timeout=timeout)
+            return await self._rpc(name)(request, timeout=timeout, **call_options(name))
 
         return call
 
@@ -107,7 +108,7 @@ class Connection:
         try:
             with without_retries():
                 for request in requests:
-                    calls.append(method.future(request, timeout=seconds))
+                    calls.append(method.future(request, timeout=seconds, **call_options(rpc)))
             errors = [call.exception() for call in calls]
         except BaseException:
             for call in calls:
@@ -188,7 +189,7 @@ class AsyncConnection:
     async def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = CALL_SECONDS) -> list[Any]:
         """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
         address, method = self.address, getattr(self.config.stub(async_channel=True), rpc)
-        calls = [method(request, timeout=seconds) for request in requests]
+        calls = [method(request, timeout=seconds, **call_options(rpc)) for request in requests]
 
         async def repeat(position: int) -> None:
             try:

@@ -4,6 +4,7 @@
 app.py, server.py       assemble the parts
 rpc/                    handlers of cold RPCs
 notifications/, jobs/   work of the leader of the metadata group
+traces/                 sends spans to a collector
 delivery/               sends the messages of webhooks and notification channels
 services.py             what handlers and jobs work with
 backup/                 backups, archive, restore

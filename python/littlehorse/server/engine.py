@@ -12,6 +12,7 @@ from littlehorse.server.ports import ColdHandler, IdentityProvider, Store
 
 Engine = _core.Engine
 Lock = _core.DirectoryLock
+Tracer = _core.Tracer
 keys: KeyLayout = _core
 
 
@@ -19,6 +20,7 @@ def create(
     settings: EngineSettings,
     *,
     identity_provider: IdentityProvider | None = None,
+    tracer: Tracer | None = None,
     stores: Sequence[Store | None],
     cold: ColdHandler,
     lock: _core.DirectoryLock | None = None,
@@ -28,7 +30,7 @@ def create(
     `lock` is that of the data directory; the engine takes it over. Without it, the engine locks the directory itself
     when it starts.
     """
-    return _core.Engine(_core.EngineConfig(settings.SerializeToString(), identity_provider), stores, cold, lock)
+    return _core.Engine(_core.EngineConfig(settings.SerializeToString(), identity_provider, tracer), stores, cold, lock)
 
 
 def lock(data_dir: str, *, shared: bool = False) -> _core.DirectoryLock:

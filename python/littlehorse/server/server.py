@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import logging
+import os
 import queue
 import threading
 import time
@@ -61,6 +62,7 @@ from littlehorse.server.storage import atomic_replace, data_copy, orphan_tables
 from littlehorse.server.storage.data_dir import create, resolve_data_dir, unclean_holder
 from littlehorse.server.storage.doctor import COPIED_IN_USE
 from littlehorse.server.storage.shard_stores import ShardStores
+from littlehorse.server.traces.exporter import SpanExporter
 from littlehorse.shard.scrubber import StoreScrubber
 from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable
 from littlehorse.web.settings import WebSettings
@@ -106,6 +108,7 @@ class Server:
         limit = config.memory_limit or default_limit()
         self._stores: ShardStores | None = None
         self._cold = ColdRpcs()
+        self._spans = SpanExporter(os.environ, config.trace_url)
         self._lock: engine.Lock | None = None
         try:
             threads = config.threads or default_threads(engine.available_processors())
@@ -118,6 +121,7 @@ class Server:
             self._engine = engine.create(
                 settings,
                 identity_provider=self._identity_provider(),
+                tracer=self._spans.tracer,
                 stores=stores.in_order(),
                 cold=self._cold,
                 lock=self._lock,
@@ -194,7 +198,7 @@ class Server:
 
     def _monitor_parts(self) -> None:
         """Lets probes, metrics and the log report the state of the engine and of everything that it needs."""
-        self.lifecycle.samples = lambda: MetricSamples(self._engine.metrics())
+        self.lifecycle.samples = lambda: MetricSamples([*self._engine.metrics(), *self._spans.samples()])
         self.lifecycle.queue_lengths = lambda: self._engine.queue_lengths(QUEUES_TIMEOUT_MS)
         self.lifecycle.sources.append(lambda: [store.damage for store in self._open_stores if store.damage])
         certificates = [listener.certificate for listener in self._listeners if listener.certificate]
@@ -236,6 +240,7 @@ class Server:
                 raise EngineFailed(text, is_permanent=is_damaged) from error
             raise self._start_error(error) from error
         self._monitor_thread.start()
+        self._spans.start()
         if self.audit is not None:
             self.audit.start()
         self.lifecycle.set_state(State.RUNNING, addresses[0])
@@ -418,6 +423,7 @@ class Server:
             self.audit.stop()
         self._monitor_thread.join()
         close_error = self._close_stores()
+        self._spans.stop()
         failure = self._engine.wait_failed(0) or close_error
         if failure is None and self._stores is not None:
             orphan_tables.record_tables(self._stores.directory)

@@ -18,6 +18,7 @@ from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.task_run_pb2 import LHTaskException
 from littlehorse.model.type_definition_pb2 import TypeDefinition
+from littlehorse.trace_context import continue_trace, task_headers
 from littlehorse.type_hints import to_typed_value
 from littlehorse.utils import sendable
 from littlehorse.worker.attempt import RunningAttempt
@@ -57,7 +58,11 @@ async def run_task(
     ):
         return returned
     context = WorkerContext(scheduled_task, client, attempt)
-    report = await _execute(task, attempt, context, threads)
+    if headers := task_headers(scheduled_task):
+        with continue_trace(headers):
+            report = await _execute(task, attempt, context, threads)
+    else:
+        report = await _execute(task, attempt, context, threads)
     if log := context.log_output:
         report.log_output.str = truncate_text(log, text_limit(settings.LOG_MAX_BYTES, scheduled_task.attempt_number))
     report.total_checkpoints = context.checkpoints

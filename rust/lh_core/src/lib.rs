@@ -6,6 +6,7 @@
 //!   peers/         connections to the other servers of the cluster
 //!   ports/         interfaces between these folders   environment.rs    the operating system behind them
 //!   logging.rs     lines in the server's log          movable_clock.rs  a clock that tests move
+//!   traces/        samples runs, and queues their spans for the export
 //!   engine/        assembles one server; the crate lh_python exposes it to Python
 //!   worker_client/ the client side of Python task workers: needs no server in its process
 //! ```
@@ -21,4 +22,5 @@ pub mod movable_clock;
 pub mod peers;
 pub mod ports;
 pub mod shard;
+pub mod traces;
 pub mod worker_client;

@@ -15,6 +15,9 @@ pub fn apply(state: &mut State, stamp: &Stamp, command: &Command) -> Effects {
     value::select_limit(MachineVersion::from_stamp(stamp));
     let outcome = execute(state, stamp, command, &mut effects);
     outbox::send_pending(state, &mut effects);
+    if !state.ended_spans.is_empty() {
+        effects.spans = std::mem::take(&mut state.ended_spans);
+    }
     debug_assert!(
         outcome.is_ok() || (effects.timers.is_empty() && effects.tasks.is_empty() && effects.outbox.is_empty()),
         "a rejected command has no effects"

@@ -3,7 +3,7 @@
 //! Writes to the store are not effects: they are collected in the state and taken by
 //! [`crate::State::take_flush_set`] (decision 002).
 
-use crate::{Rejection, internal, pb};
+use crate::{Rejection, internal, pb, trace::Span};
 
 /// Effects of one command. The leader executes them in field order after the commit. Followers and
 /// a replay of the log execute none.
@@ -28,6 +28,8 @@ pub struct Effects {
     pub looping_specs: Vec<(String, String)>,
     /// Schedules that could not start a run, for the server's log.
     pub refused_starts: Vec<RefusedStart>,
+    /// Spans of traced runs that have ended, for the collector.
+    pub spans: Vec<Span>,
     /// 6. The reply to the caller. It comes last, so that a caller that has received it can read the writes.
     pub reply: Option<Result<Reply, Rejection>>,
 }

@@ -321,6 +321,11 @@ impl MachineVersion {
         self.0 >= 9
     }
 
+    /// Returns whether runs can be traced. Before version 10, the trace context of a start was ignored.
+    pub fn traces_runs(self) -> bool {
+        self.0 >= 10
+    }
+
     /// Returns whether a loop that makes progress continues in later commands. Before version 9, it failed (03/E-307).
     pub fn slices_computations(self) -> bool {
         self.0 >= 9

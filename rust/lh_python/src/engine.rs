@@ -96,8 +96,12 @@ pub struct EngineConfig {
 #[pymethods]
 impl EngineConfig {
     #[new]
-    #[pyo3(signature = (settings, identity_provider=None, /))]
-    fn new(settings: &[u8], identity_provider: Option<Py<PyAny>>) -> PyResult<Self> {
+    #[pyo3(signature = (settings, identity_provider=None, tracer=None, /))]
+    fn new(
+        settings: &[u8],
+        identity_provider: Option<Py<PyAny>>,
+        tracer: Option<PyRef<'_, crate::tracer::Tracer>>,
+    ) -> PyResult<Self> {
         let settings = internal::EngineSettings::decode(settings)
             .map_err(|error| PyValueError::new_err(format!("these are no EngineSettings: {error}")))?;
         if settings.run_shards == 0 || settings.cold_threads == 0 || settings.threads == 0 {
@@ -128,6 +132,7 @@ impl EngineConfig {
             time_zone,
             version,
             has_movable_clock: settings.movable_clock,
+            tracer: tracer.map(|tracer| tracer.shared()),
             log_retained_from: settings.log_retained_from,
             peers: peers(settings.peers.unwrap_or_default())?,
             audit: settings.audit.then(|| Arc::new(AuditQueue::new(Arc::new(SystemClock::new())))),

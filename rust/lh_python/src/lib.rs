@@ -5,7 +5,7 @@
 //! `log_copy` = locks and log copies for backups · `keys` = the key layout as functions · `errors` = exceptions and
 //! statuses · `logging` = the format of log lines · `groups` = status and members of shard groups · `worker_client` = a
 //! worker's connection · `identity_provider` = finds the owners of tokens ·
-//! `certificates` = properties of certificate files
+//! `certificates` = properties of certificate files · `tracer` = the spans that Python exports
 #![allow(unsafe_code, reason = "the macros of pyo3 expand to unsafe code; no line here is unsafe itself")]
 
 mod certificates;
@@ -20,6 +20,7 @@ mod keys;
 mod log_copy;
 mod logging;
 mod store;
+mod tracer;
 mod worker_client;
 
 /// The module that Python imports.
@@ -43,6 +44,7 @@ mod _core {
             restore_until, salvage, stored_identity, write_member_identity,
         },
         logging::init_logging,
+        tracer::Tracer,
         worker_client::TaskWorkerClient,
     };
 }

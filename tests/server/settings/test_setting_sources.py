@@ -14,6 +14,7 @@ from littlehorse.server.settings.setting_sources import InvalidSetting
 VALUES = {
     "DIR": "/d", "FILE": "/f", "FORMAT": "json", "HOST:PORT": "127.0.0.1:77", "HOST:PORT,...": "a:1,b:2", "N": "3",
     "NAME": "shop", "SECONDS": "23", "SIZE": "1G", "URL": "http://127.0.0.1/introspect",
+    "TEMPLATE": "https://jaeger.example.com/trace/{trace_id}",
     "ZONE": "Asia/Tokyo", "on/off": "on",
 }  # fmt: skip
 """A value of each kind that differs from the default; other settings accept any text."""

@@ -17,7 +17,7 @@ from littlehorse.story.program import variable_title
 
 
 def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
-    """Returns the corrections of a run, the oldest first, its origin if it is a rerun, and its own reruns."""
+    """Returns the corrections of a run, the oldest first, its origin if it is a rerun, its reruns and its trace."""
     history: WfRunHistory = client.call_admin("GetWfRunHistory", wf_run_id)
     origin = history.origin
     return {
@@ -37,6 +37,7 @@ def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
         if history.HasField("origin")
         else None,
         "reruns": [run_name(id) for id in history.reruns],
+        "trace": {"id": history.trace_id, "url": history.trace_url or None} if history.trace_id else None,
     }
 
 

@@ -38,6 +38,7 @@ from littlehorse.server.settings.setting import (
     parse_shards,
     parse_switch,
     parse_threads,
+    parse_trace_url,
 )
 from littlehorse.server.settings.setting_sources import InvalidSetting, Variables, of_environment, of_file
 
@@ -128,6 +129,11 @@ SETTINGS: tuple[Setting, ...] = (
         "as lines of JSON. After SIGHUP the server opens it again.",
     ),
     Setting(
+        "trace_url", "TEMPLATE", None, parse_trace_url, "URL",
+        "Address of the page that shows a trace, with {trace_id} in place of its id. The dashboard links to it. The "
+        "standard variables of OpenTelemetry switch traces on.",
+    ),
+    Setting(
         "movable_clock", "on/off", "off", parse_switch, "switch; the flag alone means on",
         "For tests: anybody who reaches the server may move its clock ahead. A data directory whose clock was moved "
         "opens only with this flag.",
@@ -159,6 +165,7 @@ class ServerConfig:
     log_file: Path | None
     log_format: str
     audit_log: Path | None
+    trace_url: str | None
     movable_clock: bool
     config: Path | None
     dashboard_url: str | None = None

@@ -119,6 +119,13 @@ def parse_url(text: str) -> str:
     return text
 
 
+def parse_trace_url(text: str) -> str:
+    """Parses the URL of a trace, with a placeholder for its id. Raises ValueError."""
+    if not re.match(r"https?://[^/\s]", text) or "{trace_id}" not in text:
+        raise ValueError(f"{text!r} is not a URL such as https://jaeger.example.com/trace/{{trace_id}}")
+    return text
+
+
 def parse_switch(text: str) -> bool:
     """Parses `on` or `off`. Raises ValueError."""
     if text not in ("on", "off"):

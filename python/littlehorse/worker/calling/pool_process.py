@@ -26,6 +26,7 @@ from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.trace_context import continue_trace, task_headers
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
 from littlehorse.worker.calling.hooks import Hook, call_with_hooks
@@ -54,12 +55,13 @@ for _kind in _MESSAGES.values():
 def pack_request(call: Callable[[], Any], hooks: Sequence[Hook], task: ScheduledTask) -> bytes:
     """Returns the request for a call. The inputs of the task are omitted, because `call` contains them."""
     ids = ScheduledTask(task_run_id=task.task_run_id, task_def_id=task.task_def_id, attempt_number=task.attempt_number)
-    return pickle.dumps(partial(_run, call, hooks, ids))
+    return pickle.dumps(partial(_run, call, hooks, ids, task_headers(task)))
 
 
-def _run(call: Callable[[], Any], hooks: Sequence[Hook], task: ScheduledTask) -> Any:
+def _run(call: Callable[[], Any], hooks: Sequence[Hook], task: ScheduledTask, trace: dict[str, str]) -> Any:
     current_task.set(task)
-    return call_with_hooks(hooks, task, call)
+    with continue_trace(trace):
+        return call_with_hooks(hooks, task, call)
 
 
 def serve(pipe: Connection) -> None:

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use lh_machine::{OutboxMessage, TaskDispatch, ThrownEvent, TimerUpdate, internal::RunWatch};
+use lh_machine::{OutboxMessage, TaskDispatch, ThrownEvent, TimerUpdate, internal::RunWatch, trace::Span};
 
 use crate::{
     effects::{
@@ -17,6 +17,7 @@ use crate::{
         Activity, Clock, ClusterMachineVersion, EffectExecutor, MetaSnapshot, RunChange, ShardMessage, WatchReply,
         WatchedCommands,
     },
+    traces::Tracer,
 };
 
 /// Function that receives each new state of the metadata.
@@ -34,6 +35,8 @@ pub struct EffectServices {
     pub event_waits: Arc<LocalEventWaits>,
     /// Calls that watch runs.
     run_watches: RunWatches,
+    /// Receives spans; `None` = this server exports none.
+    tracer: Option<Arc<Tracer>>,
     /// 6. The listener for metadata.
     metadata_listener: OnceLock<MetadataListener>,
     /// Handles of all shards, for the commands that result from effects.
@@ -56,9 +59,15 @@ impl EffectServices {
             dispatcher: Arc::new(Dispatcher::new(shards.clone(), poll_bytes)),
             outbox: Arc::new(Outbox::new(shards.clone(), on_undeliverable, machine_version)),
             event_waits: Arc::default(),
+            tracer: None,
             metadata_listener: OnceLock::new(),
             shards,
         }
+    }
+
+    /// Sets the tracer, which gets all spans and samples the runs of schedules.
+    pub fn with_tracer(self, tracer: Option<Arc<Tracer>>) -> Self {
+        Self { tracer, ..self }
     }
 
     /// Sets the listener for metadata before the shards run. Only the first call has an effect.
@@ -99,7 +108,10 @@ impl EffectExecutor for EffectServices {
         self.dispatcher.requeue(polls);
     }
 
-    fn send_messages(&self, shard: u32, messages: Vec<OutboxMessage>) {
+    fn send_messages(&self, shard: u32, mut messages: Vec<OutboxMessage>) {
+        if let Some(tracer) = &self.tracer {
+            messages.iter_mut().for_each(|message| tracer.sample_scheduled(&mut message.command));
+        }
         self.outbox.send(shard, messages);
     }
 
@@ -116,6 +128,12 @@ impl EffectExecutor for EffectServices {
 
     fn publish_events(&self, thrown: Vec<ThrownEvent>) {
         self.event_waits.publish(thrown);
+    }
+
+    fn export_spans(&self, spans: Vec<Span>) {
+        if let Some(tracer) = &self.tracer {
+            tracer.queue.push(spans);
+        }
     }
 
     fn resend(&self, shard: u32, message: ShardMessage, delay: Duration) {

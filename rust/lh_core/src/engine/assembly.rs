@@ -129,12 +129,9 @@ async fn open(parts: StartupParts, threads: &EngineThreads) -> io::Result<(Runni
     let fatal_error = failure.clone();
     let on_failure: Arc<dyn Fn(String) + Send + Sync> = Arc::new(move |reason| fatal_error.report(reason));
     let machine_version = ClusterMachineVersion::default();
-    let effects = Arc::new(EffectServices::new(
-        environment.clock.clone(),
-        on_failure.clone(),
-        settings.call_memory_bytes / 2,
-        machine_version.clone(),
-    ));
+    let (clock, poll_bytes) = (environment.clock.clone(), settings.call_memory_bytes / 2);
+    let effects = EffectServices::new(clock, on_failure.clone(), poll_bytes, machine_version.clone());
+    let effects = Arc::new(effects.with_tracer(settings.tracer.clone()));
     let Identity { cluster, server, .. } = directory.identity;
     let peers =
         Arc::new(Peers::new(ServerIdentity { cluster, server }, cluster_peers::security(&settings.peers)?, statuses));
@@ -246,7 +243,7 @@ async fn serve(
     let (effects, peers) = (shared_parts.effects.clone(), shared_parts.cluster_peers.peers.clone());
     let threads = shared_parts.threads.runtimes().to_vec();
     let parts = frontend_parts(settings, environment, shards, shared_parts, cold_pool);
-    let mut frontend = Frontend::new(parts);
+    let mut frontend = Frontend::new(parts).with_tracer(settings.tracer.clone());
     if let Some(clock) = test_clock {
         frontend = frontend.with_test_clock(TestClock::new(clock, effects.clone()));
     }

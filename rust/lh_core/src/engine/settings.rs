@@ -5,6 +5,7 @@ use std::{path::PathBuf, sync::Arc};
 use lh_machine::pb;
 
 use crate::frontend::{caller::audit::AuditQueue, cold_handler::IdentityProvider, connection::tls::TlsFiles};
+use crate::traces::Tracer;
 
 /// Settings of one listener.
 #[derive(Clone, Debug)]
@@ -72,6 +73,8 @@ pub struct EngineSettings {
     pub has_movable_clock: bool,
     /// First segment of the log that the archive lacks; `None` = the log is not archived.
     pub log_retained_from: Option<u64>,
+    /// Samples runs and collects their spans; `None` = this server starts no traces and exports no spans.
+    pub tracer: Option<Arc<Tracer>>,
     /// Protection of the streams to other servers.
     pub peers: PeerSettings,
     /// Queue of the audit log, which records administrative changes and refused callers; `None` = no audit log.

@@ -66,6 +66,7 @@ use crate::{
         Clock, Entropy, EventWaitRegistry, PeerHosts, PollService, RunShards, ShardError, ShardHandle, ShardMessage,
         SharedDiskSpace, SharedSlotTable,
     },
+    traces::Tracer,
 };
 
 /// Components that a [`Frontend`] is built from.
@@ -118,6 +119,7 @@ pub struct Frontend {
     ends_watches: watch::Sender<bool>,
     reporting_attempts: ReportingAttempts,
     test_clock: Option<TestClock>,
+    tracer: Option<Arc<Tracer>>,
 }
 
 impl Frontend {
@@ -144,7 +146,13 @@ impl Frontend {
             ends_watches: watch::Sender::new(false),
             reporting_attempts: ReportingAttempts::default(),
             test_clock: None,
+            tracer: None,
         }
+    }
+
+    /// Sets the tracer, which samples new runs.
+    pub fn with_tracer(self, tracer: Option<Arc<Tracer>>) -> Self {
+        Self { tracer, ..self }
     }
 
     /// Lets tests move the clock.

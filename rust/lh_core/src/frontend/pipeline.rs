@@ -414,6 +414,11 @@ impl Frontend {
         if route.handler == Handler::Hot(HotRpc::RegisterTaskWorker) {
             caller.worker_hosts = frontend.worker_hosts(&connection.listener, head.uri.authority());
         }
+        if let Some(tracer) = &frontend.tracer
+            && matches!(route.handler, Handler::Hot(HotRpc::RunWf | HotRpc::RerunWfRun))
+        {
+            caller.trace = tracer.sampler.sample(&head.headers);
+        }
         if route.names_acting_user() {
             caller.authenticated_user = connection.authenticated_user(caller.identity.as_ref(), call_audit.clone());
         }

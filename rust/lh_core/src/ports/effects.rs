@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lh_machine::{OutboxMessage, TaskDispatch, ThrownEvent, TimerUpdate, internal::RunWatch, pb};
+use lh_machine::{OutboxMessage, TaskDispatch, ThrownEvent, TimerUpdate, internal::RunWatch, pb, trace::Span};
 use tokio::sync::oneshot;
 
 use super::{MetaSnapshot, RunChange, ShardError, ShardMessage, WatchReply, WatchedCommands};
@@ -25,6 +25,8 @@ pub trait EffectExecutor: Send + Sync {
     fn on_leadership_lost(&self, shard: u32);
     /// Sends these WorkflowEvents to the callers on this server that wait for them.
     fn publish_events(&self, thrown: Vec<ThrownEvent>);
+    /// Queues the spans of traced runs for their export.
+    fn export_spans(&self, _spans: Vec<Span>) {}
     /// Sends a request to a shard after a delay, because a tree is moving there, or away from it.
     fn resend(&self, _shard: u32, message: ShardMessage, _delay: Duration) {
         message.reject(ShardError::Unavailable("the data of the WfRun are moving to another shard".to_owned()));

@@ -4,6 +4,7 @@ use lh_machine::{
     Command, Effects, OutboxMessage, RefusedStart, Rejection, Reply, State, TaskDispatch, ThrownEvent, TimerUpdate,
     command::behavior,
     internal::{Batch, command::Kind},
+    trace::Span,
 };
 
 use super::{
@@ -127,6 +128,7 @@ pub struct BatchEffects {
     returned_polls: Vec<u64>,
     outbox: Vec<OutboxMessage>,
     thrown: Vec<ThrownEvent>,
+    spans: Vec<Span>,
     replies: Vec<CommandReply>,
 }
 
@@ -151,11 +153,12 @@ impl BatchEffects {
         let last_message = effects.outbox.iter().rfind(|message| message.is_awaited()).map(|message| message.sequence);
         self.outbox.extend(effects.outbox);
         self.thrown.extend(effects.thrown_events);
+        self.spans.extend(effects.spans);
         self.replies.push(CommandReply { reply: effects.reply, last_message });
     }
 
     /// Executes the effects of a batch that this replica had proposed, but which was committed under another leader.
-    /// That leader handles timers and messages; this replica has the polls that the claims name.
+    /// That leader handles timers and messages; this replica has the polls that the claims name, and exports the spans.
     pub fn perform_as_follower(&mut self, shard: u32, effector: &dyn EffectExecutor) {
         self.timers.clear();
         self.outbox.clear();
@@ -178,6 +181,9 @@ impl BatchEffects {
         }
         if !self.thrown.is_empty() {
             effector.publish_events(std::mem::take(&mut self.thrown));
+        }
+        if !self.spans.is_empty() {
+            effector.export_spans(std::mem::take(&mut self.spans));
         }
     }
 }

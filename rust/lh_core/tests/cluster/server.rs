@@ -154,6 +154,7 @@ fn settings(data_dir: PathBuf) -> EngineSettings {
         has_movable_clock: false,
         log_retained_from: None,
         audit: None,
+        tracer: None,
         peers: PeerSettings::default(),
     }
 }

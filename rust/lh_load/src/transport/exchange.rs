@@ -145,7 +145,7 @@ impl Exchange {
                 task_run_source: Some(Source::TaskNode(TaskNodeReference { node_run_id: Some(node) })),
                 wf_spec_id: Some(self.wf_spec.clone()),
             }),
-            total_observed_checkpoints: 0,
+            ..ScheduledTask::default()
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::{
     pb::{self, TaskStatus},
     run::{self, NodeRunRef, Run, TaskRunRef, control::withdrawal, deadline as run_deadline, inherited_variables},
     state::metric_windows::record,
+    trace,
 };
 
 impl CommandBehavior for internal::ClaimTask {
@@ -152,12 +153,15 @@ fn claim(
     attempt.task_worker_id.clone_from(&command.client_id);
     attempt.task_worker_version = Some(command.task_worker_version.clone().unwrap_or_default());
     task_run.set_status(TaskStatus::TaskRunning);
-    let task = crate::node::task::scheduled_task(task_run);
+    let mut task = crate::node::task::scheduled_task(task_run);
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
     let checkpoints = task_run.total_checkpoints;
     let kind = deadline::TaskTimeout { attempt_number: entry.attempt_number, checkpoints, reminder: entry.reminder };
     if !mutants::is_on(Mutant::TimeoutForgotten) {
         run_deadline::add(run, node_ref, due_ms, deadline::Kind::TaskTimeout(kind));
+    }
+    if entry.reminder.is_none() {
+        trace::add_context(run, node_ref, &mut task);
     }
     Some(task)
 }

@@ -15,6 +15,7 @@ use crate::{
         related_runs::{self, Children},
         task_run_ref,
     },
+    trace,
 };
 
 /// Maximum number of NodeRuns and WorkflowEvents that one command deletes. A timer that is
@@ -98,6 +99,7 @@ fn nodes_to_delete(run: &Run, from: NodeRunRef) -> impl Iterator<Item = NodeRunR
 
 /// Deletes the run from a position on, up to the limit of one command.
 pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: NodeRunRef, effects: &mut Effects) {
+    trace::end_deleted(&mut run, stamp.now_ms, &mut state.ended_spans);
     let id = run.id();
     let node_refs: Vec<NodeRunRef> = nodes_to_delete(&run, from).collect();
     for node_ref in &node_refs {

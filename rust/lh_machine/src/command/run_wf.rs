@@ -16,6 +16,7 @@ use crate::{
     request_size,
     run::{Run, control::cancellation, early_events, events, related_runs, start},
     spec::CompiledWfSpec,
+    trace,
 };
 use std::sync::Arc;
 
@@ -64,11 +65,14 @@ impl CommandBehavior for internal::RunWf {
             None => state.take_deleted(&run_key),
         };
         let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
-        let below = match context.related_runs.parent_mut(tenant, &id) {
+        let parent = context.related_runs.parent_mut(tenant, &id);
+        let trace = trace::of_start(self.trace.as_deref(), parent.as_deref(), &run_key, stamp);
+        let below = match parent {
             Some(parent) => related_runs::register_child(parent, &id.id),
             None => below,
         };
         let mut run = Box::new(start::new_run(tenant, id, spec, stamp.now_ms));
+        run.history.trace = trace;
         run.adopt(below);
         if let Some(auxiliary) = auxiliary {
             events::adopt_early_events(&mut run, *auxiliary);

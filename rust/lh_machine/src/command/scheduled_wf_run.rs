@@ -181,7 +181,13 @@ pub(super) fn start(record: &mut Run, due_ms: i64, was_missed: bool, context: &m
         id: Some(id),
     };
     let schedule_id = command.request.as_ref().and_then(|request| request.id.clone()).unwrap_or_default();
-    let run_wf = internal::RunWf { request: Some(request), id_is_generated: true, schedule_id, scheduled_ms: due_ms };
+    let run_wf = internal::RunWf {
+        request: Some(request),
+        id_is_generated: true,
+        schedule_id,
+        scheduled_ms: due_ms,
+        trace: None,
+    };
     let message = Message::RunWf(run_wf);
     context.effects.pending_messages.push(PendingMessage { target_shard, tenant: record.tenant.to_string(), message });
     let mut next = next_ms(command, due_ms, context.machine_version).ok();

@@ -14,6 +14,7 @@ use crate::{
     },
     spec::CompiledWfSpec,
     state::Context,
+    trace,
     value::{self, VarSubError},
 };
 
@@ -67,6 +68,7 @@ pub(super) fn arrive(
     let triggering = run.node_run_id(node_ref);
     let trigger = pb::wf_run::ParentTriggerReference { triggering_node_run: Some(triggering), waiting_node_run: None };
     child.wf_run.parent_trigger = Some(trigger);
+    child.history.trace = trace::of_child(run, node_ref, context.now_ms);
     child.adopt(below);
     if let Some(early_events) = context.take_auxiliary(&child.key) {
         events::adopt_early_events(&mut child, *early_events);

@@ -389,6 +389,7 @@ pub fn scheduled_task(task_run: &pb::TaskRun) -> pb::ScheduledTask {
         created_at: attempt.and_then(|attempt| attempt.schedule_time),
         source: task_run.source.clone(),
         total_observed_checkpoints: task_run.total_checkpoints,
+        ..pb::ScheduledTask::default()
     }
 }
 

@@ -11,6 +11,7 @@ use crate::{
     internal::{CorrectedTask, FailureCause, RunHistory, ThreadState, VariableChange},
     key, pb,
     run::{encoding::record, timestamp},
+    trace,
     value::mask,
 };
 
@@ -85,6 +86,8 @@ fn public_history<'a>(
         reruns: history.reruns.clone(),
         has_masked_output: entrypoint.is_some_and(|thread| thread.has_masked_output),
         exception: entrypoint.and_then(|thread| thread.cause.as_deref()).cloned().map(public_exception),
+        trace_id: history.trace.as_deref().map(trace::trace_id_text).unwrap_or_default(),
+        trace_url: String::new(),
     }
 }
 

@@ -15,6 +15,7 @@ use crate::{
     node::{self, NodeProgress},
     pb,
     state::Context,
+    trace,
 };
 
 /// Advances the run until nothing changes, then related runs that are affected: new ones, and parents whose child has
@@ -210,6 +211,9 @@ pub fn enter(run: &mut Run, thread: i32, node_name: &str, context: &mut Context<
     let mut record = crate::internal::NodeRecord { node_run: Some(node_run), ..Default::default() };
     history::record_arrival(run, node_ref, &mut record, context);
     run.nodes.insert(node_ref, Box::new(record));
+    if run.history.trace.is_some() {
+        trace::begin_step(run, node_ref, context.now_ms);
+    }
     migration::record_visit(run, node_ref, context.machine_version);
     if replacement.is_some() {
         migration::set_variables(run, number, context)?;

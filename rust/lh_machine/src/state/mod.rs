@@ -31,6 +31,7 @@ use crate::{
     pb,
     placement::{PARKED, SlotTable},
     run::{Run, encoding::record, related_runs::RelatedRuns},
+    trace::Span,
 };
 
 /// Maximum size of a stored public object, in bytes (01/SIZ-1).
@@ -87,6 +88,8 @@ pub struct State {
     pub(crate) worker_groups: WorkerGroups,
     pub(crate) metrics: MetricWindows,
     pub(crate) change_feeds: ChangeFeeds,
+    /// Spans that the current command has ended. They become its effects.
+    pub(crate) ended_spans: Vec<Span>,
     counts: RunCountTable,
     /// Changes of the counts by the records in `pending_writes`.
     pub(crate) count_changes: CountChanges,
@@ -154,6 +157,7 @@ impl State {
             worker_groups: WorkerGroups::default(),
             metrics: MetricWindows::default(),
             change_feeds: ChangeFeeds::default(),
+            ended_spans: Vec::new(),
             counts: RunCountTable::default(),
             count_changes: CountChanges::default(),
             applied: internal::AppliedRecord { counts_runs: true, ..Default::default() },

@@ -23,6 +23,7 @@ use crate::{
         related_runs::{self, Children},
     },
     spec::CompiledWfSpec,
+    trace,
 };
 
 /// Runs in memory, and keys of runs that do not exist.
@@ -334,6 +335,9 @@ impl State {
     /// Puts back a changed run, or adds a new one.
     pub(crate) fn put_run(&mut self, run: impl Into<Box<Run>>) {
         let mut run = run.into();
+        if run.history.trace.is_some() {
+            trace::end_spans(&mut run, self.applied.last_stamp_ms, &mut self.ended_spans);
+        }
         if let Some(before) = &mut self.run_cache.change_tracker {
             before.mark_changed(&run.key);
         }

@@ -75,6 +75,8 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         notes.insert(0, f"Run again from {step} of {run_name(origin.wf_run_id)}, with its earlier steps")
     notes += [sentence for correction in history.corrections for sentence in describe_tasks(correction)]
     notes += [f"Repeated as {run_name(id)}" for id in history.reruns]
+    if history.trace_id:
+        notes.append(f"Trace: {history.trace_url or history.trace_id}")
     traceback = failure_traceback(connection.call, story)
     source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]
     return CommandResult(_messages(data), [_head(story), *source, *trees, *_corrections(history)], "\n".join(notes))

@@ -152,6 +152,8 @@ pub struct Caller {
     pub principal: Arc<pb::Principal>,
     /// Ids of the principals of groups whose rights `principal` unites; empty if it is a stored one (08/P-12).
     pub group_principals: Box<[String]>,
+    /// Place in a trace of the run that the call starts, if that run is traced.
+    pub trace: Option<Box<lh_machine::internal::TraceContext>>,
     /// Addresses of all servers; only for RPCs that return them.
     pub worker_hosts: Box<[pb::LhHostInfo]>,
     /// The user behind the call; only for RPCs whose requests name the acting user, on listeners with authentication.
@@ -265,6 +267,7 @@ impl Identities {
             claims,
             principal,
             group_principals,
+            trace: None,
             worker_hosts: Box::default(),
             authenticated_user: None,
             task_run_filter: None,

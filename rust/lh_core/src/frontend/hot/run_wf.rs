@@ -38,7 +38,8 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         None => request.id.as_deref().unwrap_or_default(),
     };
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
-    let command = command::Kind::RunWf(RunWf { request: Some(request), id_is_generated, ..Default::default() });
+    let trace = caller.trace.clone();
+    let command = command::Kind::RunWf(RunWf { request: Some(request), id_is_generated, trace, ..Default::default() });
     match frontend.propose(&shard, caller, command).await? {
         Reply::WfRun(wf_run) => Ok(EncodedFrames::encode(wf_run.as_ref())),
         // Boxed, because few runs can be refused.

@@ -21,6 +21,7 @@ use crate::{
         },
         timestamp,
     },
+    trace,
 };
 
 impl CommandBehavior for internal::RerunWfRun {
@@ -65,6 +66,7 @@ impl CommandBehavior for internal::RerunWfRun {
         let mut run = Box::new(state.bind(&new_key, record, 0).map_err(|error| damaged(error.0))?);
         run.stored = StoreState::default();
         run.reported_status = None;
+        run.history.trace = trace::of_rerun(self.trace.as_deref(), old, &new_key, stamp);
         if MachineVersion::from_stamp(stamp).withdraws_attempts() {
             history::rerun_start::withdraw_copied_attempts(&mut run);
         }

@@ -5,6 +5,7 @@ use crate::{
     pb::{self, LhStatus, TaskStatus, ThreadType, thread_halt_reason::Reason},
     run::{NodeRunRef, Run, TaskRunRef, advance, failure, halt, is_terminal, task_run_ref::is_open, timestamp},
     state::Context,
+    trace,
 };
 
 /// Enters the first step, unless a client has stopped the run meanwhile. Returns whether it did.
@@ -18,6 +19,10 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
     let open: Vec<i32> = open.iter().map(|thread| thread.number).collect();
     let (Some(start), Some(step)) = (run.history.start.take(), run.history.origin.clone()) else { return false };
     open.iter().for_each(|number| set_running(run, *number));
+    let others = open.iter().filter(|number| **number != step.thread_run_number);
+    for node_ref in others.filter_map(|number| run.current_node_ref(*number)).collect::<Vec<_>>() {
+        trace::begin_step(run, node_ref, context.now_ms);
+    }
     for at in &start.restarted {
         let node_ref = NodeRunRef::new(at.thread_run_number, at.position);
         // A migration counts a changed duration from the arrival.

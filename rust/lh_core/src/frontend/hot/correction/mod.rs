@@ -6,10 +6,11 @@ pub mod moment;
 use bytes::Bytes;
 use lh_machine::{
     Read, Reply,
-    admin::{CancelWfRunRequest, RerunWfRunRequest, SetVariableRequest},
+    admin::{CancelWfRunRequest, RerunWfRunRequest, SetVariableRequest, WfRunHistory},
     internal::{CancelWfRun, RerunWfRun, SetVariable, command},
     pb,
 };
+use prost::Message;
 use tonic::Status;
 
 use crate::frontend::{
@@ -64,8 +65,8 @@ pub async fn rerun_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) 
     let id = std::iter::repeat_with(generate).take(GENERATED_IDS_MAX).find(is_there);
     let id = id.ok_or_else(|| Status::unavailable("No id for the new WfRun was found; repeat the call"))?;
     let principal = client_name(caller);
-    let node_name = String::new();
-    let command = RerunWfRun { wf_run_id, id, thread_run_number, position, variables, principal, node_name };
+    let (node_name, trace) = (String::new(), caller.trace.clone());
+    let command = RerunWfRun { wf_run_id, id, thread_run_number, position, variables, principal, node_name, trace };
     match frontend.propose(&shard, caller, command::Kind::RerunWfRun(command)).await? {
         Reply::WfRun(wf_run) => Ok(EncodedFrames::encode(wf_run.as_ref())),
         _ => Err(status::unexpected_reply()),
@@ -81,5 +82,9 @@ fn client_name(caller: &Caller) -> String {
 pub async fn get_wf_run_history(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let id: pb::WfRunId = decode("GetWfRunHistory", request)?;
     let shard = frontend.shard_of_tree(&caller.tenant, placement::root_id(required_wf_run_id(Some(&id), "id")?));
-    Ok(EncodedFrames::from_serialized(&frontend.read(shard, caller, Read::History(id.clone())).await?))
+    let found = frontend.read(shard, caller, Read::History(id.clone())).await?;
+    let Some(tracer) = &frontend.tracer else { return Ok(EncodedFrames::from_serialized(&found)) };
+    let mut history = WfRunHistory::decode(&*found).map_err(|_| status::unexpected_reply())?;
+    history.trace_url = tracer.trace_url(&history.trace_id);
+    Ok(EncodedFrames::encode(&history))
 }
