@@ -29,7 +29,7 @@ def test_rights_are_given_before_the_first_sign_in(
             monkeypatch.setenv(name, value)
         for command in ("group:platform --admin", "group:staff --acl inbox,inbox:a:b", "anonymous --overwrite"):
             assert main(shlex.split(f"put principal {command}")) == 0
-        assert "work in the inbox of the own groups; work in the inbox of the group a:b" in capsys.readouterr().out
+        assert "work in the inbox of their own groups; work in the inbox of the group a:b" in capsys.readouterr().out
         server.kill()
         server.arguments = issuer.issuer_flags
         with Callers(server.start()) as callers:

@@ -62,7 +62,7 @@ def missing_right(refusal: str) -> str | None:
 
 def _in_words(acl: ServerACL) -> str:
     if acl == inbox_acl(group := acl.name.removeprefix(INBOX_NAME)):
-        return f"work in the inbox of {f'the group {group}' if group else 'the own groups'}"
+        return f"work in the inbox of {f'the group {group}' if group else 'their own groups'}"
     filter = acl.WhichOneof("resource_filter")
     text = getattr(acl, filter) if filter else ""
     if not text and ACL_ALL_RESOURCES in acl.resources and ALL_ACTIONS in acl.allowed_actions:

@@ -114,6 +114,8 @@ def _right(acl: ServerACL) -> str:
     """Describes an ACL, e.g. `see and run workflows`."""
     names = [ACLResource.Name(resource) for resource in acl.resources]
     actions = [ACLAction.Name(action) for action in acl.allowed_actions]
+    if (names, actions) == (["ACL_USER_TASK"], ["RUN"]) and acl.name.startswith("inbox/"):  # 08/A-11
+        return f"work in the inbox of {acl.name.removeprefix('inbox/') or 'their own groups'}"
     of_names = f" named {acl.name}" if acl.name else f" whose names begin with {acl.prefix}" if acl.prefix else ""
     if "ACL_ALL_RESOURCES" in names and "ALL_ACTIONS" in actions and not of_names:
         return "everything"
