@@ -71,6 +71,14 @@ def test_the_child_starts_on_demand_and_is_replaced(server: ServerProcess, tmp_p
     assert has_ended(second)
 
 
+def test_the_server_does_not_load_what_its_child_needs() -> None:
+    """That would cost every server time and memory."""
+    program = "import sys, littlehorse.server.app; print(*sys.modules)"
+    loaded = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
+    assert "littlehorse.web.supervisor" in loaded
+    assert not loaded & {"starlette", "uvicorn", "littlehorse.http_api", "littlehorse.dashboard.pages"}
+
+
 @pytest.mark.parametrize("state", ["serving", "suspended"] if sys.platform == "linux" else ["serving"])
 def test_the_child_ends_with_a_killed_server(server: ServerProcess, state: str) -> None:
     """The port is free afterwards."""
