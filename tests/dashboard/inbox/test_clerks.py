@@ -69,6 +69,8 @@ def test_the_input_stays_when_a_colleague_was_faster(team: Team) -> None:
     finish(page, "a long thought")
     page.get_by_text("This task was taken by bob. Your input was not accepted.").wait_for()
     page.unroute("**/api/view/**")
+    # After a slow response, the page has gone on to the list.
+    page.goto(f"{team.office.url}{link_to(task)}")
     page.get_by_text("bob is working on it.").wait_for()
     page.locator(".unsent").get_by_text("a long thought").wait_for()
     assert page.get_by_role("button", name="Take it over").count() == 0

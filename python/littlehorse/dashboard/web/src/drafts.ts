@@ -55,12 +55,12 @@ export function discardOldDrafts(): void {
   discardStored(LASTING, (key) => (JSON.parse(localStorage.getItem(key)!) as { at: number }).at < Date.now() - LASTING_MS);
 }
 
-/** Deletes the drafts of another user who was logged in in this tab before. Returns whether there was one. */
+/** Deletes the drafts of another user who was logged in in this tab before. Returns whether there were any. */
 export function claimDrafts(user: string): boolean {
   try {
     const before = sessionStorage.getItem(OWNER);
     sessionStorage.setItem(OWNER, user);
-    if (!before || before === user) return false;
+    if (!before || before === user || !Object.keys(sessionStorage).some((key) => key.startsWith(PREFIX))) return false;
   } catch {
     return false;
   }

@@ -95,7 +95,7 @@ function TaskItem({ task, list, isChosen }: { task: Task; list: ListName; isChos
       <a href={linkTo({ run: task.run, task: task.task })} aria-current={isChosen ? "true" : undefined} data-row>
         <strong><bdi>{title(task.title)}</bdi></strong>
         <span class="soft age">
-          {list === "open" && (task.user ? <span class="status busy">yours</span> : <bdi class="status">{task.group}</bdi>)} received <Ago at={task.since} />
+          {list === "open" && (task.user ? <span class="status busy">yours</span> : <bdi class="status">{task.group}</bdi>)} created <Ago at={task.since} />
         </span>
         {task.deadline && <span class="due"><bdi>{task.deadline.what}</bdi> <Until at={task.deadline.at} /></span>}
         <bdi class="about">{subjectOf(task) || task.hint}</bdi>

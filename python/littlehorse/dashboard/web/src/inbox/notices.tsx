@@ -5,7 +5,7 @@ import { OFFLINE, useConnection } from "../server";
 import { clock, count, zone } from "../text";
 import { type Answer, isAccepted, isQueueStored, isRefused, withdraw } from "./answers";
 import type { Task } from "./shapes";
-import { subjectOf, TaskName } from "./words";
+import { keyOf, subjectOf, TaskName } from "./words";
 
 /** A task that the user has just finished, with its saved values, and the task that was opened then. */
 export interface Completion { task: Task; summary: string[]; next: Task | undefined }
@@ -21,27 +21,39 @@ export function Outage({ hasData }: { hasData: boolean }) {
       {trouble && (
         <p>
           <strong>{trouble === OFFLINE ? "You are offline." : "The server is not available."}</strong>{" "}
-          {hasData ? `These are your tasks as of ${clock(asOf)}. What you enter is kept.` : "This page keeps trying."}
+          {hasData ? `No news since ${clock(asOf)}. What you enter is kept.` : "This page keeps trying."}
         </p>
       )}
     </div>
   );
 }
 
-/** An answer that the server has not accepted yet, or has refused. */
-export function WaitingAnswer({ of: answer }: { of: Answer }) {
-  const name = <TaskName form={answer.title} subject={answer.subject} />;
+/** The answers that the server has not accepted. Those that only wait share one notice, to leave room for the form. */
+export function WaitingAnswers({ of: answers }: { of: Answer[] }) {
+  const [latest, ...earlier] = answers.filter(({ error }) => !error).reverse();
+  return (
+    <>
+      {answers.filter(({ error }) => error).map((answer) => <FailedAnswer key={keyOf(answer)} of={answer} />)}
+      {latest && (
+        <p class="notes" role="status">
+          <TaskName form={latest.title} subject={latest.subject} /> waits for the connection
+          {earlier.length ? `, with ${count(earlier.length, "earlier answer")}. They` : ". It"} will be sent automatically
+          {isQueueStored() ? " while the inbox is open" : ", but only if you do not close or reload this page"}.
+        </p>
+      )}
+    </>
+  );
+}
+
+function FailedAnswer({ of: answer }: { of: Answer }) {
   const reopen = () => {
     withdraw(answer);
     change({ run: answer.run, task: answer.task }, true);
   };
-  if (!answer.error) {
-    return <p class="notes" role="status">{name} waits for the connection. It will be sent automatically{isQueueStored() ? " when the inbox is open" : ", but only if you do not close or reload this page"}.</p>;
-  }
   return (
     <p class="trouble" role="alert">
-      {name} {isRefused(answer) ? "was not accepted" : "has not arrived yet, and will be sent again"}: <bdi>{answer.error}</bdi>{" "}
-      <button type="button" onClick={reopen}>Open it</button>
+      <TaskName form={answer.title} subject={answer.subject} /> {isRefused(answer) ? "was not accepted" : "has not arrived yet, and will be sent again"}:{" "}
+      <bdi>{answer.error}</bdi> <button type="button" onClick={reopen}>Open it</button>
     </p>
   );
 }

@@ -7,7 +7,7 @@ import { type ApiError, find, isCached, isConnectionError, useConnection, useLog
 import { useListView } from "../steady";
 import { isAccepted, unlessSlow, useOwnAnswers } from "./answers";
 import { Filters, listOf, Tabs, TaskList } from "./list";
-import { type Completion, Confirmation, Outage, WaitingAnswer } from "./notices";
+import { type Completion, Confirmation, Outage, WaitingAnswers } from "./notices";
 import type { Inbox, Profile, Task } from "./shapes";
 import { TaskPanel } from "./task";
 import { canChooseUser, UserForm, useProfile, useUser } from "./user";
@@ -78,7 +78,7 @@ function Desk({ fields, profile, user, groups, editUser }: { fields: URLSearchPa
     <div class={chosen ? "desk open" : "desk"}>
       <div class="news">
         <Outage hasData={known !== undefined} />
-        {waiting.map((answer) => <WaitingAnswer key={keyOf(answer)} of={answer} />)}
+        <WaitingAnswers of={waiting} />
         <div role="status">{isConfirming && <Confirmation of={last} answer={answerTo(last.task)} left={{ tasks: open, isCertain, group }} />}</div>
       </div>
       <div class="pile">

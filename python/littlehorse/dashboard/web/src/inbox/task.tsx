@@ -83,7 +83,7 @@ function State({ task, user, profile }: { task: TaskDetails; user: string; profi
   const takeOver = () => write("AssignUserTaskRun", { userTaskRunId: messageOf(task), userId: user, overrideClaim: true, ...(task.group && { userGroup: task.group }) });
   return (
     <p class="actions" role="status">
-      <span><bdi>{task.user}</bdi> is working on it.</span>
+      <strong><bdi>{task.user}</bdi> is working on it.</strong>
       {profile.mayActForOthers && <Action act={takeOver} ask={`Take it from ${task.user}?`}>Take it over</Action>}
     </p>
   );
@@ -128,7 +128,7 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
         {task.user && task.group && <Action act={() => changeTask(id, user, "RELEASE")} ask={`Give it back to ${task.group}?`}>Give it back</Action>}
         <span role="status" class="soft">{word}</span>
       </p>
-      {!task.user && <p class="soft">Anyone in <bdi>{task.group}</bdi> can do this task. If you need a while, take it so that no colleague starts it too.</p>}
+      {!task.user && <p class="soft">Anyone in the group <bdi>{task.group}</bdi> can do this task. If you need a while, take it so that no colleague starts it too.</p>}
     </form>
   );
 }
