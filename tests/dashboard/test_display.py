@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from littlehorse.dashboard.listener import serve
+from littlehorse.dashboard.views import VIEWS
 from littlehorse.model import DeleteWfRunRequest, WfRun
 from littlehorse.workflow import WorkflowThread
 from tests.support.driver import Client, ServerProcess
@@ -25,6 +26,16 @@ def test_ordinary_text_is_shown_as_it_is(open_page: Callable[..., Any], shop: Cl
     text = page.get_by_role("definition").filter(has_text="second line")
     assert text.inner_text() == f"{ORDINARY}\nsecond line"
     assert "U+" not in page.locator("main").inner_text()
+
+
+def test_a_run_links_to_its_trace(open_page: Callable[..., Any], monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without an address for traces, the page has the id."""
+    trace, view = {"id": "4bf92f3577b34da6a3ce929d0e0e4736", "url": None}, VIEWS["run"]
+    monkeypatch.setitem(VIEWS, "run", lambda *arguments: view(*arguments) | {"trace": trace})
+    page = open_page("run?id=back-4714")
+    page.get_by_text(f"trace {trace['id']}").wait_for()
+    trace["url"] = "https://traces.example/4bf9"
+    assert page.get_by_role("link", name="Trace", exact=True).get_attribute("href") == trace["url"]
 
 
 def test_a_stopped_run_says_how_it_continues(open_page: Callable[..., Any]) -> None:

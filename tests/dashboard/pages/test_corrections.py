@@ -121,7 +121,7 @@ def test_the_start_page_shows_repairs_of_every_kind(
     numbers = dict.fromkeys(("created", "rate", "good", "same", "other", "refused", "open"), 1) | {"pending": 0}
     kinds = [*STATUS_BY_ACTION, "future"]
     listed = [numbers | {"id": kind, "workflow": f"to-{kind}", "does": kind, "state": "tried"} for kind in kinds]
-    monkeypatch.setattr(repairs, "view", lambda _client, _query: {"repairs": listed})
+    monkeypatch.setattr(repairs, "unfinished", lambda _client: listed)
     rows = open_page("now").get_by_role("listitem").filter(has_text="waits for you")
     done = [re.findall(r"waits for you, 1 (\w+)", text)[0] for text in rows.all_inner_texts()]
     assert len(set(done)) == len(kinds), done

@@ -40,7 +40,8 @@ from tests.support.driver import Client, eventually
 def test_a_limit_that_is_reached_is_named(
     browser: Browser, monkeypatch: pytest.MonkeyPatch, limit: str, view: str, fields: dict[str, str], noun: str
 ) -> None:
-    """And only then."""
+    """And only then, however much other tests have left on this server."""
+    monkeypatch.setattr(f"littlehorse.dashboard.{limit}", 900)
     assert noun not in " ".join(browser.view(view, **fields).get("gaps", ()))
     monkeypatch.setattr(f"littlehorse.dashboard.{limit}", 0)
     assert noun in " ".join(browser.view(view, **fields)["gaps"])
