@@ -15,7 +15,7 @@ from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 _BLOCK = re.compile(r"((?:[^\n]+\n)*)\n```(\w+)\n(.*?)\n```", re.DOTALL)
 _FILE = re.compile(r"\b(write|add to)\b[^`]*`(\w+\.py)`[^`]*:\n$", re.IGNORECASE)
 # Commands that run until they are stopped: the page has a separate terminal for each.
-_SERVER, _WORKER = "lh server start", "lh work"
+_SERVER, _WORKER, _BOTH = "lh server start", "lh work", "lh dev"
 # The server of a test has a dashboard on any free port instead.
 _DASHBOARD = "http://127.0.0.1:8080/"
 
@@ -57,8 +57,10 @@ class Reader:
             self._environment |= {"LHC_API_HOST": host, "LHC_API_PORT": port}
         elif block.text.startswith(_WORKER):
             self._work(block.text)
+        elif block.text.startswith(_BOTH):
+            self._develop(block.text)
         else:
-            self._type(block.text)
+            self.type(block.text)
 
     def leave(self) -> None:
         """Stops all processes."""
@@ -73,7 +75,8 @@ class Reader:
         before = path.read_text() + "\n\n" if match[1].lower() == "add to" else ""
         path.write_text(f"{before}{block.text}\n")
 
-    def _type(self, commands: str) -> None:
+    def type(self, commands: str) -> None:
+        """Runs commands in a shell, and keeps their output in `printed`."""
         if _DASHBOARD in commands:
             printed = eventually(lambda: re.search(r"The dashboard is at (\S+)", self.server.log()), "it has a port")
             commands = commands.replace(_DASHBOARD, printed[1])
@@ -99,6 +102,15 @@ class Reader:
         """Starts a worker; an earlier one with the same command is stopped first."""
         self._stop(command)
         self._workers[command] = subprocess.Popen(command.split(), cwd=self.folder, env=self._environment)
+
+    def _develop(self, command: str) -> None:
+        """Starts `lh dev` on free ports, waits for its workers, and exports the address that it prints."""
+        log = self.folder / "dev.log"
+        with log.open("wb") as output:
+            words = [*command.split(), "--listen=127.0.0.1:0", "--dashboard=127.0.0.1:0"]
+            self._workers[command] = subprocess.Popen(words, cwd=self.folder, env=self._environment, stdout=output)
+        eventually(lambda: "Working on" in log.read_text(), "the workers are ready", 3 * DEADLINE_SECONDS)
+        self._environment |= dict(re.findall(r"(LHC_\w+)=(\S+)", log.read_text()))
 
     def _stop(self, command: str) -> None:
         worker = self._workers.pop(command, None)

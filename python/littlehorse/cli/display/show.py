@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.display.output import FieldList, Table
+from littlehorse.cli.display.terminal import truncate
 from littlehorse.cli.input.composites import type_text
 from littlehorse.cli.input.durations import between
 from littlehorse.cli.input.values import time_text, value_text
@@ -38,6 +39,9 @@ from littlehorse.story.program import Program, thread_title, variable_title
 from littlehorse.story.python_values import readable
 from littlehorse.story.step_order import nodes_in_order
 
+_RESULT_LENGTH_MAX = 2000
+"""A result may have megabytes. JSON output has all of it."""
+
 
 def wf_run(run: WfRun, reason: str = "", program: Program | None = None) -> list[Table | FieldList]:
     """A WfRun and its threads; `reason` says what it waits for, or why it failed."""
@@ -55,6 +59,7 @@ def wf_run(run: WfRun, reason: str = "", program: Program | None = None) -> list
         )
     # A failed run keeps its end while its rescue waits for a limit.
     has_ended = run.HasField("end_time") and run.status != LHStatus.STARTING
+    results = [it.output for it in run.thread_runs if it.number == 0 and it.output.WhichOneof("value")]
     facts = [
         ("WfRun", run_name(run.id)),
         ("WfSpec", wf_spec_id(run.wf_spec_id)),
@@ -62,6 +67,7 @@ def wf_run(run: WfRun, reason: str = "", program: Program | None = None) -> list
         ("Started", time_text(run.start_time)),
         ("Ended", end_text(run.start_time, run.end_time if has_ended else None)),
         ("Reason" if has_ended else "Now", reason),
+        ("Result", truncate(value_text(results[0]), _RESULT_LENGTH_MAX) if results else ""),
     ]
     return [FieldList(facts), threads]
 

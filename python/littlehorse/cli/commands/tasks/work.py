@@ -30,6 +30,7 @@ from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.display.terminal import one_line
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.user_code import import_source, with_user_location
+from littlehorse.story.generated_names import queue_title
 
 if TYPE_CHECKING:
     from littlehorse.worker import Workers
@@ -118,7 +119,7 @@ def _load_workers(connection: Connection, arguments: argparse.Namespace) -> tupl
     if unknown := sorted(set(arguments.only) - functions.keys()):
         raise CliError(f"{arguments.source} has no task {', '.join(unknown)}; it has {', '.join(sorted(functions))}.")
     chosen = {name: function for name, function in functions.items() if not arguments.only or name in arguments.only}
-    names = ", ".join(sorted(chosen))
+    names = ", ".join(map(queue_title, sorted(chosen)))
     limits: dict[str, int] = {}
     for name, limit in sorted(arguments.concurrency):  # a limit for all comes first
         if name and name not in chosen:
