@@ -9,8 +9,8 @@ import grpc
 import pytest
 
 from littlehorse.model import LittleHorseStub, RunWfRequest, SearchWfRunRequest
-from littlehorse.server.backup import archive_restore
 from littlehorse.server.backup.archive_directory import ArchivePart, parts_of
+from littlehorse.server.backup.restore.single import restore
 from littlehorse.server.errors import CopyError
 from littlehorse.server.storage import data_copy
 from tests.cluster.servers import JOIN_SECONDS, cluster
@@ -91,7 +91,7 @@ def test_servers_archive_the_shards_that_they_store(tmp_path: Path) -> None:
     for part in parts_of(archive):
         assert sum(copy.is_full for copy in part.manifest.copies) == 1
         with pytest.raises(CopyError, match="copy the parts of all servers"):
-            archive_restore.restore_until(part.path, tmp_path / "alone", moment_ms)
+            restore(part.path, tmp_path / "alone", moment_ms)
 
 
 @pytest.mark.slow
@@ -184,7 +184,7 @@ def _try(call: object) -> bool:
 
 
 def _restored(part: Path, data_dir: Path, moment_ms: int) -> set[str]:
-    archive_restore.restore_until(part, data_dir, moment_ms)
+    restore(part, data_dir, moment_ms)
     return _names_of_runs(data_dir)
 
 

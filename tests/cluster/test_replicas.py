@@ -28,7 +28,7 @@ from littlehorse.model import (
     WorkflowEventDefId,
 )
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server.storage import data_copy
+from littlehorse.server.backup.restore.single import restore
 from tests.cluster.servers import JOIN_SECONDS, Cluster, cluster, is_running
 from tests.cluster.test_changes import completed_runs, read
 from tests.cluster.worker import STEPS
@@ -162,7 +162,7 @@ def test_four_servers_share_the_shards(tmp_path: Path) -> None:
 
 def _check_backup(folder: Path, runs: list[str]) -> None:
     """A backup of a server that stores only some shards has the runs of all."""
-    data_copy.restore(folder / "backup", folder / "restored")
+    restore(folder / "backup", folder / "restored")
     alone = ServerProcess(folder / "restored", "--dashboard", "off", "--health", "off")
     try:
         with grpc.insecure_channel(alone.start()) as channel:

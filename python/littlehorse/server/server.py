@@ -17,6 +17,8 @@ from littlehorse.server import engine
 from littlehorse.server.backup.archive_service import ArchiveService
 from littlehorse.server.backup.backup_list import BackupList
 from littlehorse.server.backup.backup_runner import BackupRunner
+from littlehorse.server.backup.conversations import Conversations
+from littlehorse.server.backup.shard_backup import ShardBackups
 from littlehorse.server.cluster.bootstrap import configured_servers, find_or_begin_cluster
 from littlehorse.server.cluster.cluster_status import own_status
 from littlehorse.server.cluster.compat import whole_server
@@ -220,9 +222,9 @@ class Server:
             self._archive = ArchiveService(
                 self._config.data_dir, self._engine, definitions, self._replicas, self._cluster, self._backups
             )
-            self._cold.serve(replace(services, cluster=self._cluster, archive=self._archive))
+            self._cold.serve(replace(self._with_shard_backups(services), cluster=self._cluster, archive=self._archive))
             self.lifecycle.sources += [lambda: self._cluster.problems, lambda: self._resync.problems]
-            self.lifecycle.archive = lambda: self._archive.status(only_this=True)
+            self.lifecycle.archive = self._archive.current_part
             self.lifecycle.obstacle = lambda: self._cluster.readiness.obstacle
             if not self._cluster.has_peers:
                 store_first_objects(services)
@@ -282,6 +284,16 @@ class Server:
             dashboard_url=link_url(self._config),
             metadata_store=self._replicas.metadata_store,
         )
+
+    def _with_shard_backups(self, services: Services) -> Services:
+        """Lets this server back up shards together with the others."""
+        assert self._stores is not None, "they are open"
+        cluster, runner = self._cluster, self._backups
+        self._conversations = Conversations(
+            self._engine, self._replicas.calls, cluster.this.number, runner.check_cancelled
+        )
+        backups = ShardBackups(self._stores, self._engine, cluster, runner, self._conversations)
+        return replace(services, back_up=backups.create, upload_backup=backups.upload)
 
     def _create_slot_mover(self, services: Services) -> SlotMover:
         cluster = self._cluster
@@ -410,6 +422,7 @@ class Server:
         for job in self._jobs:
             job.request_stop()
         self._backups.stop()
+        self._conversations.stop()
         self._replicas.stop()
         self._cluster.stop()
         self._scrubber.stop()

@@ -12,7 +12,6 @@ import pytest
 
 from littlehorse.server.backup.archive_directory import ArchivePart, parts_of
 from littlehorse.server.backup.archive_files import Manifest, segment_name
-from littlehorse.server.backup.archive_restore import restore_until
 from littlehorse.server.backup.log_archiver import (
     COPY_INTERVAL_MS,
     STATE_FILE,
@@ -20,6 +19,7 @@ from littlehorse.server.backup.log_archiver import (
     LogArchiver,
     retained_from,
 )
+from littlehorse.server.backup.restore.single import restore
 from littlehorse.server.engine import Identity
 from littlehorse.server.errors import CopyError
 from littlehorse.server.monitoring.metric_samples import Sample
@@ -112,8 +112,8 @@ class Fixture:
         if self.failure is not None:
             raise self.failure
         (target / "shards").mkdir(parents=True)
-        if 0 not in shards:
-            (target / "shards" / "0.remote").touch()
+        (target / "meta").mkdir()
+        (target / "shards" / "0").mkdir() if 0 in shards else (target / "shards" / "0.remote").touch()
         return self.now_ms
 
     def archived(self) -> bytes:
@@ -194,7 +194,7 @@ def test_a_moment_of_two_histories_is_refused(
         server.archiver.step()
     first, second = parts_of(fixture.archive)
     with pytest.raises(CopyError, match=f"{first.name} .*{second.name} .*Use the address"):
-        restore_until(fixture.archive, tmp_path / "restored", fixture.now_ms - 20_000)
+        restore(fixture.archive, tmp_path / "restored", fixture.now_ms - 20_000)
 
 
 def test_old_copies_are_deleted(fixture: Fixture) -> None:

@@ -12,7 +12,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.admin.admin_pb2 import BackupRequest, BackupResponse
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.data_files import archive, buckets
+from littlehorse.cli.data_files import archive, buckets, cluster_restore
 from littlehorse.cli.display.output import CommandResult, FieldList
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.durations import parse_duration
@@ -57,7 +57,9 @@ def add_restore_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh restore`."""
     parser.description = (
         "Create a data directory on this machine from a backup, and check it. This needs no running server and leaves "
-        "the backup unchanged. Stop the old server first: otherwise both servers hand out the same tasks."
+        "the backup unchanged. Stop the old server first: otherwise both servers hand out the same tasks. To fill "
+        "several servers, each with its share only, first write a plan: lh restore BACKUP PLAN --servers N. "
+        "Then, on each machine: lh restore BACKUP DATA_DIR --plan PLAN --server NUMBER."
     )
     parser.add_argument("backup", metavar="BACKUP", help="the directory that `lh backup` wrote, or s3://BUCKET/PATH")
     parser.add_argument(
@@ -66,7 +68,13 @@ def add_restore_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="TIME",
         help="the moment to go back to, for an archive of `lh backup --follow`: a time, or an age like 10m",
     )
-    parser.add_argument("data_dir", metavar="DATA_DIR", type=Path, help="a new or empty directory")
+    parser.add_argument(
+        "data_dir",
+        metavar="DATA_DIR",
+        type=Path,
+        help="a new or empty directory; with --servers, a new file for the plan",
+    )
+    cluster_restore.add_arguments(parser)
 
 
 def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -103,23 +111,19 @@ def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 def restore(_connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Creates a data directory from a backup."""
-    from littlehorse.server.backup import archive_restore, bucket_copy
+    from littlehorse.server.backup.restore import single
     from littlehorse.server.errors import CopyError
-    from littlehorse.server.storage import data_copy
 
-    is_bucket, origin = buckets.is_address(arguments.backup), ""
+    is_bucket = buckets.is_address(arguments.backup)
+    until_ms = None if arguments.until is None else arguments.until.ToMilliseconds()
     try:
-        if is_bucket and arguments.until is None:
-            address, size = bucket_copy.restore(arguments.backup, arguments.data_dir)
-            origin = f"Restored from {address}\n"
-        elif arguments.until is None:
-            size = data_copy.restore(Path(arguments.backup), arguments.data_dir)
-        else:
-            until_ms = arguments.until.ToMilliseconds()
-            size = archive_restore.restore_until(arguments.backup, arguments.data_dir, until_ms)
+        if cluster_restore.is_requested(arguments):
+            return cluster_restore.restore(arguments, until_ms)
+        address, size = single.restore(arguments.backup, arguments.data_dir, until_ms)
     except CopyError as error:
         raise CliError(str(error)) from error
     result = _result(str(arguments.data_dir), size, "this machine", arguments.until)
+    origin = f"Restored from {address}\n" if is_bucket and until_ms is None else ""
     result.note = f"{origin}Start it: lh server start --data-dir {arguments.data_dir}"
     return result
 

@@ -86,7 +86,7 @@ def _blocks(status: ArchiveStatus) -> list[Table | FieldList]:
             str(server.server),
             _moment(server.first_ms) or "not yet",
             _moment(server.last_ms),
-            f"{server.bytes / (1 << 20):.1f} MiB",
+            f"{server.bytes / (1 << 20):.1f} MiB" if server.bytes else "",
             server.problem,
         ]
         for server in status.servers

@@ -27,7 +27,7 @@ def is_address(text: str | None) -> bool:
 
 def show(address: str) -> CommandResult:
     """Lists the complete backups below an address, and the moments of an archive there."""
-    from littlehorse.server.backup.archive_restore import describe_moments
+    from littlehorse.server.backup.archive_moments import describe_moments
     from littlehorse.server.backup.bucket import Bucket
     from littlehorse.server.backup.repository import Repository
     from littlehorse.server.errors import CopyError

@@ -31,7 +31,7 @@ def compare_moments(archive: Path | str, first: Timestamp, last: Timestamp | Non
     """Restores both moments to temporary directories, and compares them. `last` None = the end of the archive."""
     # Imported here, because a machine with the command line only may lack the extension.
     from littlehorse.server.backup.archive_diff import RunChange, changes_between
-    from littlehorse.server.backup.archive_restore import last_moment_ms
+    from littlehorse.server.backup.archive_moments import last_moment_ms
     from littlehorse.server.errors import CopyError
 
     definitions: list[DefinitionChange] = []

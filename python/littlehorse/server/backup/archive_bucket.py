@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, replace
 from datetime import datetime
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from littlehorse.server.backup.archive_files import (
     MANIFEST,
@@ -179,6 +179,12 @@ class BucketPart(Part):
         """See `Part`."""
         directories = self._backup(copy).directories
         return {shard for shard, folder in enumerate(self._folders()) if folder in directories}
+
+    def copied_run_shards(self, copy: StoresCopy) -> int:
+        """See `Part`."""
+        backup = self._backup(copy)
+        paths = map(PurePosixPath, [*backup.directories, *backup.files])
+        return len({path.stem for path in paths if path.parent.name == "shards"})
 
     def store_size(self, copy: StoresCopy, shard: int) -> int:
         """See `Part`."""

@@ -13,8 +13,8 @@ from tempfile import TemporaryDirectory
 
 from littlehorse.model import NodeRun, ScheduledWfRun, Variable, WfRun
 from littlehorse.server import engine
-from littlehorse.server.backup.archive_restore import restore_until
 from littlehorse.server.backup.definition_diff import DefinitionChange, definition_changes
+from littlehorse.server.backup.restore.single import restore
 from littlehorse.server.search.run_index import whole_record
 from littlehorse.server.storage.data_copy import open_stores
 from littlehorse.server.storage.data_dir import DataDir
@@ -48,7 +48,7 @@ def changes_between(archive: Path | str, first_ms: int, last_ms: int) -> Iterato
         sides: list[list[View]] = []
         for name, moment_ms in (("before", first_ms), ("after", last_ms)):
             path = Path(folder, name)
-            restore_until(archive, path, moment_ms)
+            restore(archive, path, moment_ms)
             identity = engine.stored_identity(str(path))
             assert identity is not None, "the restored directory has one"
             stores = stack.enter_context(open_stores(DataDir(path, identity.run_shards)))

@@ -121,7 +121,11 @@ class ArchivePart(Part):
 
     def stored_shards(self, copy: StoresCopy) -> set[int]:
         """See `Part`."""
-        return {shard for shard, path in enumerate(self._directory(copy).own_stores) if path is not None}
+        return {shard for shard, path in enumerate(self._directory(copy).own_stores) if path and path.exists()}
+
+    def copied_run_shards(self, copy: StoresCopy) -> int:
+        """See `Part`."""
+        return len({path.stem for path in (self.path / copy.name / "shards").iterdir()})
 
     def store_size(self, copy: StoresCopy, shard: int) -> int:
         """See `Part`."""

@@ -9,6 +9,7 @@ ARCHIVE/
         shards-20261224T150000Z/   the same, of only the replicas that the server has got since
 ```
 
+A shard that a split adds needs no copy at first: `archive.json` names it as empty, and the log has all its entries.
 A server begins another part when its log has a gap: when it was copied from another server, for example.
 `archive_directory` stores these files in a directory, `archive_bucket` in a bucket.
 """
@@ -27,6 +28,8 @@ MANIFEST = "archive.json"
 # Names of copies begin with these: one of all stores of a server, and one of its new replicas and the metadata.
 FULL_COPY = "stores"
 PARTIAL_COPY = "shards"
+# The same for a new shard, whose number follows. It has no files.
+EMPTY_COPY = "empty"
 
 # Where a backup goes: a new directory, or a function that uploads the finished one.
 CopyTarget = Path | Callable[[Path], None]
@@ -48,6 +51,12 @@ class StoresCopy:
     def is_full(self) -> bool:
         """Whether it has all stores that the server had, so that later moments need no earlier copy."""
         return self.name.startswith(FULL_COPY)
+
+    @property
+    def empty_shard(self) -> int | None:
+        """The new shard whose empty store it stands for; None for a real copy."""
+        kind = self.name.partition("-")[0]
+        return int(kind.removeprefix(EMPTY_COPY)) if kind.startswith(EMPTY_COPY) else None
 
 
 @dataclass(slots=True)
@@ -95,6 +104,10 @@ class Part(ABC):
         ends = [copy.ends.get(str(shard), moment_ms), *self.manifest.shards_ms[shard : shard + 1]]
         return copy.first_ms <= moment_ms <= min(ends)
 
+    def shards_of(self, copy: StoresCopy) -> set[int]:
+        """Returns the shards that begin with a copy."""
+        return self.stored_shards(copy) if copy.empty_shard is None else {copy.empty_shard}
+
     def write(self) -> None:
         """Replaces the stored manifest durably."""
         self._store(self.manifest)
@@ -131,6 +144,10 @@ class Part(ABC):
     @abstractmethod
     def stored_shards(self, copy: StoresCopy) -> set[int]:
         """Returns the shards of which a copy has a store."""
+
+    @abstractmethod
+    def copied_run_shards(self, copy: StoresCopy) -> int:
+        """Returns the number of run shards that the server had at the time of a copy."""
 
     @abstractmethod
     def store_size(self, copy: StoresCopy, shard: int) -> int:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
+import threading
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, replace
@@ -23,13 +26,17 @@ from littlehorse.server.cluster.placement.replica_service import ReplicaService
 from littlehorse.server.cluster.placement.server_report import responses_of
 from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind, MetadataChange
 from littlehorse.server.engine import Engine
-from littlehorse.server.errors import CopyError
+from littlehorse.server.errors import CopyError, RpcError
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
 from littlehorse.server.job_thread import JobThread
+from littlehorse.server.storage.stored_state import load_applied, voter_ids
 from littlehorse.shard.store import Store
 
 # Servers with an earlier machine version would take the address of a bucket for a directory.
 BUCKET_VERSION_MIN = 9
+# How long a copy of the stores waits until the engine has deleted old segments, and the interval of its checks.
+EXPIRY_SECONDS = 30.0
+EXPIRY_POLL_SECONDS = 0.1
 
 
 def require_support(address: str, servers: Mapping[int, ServerEntry], this: int) -> None:
@@ -63,6 +70,8 @@ class ArchiveService:
         self._cluster = cluster
         self._replicas = replicas
         self._back_up = backups.create
+        self._check_stopping = backups.check_cancelled
+        self._step_lock = threading.Lock()
         self._archiver = LogArchiver(
             data_dir,
             engine,
@@ -74,9 +83,11 @@ class ArchiveService:
             replicas=self._archived_shards,
             check_cancelled=backups.check_upload_cancelled,
             copied_ms=server_engine.copied_ms(str(data_dir)),
+            began_here=self._began_here,
+            expire_log=self._expire_log,
         )
         self.job = JobThread("archive", self._step, lambda: True)
-        replicas.calls.offer(GetArchiveRequest, lambda _request: self._status([self._archiver.status()]))
+        replicas.calls.offer(GetArchiveRequest, lambda _request: self.status(only_this=True))
 
     @property
     def problems(self) -> list[str]:
@@ -112,15 +123,22 @@ class ArchiveService:
         self._definitions.change(evaluate)
         self.job.wake_event.set()
 
+    def current_part(self) -> ArchiveStatus:
+        """Returns how far the part is that this server writes."""
+        return self._status([self._archiver.status()])
+
     def status(self, *, only_this: bool = False) -> ArchiveStatus:
-        """Returns how far the archives of the servers are. That of a silent member has only a problem."""
-        archives = [self._archiver.status()]
+        """Returns a row for each part, also for those that have ended. A silent member has only a problem."""
+        this, entries = self._cluster.this.number, self._cluster.known_servers()
+        others = {server for server, entry in entries.items() if entry.state not in LEAVING_STATES} - {this}
+        archives = [*(it for it in self._archiver.other_parts if it.server not in others), self._archiver.status()]
         if not only_this:
-            entries = self._cluster.known_servers()
-            others = entries.keys() - {self._cluster.this.number}
             replies = responses_of(self._engine, others, GetArchiveRequest(only_this=True), ArchiveStatus)
-            archives += [archive for reply in replies.values() for archive in reply.servers]
-            silent = (server for server in others - replies.keys() if entries[server].state not in LEAVING_STATES)
+            # Servers that share the archive all know the parts of those that have left.
+            for archive in (archive for reply in replies.values() for archive in reply.servers):
+                if archive not in archives:
+                    archives.append(archive)
+            silent = others - replies.keys()
             archives += [ServerArchive(server=server, problem="the server does not answer") for server in silent]
         return self._status(archives)
 
@@ -129,8 +147,36 @@ class ArchiveService:
         self.job.stop()
         self._archiver.stop(self._shards_in_use, is_alone=not self._cluster.has_peers)
 
+    @contextmanager
+    def between_parts(self) -> Iterator[None]:
+        """Ends the part of this server before the block, and begins another one after it."""
+        with self._step_lock:
+            self._archiver.end_part()
+            yield
+
+    def _began_here(self, shard: int) -> bool:
+        """Returns whether this server was among the first members of a shard: later ones have other ids."""
+        with self._replicas.own_stores() as stores:
+            store = stores[shard]
+            return store is not None and self._cluster.this.number in voter_ids(load_applied(store).conf_state)
+
+    def _expire_log(self, last: int) -> int:
+        """Has the engine delete its present segments, which end with `last`; returns the first one that is left."""
+
+        def first_segment() -> int:
+            return min(int(path.stem.removeprefix("log-")) for path in (self._data_dir / "log").glob("log-*.seg"))
+
+        # The deletion needs further steps of the archive, and continues after the time-out.
+        deadline = time.monotonic() + EXPIRY_SECONDS
+        with contextlib.suppress(RpcError):
+            self._engine.expire_log(1)
+        while first_segment() <= last and time.monotonic() < deadline:
+            self._check_stopping()
+            time.sleep(EXPIRY_POLL_SECONDS)
+        return first_segment()
+
     def _step(self) -> float | None:
-        with self._replicas.own_stores():
+        with self._step_lock, self._replicas.own_stores():
             self._archiver.set_run_shards(self._shards_in_use())
             return self._archiver.step()
 

@@ -23,7 +23,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 
@@ -32,19 +32,21 @@ from littlehorse.server.backup.archive_files import CopyTarget
 from littlehorse.server.backup.bucket import Bucket
 from littlehorse.server.backup.repository import Repository
 from littlehorse.server.cluster.membership.groups import GroupStatus, parse_groups
-from littlehorse.server.engine import Engine
+from littlehorse.server.engine import Engine, stored_identity, write_member_identity
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import CopyError, RpcError
 from littlehorse.server.storage.data_copy import (
     checkpoint_stores,
     copy_stores,
     describe_error,
+    open_stores,
     raise_if_damaged,
     size_of,
     staging_directory,
 )
 from littlehorse.server.storage.data_dir import DataDir
 from littlehorse.server.storage.doctor import PROBLEM
+from littlehorse.server.storage.shard_stores import ShardStores
 from littlehorse.shard.store import Store, StoreMemory
 
 logger = logging.getLogger(__name__)
@@ -88,15 +90,40 @@ class BackupRunner:
     def create(self, target: CopyTarget, stores: StoresForBackup | None = None) -> int:
         """Writes a backup to a new directory or uploads it; returns its bytes. Raises CopyError, and leaves no files
         then. `stores` replaces those of all shards, for an archive, which has the later entries, too."""
-        is_local = isinstance(target, Path)
-        if isinstance(target, Path) and target.resolve().is_relative_to(self._directory.path.resolve()):
+        is_moved = not isinstance(target, Path)
+        return self._create(
+            target, lambda it: self._write(it, stores, is_moved=is_moved), is_for_archive=stores is not None
+        )
+
+    def create_piece(
+        self, target: CopyTarget, stores: ShardStores, shards: Collection[int], await_end: Callable[[], None]
+    ) -> int:
+        """Does the same for some shards. Their log is copied when `await_end` returns, which is called after the
+        checkpoints. It keeps the identity of the cluster, so that it can be replayed with those of other servers."""
+
+        def write(unfinished: Path) -> None:
+            with ExitStack() as stack:
+                stack.callback(shutil.rmtree, self._checkpoint, ignore_errors=True)
+                with stores.keep_shards():
+                    checkpoint = self._checkpoint_piece(stores, shards, await_end, unfinished)
+                self._transfer(checkpoint, unfinished, is_moved=not isinstance(target, Path))
+
+        return self._create(target, write, is_for_archive=False)
+
+    def require_outside(self, target: Path) -> None:
+        """Raises CopyError for a place in the data directory."""
+        if target.resolve().is_relative_to(self._directory.path.resolve()):
             raise CopyError(f"{target} is inside the data directory and would be lost with it: choose another place.")
-        place = target if is_local else "a bucket"
-        with self._turn(is_for_archive=stores is not None):
+
+    def _create(self, target: CopyTarget, write: Callable[[Path], None], *, is_for_archive: bool) -> int:
+        if isinstance(target, Path):
+            self.require_outside(target)
+        place = target if isinstance(target, Path) else "a bucket"
+        with self._turn(is_for_archive=is_for_archive):
             try:
                 with staging_directory(target) if isinstance(target, Path) else self._staged(target) as unfinished:
-                    self._write(unfinished, stores, is_moved=not is_local)
-                    self._check(unfinished)
+                    write(unfinished)
+                    self.check(unfinished)
                     size = size_of(unfinished)
             except (OSError, CopyError) as error:
                 failure = error if isinstance(error, CopyError) else CopyError(_describe_error(error))
@@ -123,7 +150,7 @@ class BackupRunner:
     def check_upload_cancelled(self) -> None:
         """Raises CopyError if the server has been stopping for some seconds."""
         if time.monotonic() > self._uploads_end:
-            self._check_cancelled()
+            self.check_cancelled()
 
     @contextmanager
     def _staged(self, upload: Callable[[Path], None]) -> Iterator[Path]:
@@ -146,32 +173,61 @@ class BackupRunner:
                     raise CopyError("The server is already making a backup: wait until it is finished.")
                 stack.callback(self._request_lock.release)
             while not self._lock.acquire(timeout=POLL_SECONDS):
-                self._check_cancelled()
+                self.check_cancelled()
             stack.callback(self._lock.release)
             yield
 
     def _write(self, target: Path, own_stores: StoresForBackup | None, *, is_moved: bool) -> None:
         try:
-            with (own_stores or self._stores)(self._check_cancelled) as stores:
+            with (own_stores or self._stores)(self.check_cancelled) as stores:
                 if own_stores is None and (self._has_peers() or self._shards_in_use() < len(stores) - 1):
                     checkpoint = self._checkpoint_shards_in_use(stores, target)
                 else:
                     checkpoint = DataDir(self._checkpoint, len(stores) - 1)
                     self._wait_for_commits()
                     checkpoint_stores(self._engine, stores, checkpoint, log_target=target)
-            copy = DataDir(target, checkpoint.run_shards)
-            if is_moved:
-                bucket_copy.move_stores(checkpoint, copy)
-            else:
-                copy_stores(checkpoint, copy, self._check_cancelled)
+            self._transfer(checkpoint, target, is_moved=is_moved)
         finally:
             shutil.rmtree(self._checkpoint, ignore_errors=True)
+
+    def _transfer(self, checkpoint: DataDir, target: Path, *, is_moved: bool) -> None:
+        copy = DataDir(target, checkpoint.run_shards)
+        if is_moved:
+            bucket_copy.move_stores(checkpoint, copy)
+        else:
+            copy_stores(checkpoint, copy, self.check_cancelled)
+
+    def _checkpoint_piece(
+        self, stores: ShardStores, shards: Collection[int], await_end: Callable[[], None], target: Path
+    ) -> DataDir:
+        """Makes the checkpoints, and writes their log and an identity to `target`."""
+        checkpoint = DataDir(self._checkpoint, stores.directory.run_shards)
+        chosen = {shard: stores.get(shard) for shard in shards}
+        log = self._engine.pin_log()
+        try:
+            in_order = [chosen.get(shard) for shard in (*range(checkpoint.run_shards), METADATA_SHARD)]
+            checkpoint_stores(self._engine, in_order, checkpoint, log_target=None)
+            await_end()
+            with open_stores(checkpoint) as checkpoints:
+                log.copy(checkpoints, str(target), for_member=True)
+        finally:
+            log.release()
+        if moved := [shard for shard, store in chosen.items() if store is None or stores.get(shard) is not store]:
+            raise CopyError(f"Shard {moved[0]} has moved to another server during the backup: make it again.")
+        own = stored_identity(str(self._directory.path))
+        assert own is not None, "the engine has made one"
+        write_member_identity(
+            str(target), cluster=own.cluster, copy_of=own.copy_of, server=own.server, run_shards=checkpoint.run_shards
+        )
+        # No server starts on an identity with this name.
+        (target / "IDENTITY").rename(target / "BACKUP")
+        return checkpoint
 
     def _checkpoint_shards_in_use(self, stores: Sequence[Store | None], target: Path) -> DataDir:
         """Leaves out the shards that a split has added but not put to use: they have neither runs nor definitions, and
         a restored server adds them again. Begins again if the split puts them to use meanwhile."""
         while True:
-            self._check_cancelled()
+            self.check_cancelled()
             run_shards = self._shards_in_use()
             checkpoint = DataDir(self._checkpoint, run_shards)
             self._checkpoint_and_replay([*stores[:-1][:run_shards], stores[-1]], checkpoint, target)
@@ -217,11 +273,12 @@ class BackupRunner:
         except RpcError as error:
             raise CopyError(f"The server cannot find out whether it has all data: {error.message}") from error
 
-    def _check_cancelled(self) -> None:
+    def check_cancelled(self) -> None:
+        """Raises CopyError if the server stops."""
         if self._stopping.is_set():
             raise CopyError("The server is shutting down.")
 
-    def _check(self, copy: Path) -> None:
+    def check(self, copy: Path) -> None:
         """Runs the check in another process, because it needs memory and the GIL."""
         command = [sys.executable, "-m", "littlehorse.server.storage.doctor_command", str(copy)]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as doctor:
@@ -232,7 +289,7 @@ class BackupRunner:
                         output, _ = doctor.communicate(timeout=POLL_SECONDS)
                         break
                     except subprocess.TimeoutExpired:
-                        self._check_cancelled()
+                        self.check_cancelled()
             finally:
                 doctor.kill()
         if doctor.returncode != 0:

@@ -70,6 +70,7 @@ def restore(address: str, data_dir: Path) -> tuple[str, int]:
 
 def move_stores(source: DataDir, target: DataDir) -> None:
     """Moves the stores, and the markers of those on other servers, to another directory of the same disk."""
-    for folder in {store.relative_to(source.path).parts[0] for store in source.stores}:
-        (source.path / folder).rename(target.path / folder)
+    for name in ("shards", "meta", "meta.remote"):
+        if (source.path / name).exists():
+            (source.path / name).rename(target.path / name)
     sync(target.path)

@@ -4,6 +4,7 @@
 every two seconds: copy what was appended to the log ──► sync ──► archive.json ──► the engine may delete these segments
 every day:         back up the stores and delete what is older than wanted
 a new replica:     back up its store
+a new shard:       note that it began empty, so that the moments before its copy can be restored
 ```
 
 The engine retains all segments that the archive lacks, also during a restart: a file in the data directory names the
@@ -23,6 +24,7 @@ from typing import Protocol
 
 from littlehorse.admin.admin_pb2 import ServerArchive
 from littlehorse.server.backup.archive_files import (
+    EMPTY_COPY,
     FULL_COPY,
     PARTIAL_COPY,
     Archive,
@@ -54,6 +56,8 @@ CLOCK_MARGIN_MS = 1_000
 ELECTION_MS = 2_000
 # Lag after which the archive is reported as a problem.
 LAG_MAX_MS = 60_000
+# Interval at which the other parts are listed for the status, if no retention needs them more often.
+PARTS_INTERVAL_MS = 60_000
 # File of the data directory with the part that this server continues.
 STATE_FILE = "archive.json"
 # Bytes that are compared to recognise a log.
@@ -116,6 +120,14 @@ def _is_in(archive: Archive, part_address: str) -> bool:
     return part_address.rpartition("/")[0] == archive.address.rstrip("/")
 
 
+def _describe(manifest: Manifest, size: int) -> ServerArchive:
+    status = ServerArchive(server=manifest.server, bytes=size)
+    first_ms = next((copy.first_ms for copy in manifest.copies if copy.empty_shard is None), None)
+    if first_ms is not None and first_ms <= manifest.last_ms:
+        status.first_ms, status.last_ms = first_ms, manifest.last_ms
+    return status
+
+
 class LogArchiver:
     """Archives the log of one server. `step` is called by a thread of its own, all other methods by any."""
 
@@ -132,12 +144,21 @@ class LogArchiver:
         replicas: Callable[[], set[int]],
         check_cancelled: Callable[[], None] = lambda: None,
         copied_ms: int | None = None,
+        began_here: Callable[[int], bool] = lambda _shard: False,
+        expire_log: Callable[[int], int] = lambda _last: 0,
     ) -> None:
         """`settings` returns those of the cluster. `back_up` copies the stores of some run shards and the metadata,
         and returns a moment after which the copy has nothing. `has_everything` returns for each shard whether this
         server gets all acknowledged entries. `replicas` returns the shards to archive. Shards are positions in
         `DataDir.stores`. `check_cancelled` may raise CopyError before a request to a bucket. `copied_ms` is when
-        `data_dir` was copied to its place, if it was."""
+        `data_dir` was copied to its place, if it was. `began_here` returns whether the log has had a shard since its
+        creation. `expire_log` has the engine delete the segments up to one, and returns the first that is left."""
+        self._began_here = began_here
+        self._expire_log = expire_log
+        self._log_from = 0
+        self._parts_read_ms = 0
+        self.other_parts: list[ServerArchive] = []
+        """The moments of the cluster's other parts, including the earlier ones of this server."""
         self._copied_ms = copied_ms
         self._data_dir = data_dir
         self._engine = engine
@@ -169,19 +190,20 @@ class LogArchiver:
         part = self._part
         if self._settings() is None:
             return None
-        status = ServerArchive(server=self._identity.server, problem=self._problem)
-        if part is not None:
-            written = part.written
-            copies, last_ms = written.copies, written.last_ms
-            if copies and copies[0].first_ms <= last_ms:
-                status.first_ms, status.last_ms = copies[0].first_ms, last_ms
-            status.bytes = part.size()
+        status = ServerArchive(server=self._identity.server) if part is None else _describe(part.written, part.size())
+        status.problem = self._problem
         return status
 
     def set_run_shards(self, run_shards: int) -> None:
-        """Sets the number of run shards, between two steps. A part has one number, so another number begins a part."""
-        if run_shards != self._identity.run_shards:
-            self._identity, self._part = replace(self._identity, run_shards=run_shards), None
+        """Sets the number of run shards, between two steps. A part can only grow."""
+        self._identity = replace(self._identity, run_shards=run_shards)
+        if self._part is not None and run_shards < self._part.manifest.run_shards:
+            self._part = None
+
+    def end_part(self) -> None:
+        """Makes the next step begin a part, because a store gets changes that the log lacks."""
+        (self._data_dir / STATE_FILE).unlink(missing_ok=True)
+        self._part = None
 
     def step(self) -> float | None:
         """Archives what is new; returns the seconds to pause, or None if the log is not archived."""
@@ -211,7 +233,7 @@ class LogArchiver:
         if self._part is None:
             return
         try:
-            if run_shards() == self.run_shards and self._settings() is not None:
+            if run_shards() == self._part.manifest.run_shards == self.run_shards and self._settings() is not None:
                 self._copy_log(self._part, 0 if is_alone else CLOCK_MARGIN_MS + ELECTION_MS)
         except (OSError, CopyError, RpcError) as error:
             logger.warning("the end of the log is archived after the next start: %s", error)
@@ -221,12 +243,35 @@ class LogArchiver:
         part = self._part
         if part is None or not _is_in(archive, part.address) or archive.has_lost(part):
             part = self._part = self._continued_part(archive) or self._new_part(archive)
+            self._log_from = self._parts_read_ms = 0
         if part is None:
             return
+        self._add_shards(part)
         self._copy_log(part, CLOCK_MARGIN_MS + ELECTION_MS)
-        self._copy_stores(part, settings.copy_interval_ms)
-        if settings.kept_seconds:
-            self._delete_old(archive, part, self._clock_ms() - settings.kept_seconds * 1000)
+        self._copy_stores(part, settings)
+        now_ms = self._clock_ms()
+        before_ms = now_ms - settings.kept_seconds * 1000 if settings.kept_seconds else None
+        if before_ms is not None:
+            self._delete_old(part, before_ms)
+        if before_ms is not None or now_ms - self._parts_read_ms >= PARTS_INTERVAL_MS:
+            self._visit_other_parts(archive, part, before_ms)
+            self._parts_read_ms = now_ms
+
+    def _add_shards(self, part: Part) -> None:
+        """Adds the shards that have come into use since the last step, which was after the part's last moment."""
+        manifest, copying = part.manifest, self._copying
+        for shard in range(manifest.run_shards, self.run_shards):
+            copies = list(manifest.copies)
+            if copying is not None and copying.part is part:
+                copies.append(copying.copy)
+                # The metadata had this position.
+                copying.shards.discard(shard)
+            if manifest.shards_ms:
+                manifest.shards_ms.insert(shard, manifest.last_ms)
+            if copies and self._began_here(shard):
+                name = f"{EMPTY_COPY}{shard}-{moment_name(self._clock_ms())}"
+                manifest.copies.append(StoresCopy(name, manifest.last_ms, min(copy.log_from for copy in copies)))
+            manifest.run_shards = shard + 1
 
     def _continued_part(self, archive: Archive) -> Part | None:
         """Returns the part that this server wrote before its restart, if its log continues that one.
@@ -245,8 +290,8 @@ class LogArchiver:
         if part is None:
             return None
         manifest = part.manifest
-        owner = (manifest.cluster, manifest.server, manifest.run_shards)
-        if extent is None or owner != (self._identity.cluster.hex(), self._identity.server, self._identity.run_shards):
+        is_own = (manifest.cluster, manifest.server) == (self._identity.cluster.hex(), self._identity.server)
+        if extent is None or not is_own or manifest.run_shards > self.run_shards:
             return None
         first, *end = extent
         if not first <= manifest.last or end < [manifest.last, manifest.end]:
@@ -317,13 +362,13 @@ class LogArchiver:
         unfinished.write_text(json.dumps(state), "utf-8")
         unfinished.rename(self._data_dir / STATE_FILE)
 
-    def _copy_stores(self, part: Part, interval_ms: int) -> None:
+    def _copy_stores(self, part: Part, settings: ArchiveSettings) -> None:
         """Starts a copy of all stores if the latest one is old, or else of new replicas; adds one that is complete."""
         if self._copying is None:
-            replicas, now_ms = self._replicas(), self._clock_ms()
+            replicas, now_ms, interval_ms = self._replicas(), self._clock_ms(), settings.copy_interval_ms
             if not any(copy.is_full and now_ms - copy.first_ms <= interval_ms for copy in part.manifest.copies):
-                self._start_copy(part, FULL_COPY, replicas)
-            elif new := replicas - self._continued_shards(part):
+                self._start_copy(part, FULL_COPY, replicas, expires_log=bool(settings.kept_seconds))
+            elif new := replicas - self._continued_shards(part, with_empty=False):
                 self._start_copy(part, PARTIAL_COPY, new)
         elif self._copying.moment_ms.done():
             finished, self._copying = self._copying, None
@@ -336,46 +381,67 @@ class LogArchiver:
                 part.manifest.copies.append(copy)
                 part.write()
 
-    def _start_copy(self, part: Part, kind: str, shards: set[int]) -> None:
+    def _start_copy(self, part: Part, kind: str, shards: set[int], *, expires_log: bool = False) -> None:
+        """`expires_log`: the copy shall need no segment with earlier entries, which may be months old."""
         part.delete_unlisted()
         extent = self._engine.retain_log(part.manifest.last)
         log_from = part.manifest.last if extent is None else extent[0]
         copy = StoresCopy(f"{kind}-{moment_name(self._clock_ms())}", 0, log_from)
-        moment_ms = self._copier.submit(self._back_up, part.copy_target(copy), shards - {self.run_shards})
-        self._copying = _RunningCopy(part, copy, shards, moment_ms)
+        run_shards, last = shards - {self.run_shards}, part.manifest.last
+
+        def back_up() -> int:
+            if expires_log:
+                copy.log_from = max(log_from, self._expire_log(last))
+            return self._back_up(part.copy_target(copy), run_shards)
+
+        self._copying = _RunningCopy(part, copy, shards, self._copier.submit(back_up))
 
     def _shards_of(self, part: Part, copy: StoresCopy) -> set[int]:
         """Returns the shards of which a copy has a store that the log still continues."""
-        return {shard for shard in part.stored_shards(copy) if str(shard) not in copy.ends}
+        return {shard for shard in part.shards_of(copy) if str(shard) not in copy.ends}
 
-    def _continued_shards(self, part: Part) -> set[int]:
+    def _continued_shards(self, part: Part, *, with_empty: bool = True) -> set[int]:
         """Returns the same of all copies since the last full one, which replaces the earlier ones."""
         shards: set[int] = set()
         for copy in reversed(part.manifest.copies):
-            shards |= self._shards_of(part, copy)
+            if with_empty or copy.empty_shard is None:
+                shards |= self._shards_of(part, copy)
             if copy.is_full:
                 break
         return shards
 
-    def _delete_old(self, archive: Archive, part: Part, before_ms: int) -> None:
+    def _delete_old(self, part: Part, before_ms: int) -> None:
         """Deletes what only moments before `before_ms` need."""
         copies = part.manifest.copies
         while any(copy.is_full and copy.first_ms <= before_ms for copy in copies[1:]):
             old = copies.pop(0)
             part.write()
-            part.delete_copy(old)
-            part.delete_log_before(copies[0].log_from)
+            if old.empty_shard is None:
+                part.delete_copy(old)
+        needed = [*copies, *([self._copying.copy] if self._copying is not None else [])]
+        if copies and (log_from := min(copy.log_from for copy in needed)) > self._log_from:
+            part.delete_log_before(log_from)
+            self._log_from = log_from
+
+    def _visit_other_parts(self, archive: Archive, part: Part, before_ms: int | None) -> None:
+        """Deletes the parts that end before `before_ms`, and lists the others."""
         try:
             others = [other for other in archive.parts() if other.address != part.address]
         except ValueError as error:
-            raise CopyError(f"old parts of {archive.address} cannot be deleted: {error}") from error
+            if before_ms is not None:
+                raise CopyError(f"old parts of {archive.address} cannot be deleted: {error}") from error
+            logger.warning("the other parts of %s cannot be listed: %s", archive.address, error)
+            return
+        kept = []
         for other in others:
             # The directory may have parts of servers that have left the cluster. The new part of another server has no
             # moment yet.
             is_own = other.manifest.server == part.manifest.server
-            is_old = other.manifest.last_ms < before_ms and (is_own or other.manifest.last_ms > 0)
-            if is_old and other.manifest.cluster == part.manifest.cluster:
-                other.delete()
+            is_old = other.manifest.last_ms < (before_ms or 0) and (is_own or other.manifest.last_ms > 0)
+            if other.manifest.cluster == part.manifest.cluster:
+                other.delete() if is_old else kept.append(other)
+        # Their sizes would need a listing of all their files.
+        self.other_parts = [it for other in kept if (it := _describe(other.written, 0)).first_ms]
 
     def _end(self) -> None:
         """Lets the engine delete its log files again."""

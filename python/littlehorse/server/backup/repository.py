@@ -79,6 +79,7 @@ class Repository:
 
     def __init__(self, bucket: Bucket) -> None:
         self._bucket = bucket
+        self.address = bucket.address
 
     def address_of(self, name: str) -> str:
         """Returns the address of one backup."""

@@ -108,6 +108,7 @@ class Membership:
         self._finder = PeerFinder(
             this.cluster, this.number, configured, self._silent_servers, self._has_leader, self._set_peer_address
         )
+        self._configured = configured
         self._start_resync = start_resync
         self._end = end
         self._engine = engine
@@ -134,7 +135,7 @@ class Membership:
         if self.this.number == FIRST_SERVER and not before:
             return
         peers = [entry.peer_address for entry in self._await_known_servers() if entry.number != self.this.number]
-        hosts = (local_host_towards(peer) for peer in peers if peer)
+        hosts = (local_host_towards(peer) for peer in (*peers, *self._configured) if peer)
         self._listen_for_peers(next(filter(None, hosts), before.rpartition(":")[0]), before)
         if peers:
             self.readiness.obstacle = NOT_CAUGHT_UP

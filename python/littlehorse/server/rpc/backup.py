@@ -64,7 +64,9 @@ def list_all(services: Services, _call: Call, _request: ListBackupsRequest) -> L
         kept_ms = archive.kept_seconds * 1000 + ArchiveSettings("", archive.kept_seconds).copy_interval_ms
         kept_until_ms = services.clock_ms() + kept_ms if archive.kept_seconds else 0
         entries = [entry for entry in entries if entry.directory != archive.directory]
-        entries += [BackupEntry(archive.directory, server.first_ms, kept_until_ms) for server in archive.servers]
+        if archive.servers:
+            first_ms = min((part.first_ms for part in archive.servers if part.first_ms), default=0)
+            entries.append(BackupEntry(archive.directory, first_ms, kept_until_ms))
     return ListBackupsResponse(backups=[StoredBackup(**asdict(entry)) for entry in entries])
 
 

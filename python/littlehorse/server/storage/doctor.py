@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from littlehorse.server import engine
-from littlehorse.server.storage import file_permissions
+from littlehorse.server.errors import CopyError
+from littlehorse.server.storage import backup_pieces, file_permissions
 from littlehorse.server.storage.data_dir import DataDir
 from littlehorse.shard.store import Store, StoreMemory
 
@@ -30,7 +31,12 @@ class Finding:
 def examine(path: Path, whole_log: Path | None = None) -> list[Finding]:
     """Checks a data directory or backup without changing it. A part that cannot be read is reported as a finding."""
     try:
+        if index := backup_pieces.read(path):
+            pieces = [(piece.name, examine(path / piece.name)) for piece in index.pieces]
+            return [replace(it, part=f"{name}: {it.part}") for name, findings in pieces for it in findings]
         identity = engine.stored_identity(str(path))
+    except CopyError as error:
+        return [Finding(False, "directory", str(error))]
     except OSError as error:
         return [Finding(False, "directory", error.strerror or str(error))]
     if identity is None:

@@ -1,19 +1,29 @@
-"""Reads and writes the record with the progress of a shard."""
+"""Reads and writes the record with the progress of a shard, and changes stores that no engine uses."""
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 
-from littlehorse.server.internal.record_pb2 import AppliedRecord, SlotMove, TreeMove
+from littlehorse.server.internal.command_pb2 import Command, MetaWrite
+from littlehorse.server.internal.record_pb2 import AppliedRecord, OutboxEntry, SlotMove, TreeMove
+from littlehorse.server.internal.server_calls_pb2 import GroupMembersResponse
 from littlehorse.shard.scan import FORMAT, View
 from littlehorse.shard.store import Store
 
 KEY = b"S"
 """Key of the record (`TABLE_APPLIED` in rust/lh_machine/src/key.rs)."""
+OUTBOX, OUTBOX_END = b"O", b"P"
+"""Table of the messages that other shards have not confirmed (`TABLE_OUTBOX`)."""
 
+VOTERS_TAG, LEARNERS_TAG = 0x08, 0x10
+"""Fields 1 and 2 of `ConfState`, a varint for each member."""
+CLUSTER_BYTES = 16
+BUSY_SECONDS = 0.05
+"""Pause while RocksDB accepts no writes."""
 
-VOTERS_TAG = 0x08
-"""Field 1 of `ConfState`, a varint for each voter."""
+Changes = dict[bytes, bytes | None]
+"""New values by key; None deletes."""
 
 
 def parse_applied(value: bytes | None) -> AppliedRecord:
@@ -50,14 +60,50 @@ def write_applied(store: Store, applied: AppliedRecord) -> None:
     store.persist()
 
 
-def conf_state(cluster: bytes, voters: Iterable[int]) -> bytes:
+def write_changes(store: Store, changes: Changes) -> None:
+    """Writes to a store that no engine uses, without persisting it. Raises OSError."""
+    while True:
+        batch = store.new_batch()
+        for key, value in changes.items():
+            batch.delete(key) if value is None else batch.put(key, value)
+        try:
+            return store.write(batch)
+        except BlockingIOError:
+            time.sleep(BUSY_SECONDS)
+
+
+def encode_changes(changes: Changes) -> bytes:
+    """Serializes changes."""
+    return MetaWrite(writes=[MetaWrite.Write(key=key, value=it) for key, it in changes.items()]).SerializeToString()
+
+
+def decode_changes(content: bytes) -> Changes:
+    """Reverses `encode_changes`."""
+    return {it.key: it.value if it.HasField("value") else None for it in MetaWrite.FromString(content).writes}
+
+
+def outbox_entry(target: int, sequence: int, command: Command) -> tuple[bytes, bytes]:
+    """Returns key and value of a message to a shard."""
+    entry = OutboxEntry(sequence=sequence, target_shard=target, command=command.SerializeToString())
+    return OUTBOX + target.to_bytes(4) + sequence.to_bytes(8), FORMAT + entry.SerializeToString()
+
+
+def voter_ids(members: bytes) -> list[int]:
+    """Returns the ids of the voters in a result of `conf_state`. Those of a shard's first members are the numbers of
+    their servers."""
+    # This message has the same first field.
+    return list(GroupMembersResponse.FromString(members[CLUSTER_BYTES:]).servers)
+
+
+def conf_state(cluster: bytes, voters: Iterable[int], learners: Iterable[int] = ()) -> bytes:
     """Returns the members of a Raft group as a store has them: the identity of the cluster, then a `ConfState` of
     raft-proto. Members of another cluster are ignored."""
     encoded = bytearray(cluster)
-    for voter in voters:
-        encoded.append(VOTERS_TAG)
-        while voter >= 0x80:
-            encoded.append(voter & 0x7F | 0x80)
-            voter >>= 7
-        encoded.append(voter)
+    for tag, members in ((VOTERS_TAG, voters), (LEARNERS_TAG, learners)):
+        for member in members:
+            encoded.append(tag)
+            while member >= 0x80:
+                encoded.append(member & 0x7F | 0x80)
+                member >>= 7
+            encoded.append(member)
     return bytes(encoded)

@@ -26,9 +26,9 @@ class ServerCalls:
     def __init__(self) -> None:
         self._handlers: dict[str, tuple[type[Message], Callable[[Any], Message]]] = {}
 
-    def offer(self, request: type[Message], handler: Callable[[Any], Message]) -> None:
-        """Makes a procedure available; it is named after the class of its requests."""
-        self._handlers[request.DESCRIPTOR.name] = (request, handler)
+    def offer(self, request: type[Message], handler: Callable[[Any], Message], name: str | None = None) -> None:
+        """Makes a procedure available; by default it is named after the class of its requests."""
+        self._handlers[name or request.DESCRIPTOR.name] = (request, handler)
 
     def handle(self, rpc: str, request: bytes) -> bytes:
         """Handles the call of another server. Raises RpcError."""

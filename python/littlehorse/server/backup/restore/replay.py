@@ -1,0 +1,72 @@
+"""Fetches the stores of a backup or an archive, and applies its logs to them."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from littlehorse.server import engine, ports
+from littlehorse.server.backup.restore.sources import LogRange, Origin, Source
+from littlehorse.server.internal.record_pb2 import SlotTable
+from littlehorse.server.storage.data_copy import require_space
+from littlehorse.server.storage.stored_state import load_applied, write_applied
+from littlehorse.shard.store import Store, StoreMemory
+
+# Memory for the stores while the log is applied to them.
+STORES_BYTES = 256 << 20
+
+
+class Replay:
+    """Restores shards of one origin. Methods raise OSError and CopyError."""
+
+    def __init__(self, origin: Origin, scratch: Path) -> None:
+        """`scratch` is a directory for downloaded logs, which the caller deletes."""
+        self.origin = origin
+        self.scratch = scratch
+        self._logs: dict[Source, LogRange] = {}
+
+    @contextlib.contextmanager
+    def fetched(self, targets: Mapping[int, Path]) -> Iterator[dict[int, Store]]:
+        """Writes the stores of some shards to new directories, and yields them open."""
+        sources = self.origin.sources
+        require_space(self.scratch, sum(sources[shard].size(shard) for shard in targets))
+        memory = StoreMemory.share(STORES_BYTES, len(targets))
+        with contextlib.ExitStack() as stack:
+            stores = {}
+            for shard, path in targets.items():
+                sources[shard].fetch(shard, path)
+                stores[shard] = Store(path, memory)
+                stack.callback(stores[shard].close)
+                keep_slots(stores[shard], sources[shard].run_shards(), self.origin.run_shards)
+            yield stores
+
+    def apply(self, stores: Mapping[int, ports.Store], until_ms: int, target: Path | None = None) -> None:
+        """Brings stores to a moment, and further where one of them depends on another.
+
+        `target` gets a new identity and a log that continues the stores.
+        """
+        origin, logs = self.origin, []
+        for source in dict.fromkeys(origin.sources[shard] for shard in stores):
+            if source not in self._logs:
+                self._logs[source] = source.log(self.scratch / f"log-{len(self._logs)}")
+            log = self._logs[source]
+            own = [stores.get(shard) if origin.sources.get(shard) is source else None for shard in origin.shards]
+            logs.append(engine.ArchivedLog(str(log.directory), log.first, log.last, log.end, own))
+        unused = self.scratch / "unused"
+        unused.mkdir()
+        try:
+            engine.restore_until(logs, str(target or unused), cluster=origin.cluster, until_ms=until_ms)
+        finally:
+            shutil.rmtree(unused)
+
+
+def keep_slots(store: Store, copied_shards: int, run_shards: int) -> None:
+    """Prepares a store for a directory with another number of run shards: without a slot table, it would address
+    its trees by that number."""
+    applied = load_applied(store)
+    if copied_shards != run_shards and not applied.HasField("slot_table"):
+        applied.slot_table.CopyFrom(SlotTable(shards=copied_shards))
+        applied.machine_version = max(applied.machine_version, engine.machine_version())
+        write_applied(store, applied)
