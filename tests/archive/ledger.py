@@ -200,10 +200,10 @@ class Servers(contextlib.ExitStack):
         super().__init__()
         self._folder = folder
 
-    def start(self, name: str, *arguments: str) -> ServerProcess:
+    def start(self, name: str, *arguments: str, has_small_log: bool = True) -> ServerProcess:
         """Starts a server on the directory with this name."""
         server = ServerProcess(self._folder / name, *MEMORY, "--split", "off", *arguments)
-        server.environment, server.start_seconds = SMALL_SEGMENTS, SECONDS
+        server.environment, server.start_seconds = SMALL_SEGMENTS if has_small_log else {}, SECONDS
         self.callback(server.kill)
         server.start()
         return server

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from littlehorse.server.backup.bucket import Bucket
+from littlehorse.server.backup.repository import Repository
 from littlehorse.server.backup.restore.members import make_plan, restore_member
 from littlehorse.server.backup.restore.single import restore
 from littlehorse.server.errors import CopyError
@@ -26,7 +28,7 @@ ORDERS = [f"order-{number}" for number in range(12)]
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_a_cluster_is_restored_and_backed_up_by_share(tmp_path: Path) -> None:
+def test_a_cluster_is_restored_and_backed_up_by_share(tmp_path: Path, address: str) -> None:
     """One server becomes four with three copies. These are backed up under load without a further replica, and that
     backup has everything that was acknowledged before it."""
     with Servers(tmp_path) as servers, contextlib.closing(Ledger()) as ledger:
@@ -52,8 +54,15 @@ def test_a_cluster_is_restored_and_backed_up_by_share(tmp_path: Path) -> None:
         assert sorted(shard for piece in pieces for shard in stored(piece)) == list(range(SHARDS))
         assert not any("has a replica now" in server.log() for server in cluster)
         assert "No problems found" in run_lh("doctor", tmp_path / "pieces")
+        _back_up_to_bucket(cluster[1].address, address)
         for server in cluster:
             server.kill()
+
+        restore(address, tmp_path / "from-bucket")
+        _compare_with_members(address, None, tmp_path / "from-bucket")
+        ledger.connect(from_bucket := servers.start("from-bucket"))
+        assert ledger.runs() == set(ledger.started)
+        from_bucket.kill()
 
         restore(tmp_path / "pieces", tmp_path / "alone")
         _compare_with_members(tmp_path / "pieces", None, tmp_path / "alone")
@@ -95,14 +104,24 @@ def test_servers_get_the_same_moment_as_a_single_one(tmp_path: Path) -> None:
     assert not target.exists()
 
 
-def _compare_with_members(backup: Path, until_ms: int | None, alone: Path) -> Path:
+def _back_up_to_bucket(server: str, address: str) -> None:
+    """The second backup deletes the expired first one, with its pieces."""
+    run_lh("backup", address, "--keep", "1s", address=server)
+    run_lh("backup", address, address=server)
+    [name] = Repository(Bucket(address)).names()
+    pieces = Repository(Bucket(f"{address}/pieces")).names()
+    assert len(pieces) > 1
+    assert {piece.partition("-")[0] for piece in pieces} == {name.partition("-")[0]}
+
+
+def _compare_with_members(backup: Path | str, until_ms: int | None, alone: Path) -> Path:
     """Fills two servers of four, which have all shards between them; returns the plan."""
-    plan = alone.with_name("compared.plan")
+    plan = alone.with_suffix(".plan")
     make_plan(str(backup), until_ms, plan, 4, 3)
     found: dict[int, dict[bytes, bytes]] = {}
     for number in (1, 2):
-        restore_member(str(backup), plan, number, alone.with_name(f"compared-{number}"))
-        found |= _records(alone.with_name(f"compared-{number}"))
+        restore_member(str(backup), plan, number, alone.with_suffix(f".{number}"))
+        found |= _records(alone.with_suffix(f".{number}"))
     assert found == _records(alone)
     return plan
 

@@ -119,6 +119,8 @@ def _about_stopped_shards(cluster: ClusterView) -> Iterator[Advice]:
         yield Advice("wait", f"Runs in {_name('shard', working)} continue.")
     complete = [server for server in sorted(cluster.reports) if len(cluster.stored(server)) == len(cluster.shards)]
     recovery = f", or stop all servers and use `lh cluster recover` on server {complete[0]}" if complete else ""
+    if METADATA not in stopped:
+        recovery = f", or use `lh cluster recover-shards`{recovery}"
     yield Advice("wait", f"Only if the data of the silent servers are lost for good, restore a backup{recovery}.")
 
 

@@ -18,6 +18,8 @@ from littlehorse.server.backup.archive_service import ArchiveService
 from littlehorse.server.backup.backup_list import BackupList
 from littlehorse.server.backup.backup_runner import BackupRunner
 from littlehorse.server.backup.conversations import Conversations
+from littlehorse.server.backup.recovery.coordinator import Coordinator
+from littlehorse.server.backup.recovery.participant import PROCEDURE, Participant
 from littlehorse.server.backup.shard_backup import ShardBackups
 from littlehorse.server.cluster.bootstrap import configured_servers, find_or_begin_cluster
 from littlehorse.server.cluster.cluster_status import own_status
@@ -259,7 +261,7 @@ class Server:
         erased_data = ErasedDataRemover(self._engine, lambda: len(services.stores), lambda: self._open_stores)
         self.lifecycle.sources.append(lambda: erased_data.problems)
         self._jobs = create_jobs(services, webhooks, notifier, slot_mover, erased_data, leads_metadata)
-        self._jobs += [self._archive.job, *self._create_space_jobs()]
+        self._jobs += [self._archive.job, self._create_recovery_job(definitions), *self._create_space_jobs()]
         for job in self._jobs:
             job.start()
         self._listeners = [
@@ -294,6 +296,15 @@ class Server:
         )
         backups = ShardBackups(self._stores, self._engine, cluster, runner, self._conversations)
         return replace(services, back_up=backups.create, upload_backup=backups.upload)
+
+    def _create_recovery_job(self, definitions: Definitions) -> JobThread:
+        assert self._stores is not None, "they are open"
+        participant = Participant(
+            self._stores, self._engine, self._cluster, self._backups.check, self._archive.between_parts
+        )
+        self._conversations.offer(PROCEDURE, participant)
+        coordinator = Coordinator(self._stores, self._engine, definitions, self._cluster, self._conversations)
+        return JobThread("recovery", coordinator.step, lambda: True)
 
     def _create_slot_mover(self, services: Services) -> SlotMover:
         cluster = self._cluster

@@ -14,9 +14,10 @@ from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse.server.delivery import http_post, retry_loop
 from littlehorse.server.delivery.errors import DeliveryRejected
 from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.record_pb2 import Changes, ChangesKept
+from littlehorse.server.internal.record_pb2 import AppliedRecord, Changes, ChangesKept
 from littlehorse.server.jobs import webhooks
 from littlehorse.server.search import change_feed
+from littlehorse.server.storage import stored_state
 from littlehorse.shard.scan import FORMAT
 from tests.server.fakes import TENANT, FakeServer
 
@@ -64,6 +65,16 @@ def test_missing_changes_are_reported(server: FakeServer) -> None:
     with pytest.raises(change_feed.PositionExpired, match="from a backup"):
         change_feed.read(server.services, TENANT, "7.0.0", 10)
     assert change_feed.read(server.services, TENANT, "8-ab.0.0", 10).position == "10-ab.0.0"
+
+
+def test_a_reader_notices_that_a_recovered_shard_has_gone_back(server: FakeServer) -> None:
+    """The shard had six changes then, and has added four with numbers that it had used before."""
+    store_changes(server, 0, 0, 10, copy_start=6)
+    applied = AppliedRecord(term=stored_state.term_after_recovery(3, 0xAB * 1000))
+    server.stores[0].entries[stored_state.KEY] = FORMAT + applied.SerializeToString()
+    assert change_feed.read(server.services, TENANT, "6.0.0", 10).position == "10-ab.0.0"
+    with pytest.raises(change_feed.PositionExpired, match="a shard recovered"):
+        change_feed.read(server.services, TENANT, "7.0.0", 10)
 
 
 def test_changes_of_a_moved_run_stay_in_order(server: FakeServer) -> None:

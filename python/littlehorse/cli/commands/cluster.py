@@ -29,7 +29,7 @@ from littlehorse.admin.cluster_advice import advice, size_text, summary
 from littlehorse.admin.cluster_view import SLOTS, ClusterView, ReplicaMove
 from littlehorse.admin.struct_form import to_struct
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.data_files import recovery
+from littlehorse.cli.data_files import recovery, shard_recovery
 from littlehorse.cli.display.output import Block, CommandResult, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.parser import whole_number
@@ -81,6 +81,13 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     )
     recovery.add_arguments(recover_parser)
     recover_parser.set_defaults(carry_out=recovery.recover)
+    shards_parser = actions.add_parser(
+        "recover-shards",
+        parents=[output],
+        help="restart the shards whose servers are mostly lost, while the others work",
+    )
+    shard_recovery.add_arguments(shards_parser)
+    shards_parser.set_defaults(carry_out=shard_recovery.recover)
 
 
 def fetch_cluster(connection: Connection) -> ClusterView:

@@ -53,7 +53,7 @@ def recover(_connection: Connection, arguments: argparse.Namespace) -> CommandRe
         survivor = unsafe_recovery.inspect(data_dir)
         ends = "\n".join(f"  shard {name}: term {term}, entry {index}" for name, term, index in survivor.ends)
         print(CONSEQUENCES.format(data_dir=data_dir, server=survivor.server, ends=ends), file=sys.stderr)
-        if not arguments.yes and not _is_confirmed():
+        if not arguments.yes and not is_confirmed():
             raise CliError("Nothing was changed.")
         unsafe_recovery.recover(data_dir)
     except CopyError as error:
@@ -67,6 +67,7 @@ def recover(_connection: Connection, arguments: argparse.Namespace) -> CommandRe
     )
 
 
-def _is_confirmed() -> bool:
+def is_confirmed() -> bool:
+    """Asks at the terminal whether to continue."""
     print(f"Type {CONFIRMATION_WORD!r} to continue: ", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip() == CONFIRMATION_WORD

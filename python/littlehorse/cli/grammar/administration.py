@@ -76,6 +76,7 @@ _SERVERS = (
         Verb("split", "cluster split", "add a shard, which gets half of the runs of another one", "1"),
         Verb("set", "cluster set", "change how many servers store each shard", "copies 3"),
         Verb("recover", "cluster recover", "continue after most servers are permanently lost", "--unsafe lh-data"),
+        Verb("recover-shards", "cluster recover-shards", "restart shards whose servers are lost", "lh-data"),
     )),
     Noun("backups", "copy and restore the data of a server", (
         Verb("create", "backup", "copy the data of the running server, or list the copies", "/backups/monday"),

@@ -23,7 +23,7 @@ def last_moment_ms(archive: Path | str) -> int:
 
 def describe_moments(archive: Path | str) -> str:
     """Returns the periods that an archive has, as "from … to …"; "" if there is none. Raises CopyError."""
-    return _describe(_all_spans(archive))
+    return _describe(listed_copies(archive))
 
 
 def _describe(spans: list[tuple[Part, StoresCopy]]) -> str:
@@ -36,7 +36,8 @@ def _describe(spans: list[tuple[Part, StoresCopy]]) -> str:
     return ", and ".join(f"from {_text(first)} to {_text(last)}" for first, last in known if first <= last)
 
 
-def _all_spans(archive: Path | str) -> list[tuple[Part, StoresCopy]]:
+def listed_copies(archive: Path | str) -> list[tuple[Part, StoresCopy]]:
+    """Returns the copies of the stores; none if the address is no archive. Raises CopyError."""
     try:
         parts = open_archive(archive).parts()
     except ValueError as error:
@@ -50,7 +51,7 @@ def _has_stores(part: Part) -> bool:
 
 def all_copies(archive: Path | str) -> list[tuple[Part, StoresCopy]]:
     """Returns all copies of the stores. Raises CopyError if there is none."""
-    spans = _all_spans(archive)
+    spans = listed_copies(archive)
     if not spans:
         raise CopyError(f"{archive} is no archive of `lh backup --follow`, or its first copy is not complete yet.")
     return spans

@@ -96,7 +96,12 @@ class BackupRunner:
         )
 
     def create_piece(
-        self, target: CopyTarget, stores: ShardStores, shards: Collection[int], await_end: Callable[[], None]
+        self,
+        target: CopyTarget,
+        stores: ShardStores,
+        shards: Collection[int],
+        await_end: Callable[[], None],
+        check_cancelled: Callable[[], None],
     ) -> int:
         """Does the same for some shards. Their log is copied when `await_end` returns, which is called after the
         checkpoints. It keeps the identity of the cluster, so that it can be replayed with those of other servers."""
@@ -106,7 +111,7 @@ class BackupRunner:
                 stack.callback(shutil.rmtree, self._checkpoint, ignore_errors=True)
                 with stores.keep_shards():
                     checkpoint = self._checkpoint_piece(stores, shards, await_end, unfinished)
-                self._transfer(checkpoint, unfinished, is_moved=not isinstance(target, Path))
+                _transfer(checkpoint, unfinished, check_cancelled, is_moved=not isinstance(target, Path))
 
         return self._create(target, write, is_for_archive=False)
 
@@ -186,16 +191,9 @@ class BackupRunner:
                     checkpoint = DataDir(self._checkpoint, len(stores) - 1)
                     self._wait_for_commits()
                     checkpoint_stores(self._engine, stores, checkpoint, log_target=target)
-            self._transfer(checkpoint, target, is_moved=is_moved)
+            _transfer(checkpoint, target, self.check_cancelled, is_moved=is_moved)
         finally:
             shutil.rmtree(self._checkpoint, ignore_errors=True)
-
-    def _transfer(self, checkpoint: DataDir, target: Path, *, is_moved: bool) -> None:
-        copy = DataDir(target, checkpoint.run_shards)
-        if is_moved:
-            bucket_copy.move_stores(checkpoint, copy)
-        else:
-            copy_stores(checkpoint, copy, self.check_cancelled)
 
     def _checkpoint_piece(
         self, stores: ShardStores, shards: Collection[int], await_end: Callable[[], None], target: Path
@@ -297,6 +295,14 @@ class BackupRunner:
             raise_if_damaged(
                 found or output.splitlines()[-1:] or [f"the check ended with exit code {doctor.returncode}"]
             )
+
+
+def _transfer(checkpoint: DataDir, target: Path, check_cancelled: Callable[[], None], *, is_moved: bool) -> None:
+    copy = DataDir(target, checkpoint.run_shards)
+    if is_moved:
+        bucket_copy.move_stores(checkpoint, copy)
+    else:
+        copy_stores(checkpoint, copy, check_cancelled)
 
 
 def _describe_error(error: OSError) -> str:

@@ -1,7 +1,7 @@
 """Runs procedures on other servers that take long and have several steps, such as writing a piece of a backup.
 
 A procedure has a thread of its own, and the caller polls it, so no call between servers waits. It ends when its caller
-does. Messages are JSON.
+does. Messages are compressed JSON.
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ import queue
 import secrets
 import threading
 import time
+import zlib
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from google.protobuf.wrappers_pb2 import StringValue
+from google.protobuf.wrappers_pb2 import BytesValue
 
 from littlehorse.server.cluster.membership.server_calls import CallingEngine, ServerCalls
 from littlehorse.server.errors import Code, CopyError, RpcError
@@ -77,7 +78,7 @@ class Conversations:
         self._running: dict[str, tuple[Caller, threading.Thread]] = {}
         self._lock = threading.Lock()
         self._is_stopped = False
-        calls.offer(StringValue, lambda request: StringValue(value=self._handle(request.value)), RPC)
+        calls.offer(BytesValue, lambda request: _pack(self._handle(_unpack(request))), RPC)
 
     def offer(self, name: str, procedure: Procedure) -> None:
         """Makes a procedure available."""
@@ -110,7 +111,7 @@ class Conversations:
         def ask(messages: Mapping[int, Any]) -> dict[int, Any]:
             unsent, answers = dict(messages), dict[int, Any]()
             steps.update({server: steps.get(server, 0) + 1 for server in messages})
-            heard_at = dict.fromkeys(steps, time.monotonic())
+            answered_at = dict.fromkeys(steps, time.monotonic())
             while answers.keys() != messages.keys():
                 for server, step in steps.items():
                     self._check_stopping()
@@ -119,10 +120,10 @@ class Conversations:
                     try:
                         reply = self._call(server, request | ({"message": unsent[server]} if server in unsent else {}))
                     except RpcError as error:
-                        if error.code == Code.NOT_FOUND or time.monotonic() - heard_at[server] > SILENCE_SECONDS:
+                        if error.code == Code.NOT_FOUND or time.monotonic() - answered_at[server] > SILENCE_SECONDS:
                             raise CopyError(f"Server {server} does not answer: {error.message}") from error
                         continue
-                    heard_at[server] = time.monotonic()
+                    answered_at[server] = time.monotonic()
                     unsent.pop(server, None)
                     if "error" in reply:
                         raise CopyError(f"Server {server}: {reply['error']}")
@@ -134,22 +135,30 @@ class Conversations:
         try:
             yield ask
         finally:
-            for server in steps:
-                with contextlib.suppress(RpcError):  # the procedure notices the silence
-                    self._call(server, {"id": id, "leaves": True})
+            self._leave(id, set(steps))
+
+    def _leave(self, id: str, servers: set[int]) -> None:
+        """Ends a procedure, and waits until the servers that answer have cleaned up."""
+        deadline = time.monotonic() + SILENCE_SECONDS
+        while servers := {server for server in servers if self._is_running_after_leave(id, server)}:
+            if self._is_stopped or time.monotonic() > deadline:
+                return
+            time.sleep(POLL_SECONDS)
+
+    def _is_running_after_leave(self, id: str, server: int) -> bool:
+        try:
+            return "runs" in self._call(server, {"id": id, "leaves": True})
+        except RpcError:  # the procedure notices the silence
+            return False
 
     def _call(self, server: int, request: dict[str, Any]) -> dict[str, Any]:
-        text = json.dumps(request)
         if server == self._this:
-            return dict(json.loads(self._handle(text)))
-        sent = StringValue(value=text).SerializeToString()
-        return dict(
-            json.loads(StringValue.FromString(self._engine.call_server(server, RPC, sent, CALL_TIMEOUT_MS)).value)
-        )
+            return _unpack(_pack(self._handle(_unpack(_pack(request)))))
+        reply = self._engine.call_server(server, RPC, _pack(request).SerializeToString(), CALL_TIMEOUT_MS)
+        return _unpack(BytesValue.FromString(reply))
 
-    def _handle(self, text: str) -> str:
+    def _handle(self, request: dict[str, Any]) -> dict[str, Any]:
         """Passes a new message to a procedure; returns its answer to that step if it has one. Repeating is harmless."""
-        request = json.loads(text)
         id, step = request["id"], request.get("step", 0)
         with self._lock:
             for other, (caller, thread) in list(self._running.items()):
@@ -158,19 +167,23 @@ class Conversations:
                     del self._running[other]
             if id not in self._running:
                 if not step:
-                    return "{}"
+                    return {}
                 if step > 1 or "message" not in request or self._is_stopped:
                     raise RpcError(Code.NOT_FOUND, "It has been stopped or restarted.")
+                if request["procedure"] not in self._procedures:
+                    raise RpcError(Code.UNAVAILABLE, "It is still starting.")
                 self._begin(id, self._procedures[request["procedure"]])
-            caller = self._running[id][0]
+            caller, thread = self._running[id]
             caller.called_at = time.monotonic()
-            caller.has_left |= "leaves" in request
+            if "leaves" in request:
+                caller.has_left = True
+                return {"runs": True} if thread.is_alive() else {}
             if step > caller.steps:
                 caller.steps = step
                 caller.messages.put(request["message"])
             if caller.answers and "error" in caller.answers[-1]:
-                return json.dumps(caller.answers[-1] if step else {})
-            return json.dumps(caller.answers[step - 1] if 0 < step <= len(caller.answers) else {})
+                return caller.answers[-1] if step else {}
+            return caller.answers[step - 1] if 0 < step <= len(caller.answers) else {}
 
     def _begin(self, id: str, procedure: Procedure) -> None:
         caller = Caller()
@@ -189,3 +202,11 @@ class Conversations:
         thread = threading.Thread(target=run, name="conversation", daemon=True)
         self._running[id] = caller, thread
         thread.start()
+
+
+def _pack(content: dict[str, Any]) -> BytesValue:
+    return BytesValue(value=zlib.compress(json.dumps(content).encode(), 1))
+
+
+def _unpack(message: BytesValue) -> dict[str, Any]:
+    return dict(json.loads(zlib.decompress(message.value)))

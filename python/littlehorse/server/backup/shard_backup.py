@@ -27,7 +27,7 @@ from littlehorse.server.backup.backup_runner import BackupRunner
 from littlehorse.server.backup.bucket import SCHEME, Bucket
 from littlehorse.server.backup.conversations import POLL_SECONDS, Ask, Caller, Conversations
 from littlehorse.server.backup.log_archiver import CLOCK_MARGIN_MS
-from littlehorse.server.backup.repository import Repository
+from littlehorse.server.backup.repository import BackupManifest, Repository
 from littlehorse.server.backup.restore.sources import log_extent
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.engine import Engine
@@ -84,15 +84,31 @@ class ShardBackups:
         repository.names()
         created_ms, data_dir = self._engine.wall_ms(), self._stores.directory.path
         target = f"{repository.address}/{backup_pieces.BUCKET_FOLDER}"
-        with self._calls.open(PIECE) as ask, TemporaryDirectory(prefix="lh-backup-") as folder:
-            index = self._collect(ask, writers, {"target": target, "times": [created_ms, kept_until_ms]})
-            backup_pieces.write(Path(folder), index)
-            backup = bucket_copy.upload(Path(folder), data_dir, repository, created_ms, kept_until_ms)
-            try:
-                ask(dict.fromkeys(writers, "complete"))
-            except CopyError as error:
-                logger.warning("the backup is complete, but expired pieces may remain: %s", error)
+        index = None
+        try:
+            with self._calls.open(PIECE) as ask, TemporaryDirectory(prefix="lh-backup-") as folder:
+                index = self._collect(ask, writers, {"target": target, "times": [created_ms, kept_until_ms]})
+                backup_pieces.write(Path(folder), index)
+                backup = bucket_copy.upload(Path(folder), data_dir, repository, created_ms, kept_until_ms)
+                try:
+                    ask(dict.fromkeys(writers, "complete"))
+                except CopyError as error:
+                    logger.warning("the backup is complete, but expired pieces may remain: %s", error)
+        finally:
+            # Once the index may have been written, its pieces must stay.
+            if index is None:
+                self._delete_pieces(target, writers, created_ms)
         return bucket_copy.UploadedBackup(backup.address, sum(piece.size for piece in index.pieces), backup.deleted)
+
+    def _delete_pieces(self, target: str, servers: Collection[int], created_ms: int) -> None:
+        """Deletes the manifests of a failed backup's pieces. Their chunks serve the next backup."""
+        try:
+            bucket = Bucket(target, self._runner.check_upload_cancelled)
+            for server in servers:
+                piece = BackupManifest(f"{self._cluster.this.cluster.hex()}-{server}", created_ms, 0, [], {}, {})
+                bucket.delete(f"backups/{piece.name}")
+        except CopyError as error:
+            logger.warning("pieces of the failed backup may remain: %s", error)
 
     def _has_all_shards(self) -> bool:
         return None not in self._stores.in_order()[:-1][: self._cluster.slot_table().shards]
@@ -153,7 +169,7 @@ class ShardBackups:
 
         if not target.startswith(SCHEME):
             directory = Path(target, f"server-{this.number}")
-            self._runner.create_piece(directory, self._stores, shards, await_end)
+            self._runner.create_piece(directory, self._stores, shards, await_end, caller.check)
             return describe(directory.name, directory)
         repository = Repository(Bucket(target, self._cancellation(caller)))
 
@@ -162,7 +178,7 @@ class ShardBackups:
             caller.exchange(describe(manifest.name, directory))
             repository.delete_expired(manifest)
 
-        self._runner.create_piece(upload, self._stores, shards, await_end)
+        self._runner.create_piece(upload, self._stores, shards, await_end, caller.check)
         return None
 
     def _cancellation(self, caller: Caller) -> Callable[[], None]:

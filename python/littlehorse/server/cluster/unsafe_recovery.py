@@ -67,7 +67,8 @@ def _require_startable(directory: DataDir) -> None:
         raise CopyError(
             f"{directory.path} has no data of shard {', '.join(missing)}, so this server cannot continue alone. "
             "Nothing was changed. Keep the directory: it may have the last copy of its other shards. Start the other "
-            "servers again, recover one that stores every shard, or restore a backup."
+            "servers again, recover one that stores every shard, or restore a backup. If the cluster still has a "
+            "majority, see `lh cluster recover-shards --help`."
         )
     try:
         require_no_expulsion(directory.path)

@@ -20,6 +20,7 @@ from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse.server.errors import Code, RpcError, invalid
 from littlehorse.server.internal.record_pb2 import Changes, ChangesKept
 from littlehorse.server.search.store_views import open_stores
+from littlehorse.server.storage.stored_state import recovery_number
 from littlehorse.shard.scan import FORMAT, View
 
 # Names for positions: the oldest retained change, and the present end of the feed.
@@ -104,7 +105,10 @@ def _parse_position(position: str, shards: int) -> list[ShardPosition | None]:
 
 def _retention(services: DataServices, view: View, tenant: str) -> ChangesKept:
     stored = view.get(services.keys.change_retention_key(tenant))
-    return ChangesKept() if stored is None else ChangesKept.FromString(stored.removeprefix(FORMAT))
+    retention = ChangesKept() if stored is None else ChangesKept.FromString(stored.removeprefix(FORMAT))
+    # A recovered shard numbers its changes again from `copy_start` on, like another copy of the data.
+    retention.copy ^= recovery_number(view)
+    return retention
 
 
 def _resolve_start(position: str, requested: ShardPosition | None, retention: ChangesKept) -> ShardPosition:
@@ -116,8 +120,8 @@ def _resolve_start(position: str, requested: ShardPosition | None, retention: Ch
         return ShardPosition(first, retention.copy)
     if requested.copy != retention.copy and requested.number > retention.copy_start:
         raise PositionExpired(
-            "This server was restored from a backup that is older than the position, so the changes in between are "
-            f"missing. Start again with {OLDEST!r} or {NOW!r}."
+            "This server was restored from a backup, or a shard recovered to a state, that is older than the position, "
+            f"so the changes in between are missing. Start again with {OLDEST!r} or {NOW!r}."
         )
     if requested.number < first:
         raise PositionExpired(

@@ -19,6 +19,8 @@ OUTBOX, OUTBOX_END = b"O", b"P"
 VOTERS_TAG, LEARNERS_TAG = 0x08, 0x10
 """Fields 1 and 2 of `ConfState`, a varint for each member."""
 CLUSTER_BYTES = 16
+TERM_BITS = 21
+"""Low bits of a Raft term, which elections count up. The bits above them are the second of the latest recovery."""
 BUSY_SECONDS = 0.05
 """Pause while RocksDB accepts no writes."""
 
@@ -86,6 +88,16 @@ def outbox_entry(target: int, sequence: int, command: Command) -> tuple[bytes, b
     """Returns key and value of a message to a shard."""
     entry = OutboxEntry(sequence=sequence, target_shard=target, command=command.SerializeToString())
     return OUTBOX + target.to_bytes(4) + sequence.to_bytes(8), FORMAT + entry.SerializeToString()
+
+
+def term_after_recovery(term: int, now_ms: int) -> int:
+    """Returns a term above all that the shard can have had, also in states that are lost."""
+    return max(now_ms // 1000, (term >> TERM_BITS) + 1) << TERM_BITS
+
+
+def recovery_number(view: View) -> int:
+    """Returns a number that changes with each recovery of a shard; 0 = it had none."""
+    return read_applied(view).term >> TERM_BITS
 
 
 def voter_ids(members: bytes) -> list[int]:

@@ -24,6 +24,12 @@ def tree_of_pool(key: bytes) -> bytes:
     return TREES + tenant + TEXT_END + POOL_ROOT + pool + TEXT_END
 
 
+def permit_key(tenant: str, pool: str, sequence: int) -> bytes:
+    """Returns the key of a record of a permit pool."""
+    texts = (text.encode().replace(b"\0", b"\0\xff") + TEXT_END for text in (tenant, pool))
+    return PERMITS + b"".join(texts) + sequence.to_bytes(8)
+
+
 def first_permit(tree: bytes) -> bytes:
     """Returns a key before the permit records of all pools from this position on, and after the others."""
     if tree in (TREES, TREES_END):

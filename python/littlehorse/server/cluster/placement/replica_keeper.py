@@ -301,6 +301,14 @@ class ReplicaKeeper:
         size = progress.copied_bytes / 2**20
         logger.info("shard %d: this server has a replica now (%.1f MiB from server %d)", shard, size, source)
 
+    def replace(self, shard: int, copy: Path | None) -> None:
+        """Replaces the replica of a recovered shard by a store, or only deletes it. Raises RpcError, OSError."""
+        with self._shard_locks[shard], self._stores.keep_shards():
+            if self._stores.get(shard) is not None:
+                self._delete(shard)
+            if copy is not None:
+                self._install(shard, copy)
+
     def _install(self, shard: int, copy: Path) -> None:
         """Opens a replica with a complete copy, in place of the present one."""
         path = self._stores.directory.stores[shard]

@@ -120,6 +120,11 @@ class ReplicaService:
         return self._keeper.problems if self._keeper else []
 
     @property
+    def keeper(self) -> ReplicaKeeper | None:
+        """The part that installs and deletes replicas; None before `start`."""
+        return self._keeper
+
+    @property
     def copy(self) -> CopyProgress | None:
         """The replica that this server is getting."""
         return self._keeper.copy if self._keeper else None

@@ -1,0 +1,270 @@
+"""Leads the recovery of all shards that have lost their majority.
+
+```text
+survey ──► candidates ──► links of all shards ──► repairs ──► preview, or: check the repaired copies
+       ──► remove the silent servers of these shards, plan new ones ──► start each shard on one server
+```
+
+The removal comes first, since the former servers could otherwise form a second majority. An interrupted recovery can be
+repeated.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from littlehorse.server.backup.conversations import Ask, Conversations
+from littlehorse.server.backup.recovery import request as requests
+from littlehorse.server.backup.recovery.links import Links
+from littlehorse.server.backup.recovery.participant import PROCEDURE, REPLICA
+from littlehorse.server.backup.recovery.repairs import Repair, plan_repairs
+from littlehorse.server.backup.recovery.survey import Survey, require_same_slots
+from littlehorse.server.cluster.local_member import Membership
+from littlehorse.server.cluster.placement.slot_plan import owners_of
+from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind, MetadataChange
+from littlehorse.server.engine import Engine
+from littlehorse.server.engine_port import METADATA_SHARD
+from littlehorse.server.errors import CopyError, RpcError
+from littlehorse.server.internal.cluster_pb2 import SERVER_REMOVED, ServerEntry
+from littlehorse.server.internal.record_pb2 import AppliedRecord, OutboxEntry
+from littlehorse.server.internal.server_calls_pb2 import Placement
+from littlehorse.server.storage import stored_state
+from littlehorse.server.storage.shard_stores import ShardStores
+from littlehorse.server.storage.stored_state import OUTBOX, decode_changes, encode_changes, read_applied
+from littlehorse.shard.scan import FORMAT
+
+logger = logging.getLogger(__name__)
+
+POLL_SECONDS = 1.0
+"""Interval at which the server looks for a request."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Candidate:
+    server: int
+    kind: str
+    applied: AppliedRecord
+    run_shards: int
+
+
+class Coordinator:
+    """Executes the requests of `lh cluster recover-shards`: `step` is the work of a `JobThread`."""
+
+    def __init__(
+        self, stores: ShardStores, engine: Engine, definitions: Definitions, cluster: Membership, calls: Conversations
+    ) -> None:
+        """Drops a request that an earlier process has not taken."""
+        self._stores = stores
+        self._engine = engine
+        self._definitions = definitions
+        self._cluster = cluster
+        self._calls = calls
+        self._data_dir: Path = stores.directory.path
+        requests.take_request(self._data_dir)
+
+    def step(self) -> float:
+        """Answers a request, if there is one; returns the seconds to pause."""
+        if request := requests.take_request(self._data_dir):
+            response: dict[str, Any] = {"error": "The recovery has failed unexpectedly: the server's log says why."}
+            try:
+                response = {"answer": self._answer(request)}
+            except CopyError as error:
+                response = {"error": str(error)}
+            except RpcError as error:
+                response = {"error": f"The metadata are unavailable: {error.message}"}
+            finally:
+                requests.respond(self._data_dir, request, response)
+        return POLL_SECONDS
+
+    def _answer(self, request: dict[str, Any]) -> dict[str, Any]:
+        """A request without `with_restored` gets the lost shards only, one without `confirmed` a preview."""
+        if not self._engine.leader(METADATA_SHARD):
+            raise CopyError(
+                "This server reaches no majority of the cluster, which single shards cannot change. Start other "
+                "servers, restore a backup, or see `lh cluster recover --help`."
+            )
+        servers = self._cluster.responding_servers() | {self._cluster.this.number}
+        if older := [server for server in sorted(servers) if not self._calls.is_available(server)]:
+            raise CopyError(f"Server {older[0]} is starting, or has a release that cannot recover shards.")
+        with self._calls.open(PROCEDURE) as ask:
+            survey = self._survey(ask, servers)
+            if not survey.lost or "with_restored" not in request:
+                return {"lost": survey.lost}
+            chosen = self._choose(ask, survey, request["with_restored"])
+            links = self._read_links(ask, survey, chosen)
+            repairs = plan_repairs(links, survey.lost, self._engine.wall_ms())
+            renewed = self._renew_definitions(ask, survey, chosen, links, repairs)
+            preview = _describe(survey, chosen, repairs)
+            if "confirmed" in request:
+                if request["confirmed"] != preview["decision"]:
+                    raise CopyError(
+                        "Nothing was changed, because the cluster has changed meanwhile: repeat the command."
+                    )
+                self._repair(ask, chosen, repairs, renewed)
+                has_parked = any(target not in links for shard in renewed for target, _, _ in links[shard].messages)
+                self._commit(ask, survey, chosen, resends_table=has_parked)
+            return preview
+
+    def _survey(self, ask: Ask, servers: set[int]) -> Survey:
+        answers = ask({server: ["survey"] for server in servers})
+        stored = (Placement.FromString(it.value) for it in self._definitions.all(Kind.PLACEMENT, CLUSTER_SCOPE))
+        plan = {it.shard: list(it.servers) for it in stored if it.cluster in (b"", self._cluster.this.cluster)}
+        members = {number for number, it in self._cluster.members.all().items() if it.state != SERVER_REMOVED}
+        return Survey(answers, plan, members, self._cluster.slot_table())
+
+    def _choose(self, ask: Ask, survey: Survey, with_restored: bool) -> dict[int, _Candidate]:
+        """Returns the latest candidate of each lost shard."""
+        this, found = self._cluster.this.number, {shard: list[_Candidate]() for shard in survey.lost}
+        offers = ask({server: ["offer", survey.lost, with_restored and server == this] for server in survey.servers})
+        for server, of_server in sorted(offers.items()):
+            for shard, kind, applied, run_shards in of_server:
+                found[shard].append(
+                    _Candidate(server, kind, AppliedRecord.FromString(bytes.fromhex(applied)), run_shards)
+                )
+        if missing := ", ".join(str(shard) for shard in found if not found[shard]):
+            remedy = "neither has the backup" if with_restored else "name a backup or the archive with --from"
+            raise CopyError(f"No running server has a replica of shard {missing}: {remedy}.")
+        chosen = {
+            shard: max(candidates, key=lambda it: (it.applied.term, it.applied.index, it.kind == REPLICA))
+            for shard, candidates in found.items()
+        }
+        for shard, it in chosen.items():
+            require_same_slots(shard, it.applied, it.run_shards, survey.table)
+        return chosen
+
+    def _read_links(self, ask: Ask, survey: Survey, chosen: dict[int, _Candidate]) -> dict[int, Links]:
+        shards: dict[int, list[tuple[int, str]]] = {}
+        for shard in range(survey.table.shards):
+            server, kind = _reader(shard, survey, chosen)
+            shards.setdefault(server, []).append((shard, kind))
+        owners = list(owners_of(survey.table))
+        answers = ask({server: ["links", own, survey.lost, owners] for server, own in shards.items()})
+        links = {
+            shard: Links.from_fields(fields)
+            for server, own in shards.items()
+            for (shard, _), fields in zip(own, answers[server], strict=True)
+        }
+        if survey.table.HasField("move"):
+            source, target = (
+                links[it].progress.tree_move for it in (survey.table.move.source, survey.table.move.target)
+            )
+            is_even = (
+                len({it.moved_until if it.number == survey.table.move.number else b"" for it in (source, target)}) == 1
+            )
+            if not is_even:
+                raise CopyError("Runs were moving between two other shards while they were read: repeat the command.")
+        return links
+
+    def _renew_definitions(
+        self,
+        ask: Ask,
+        survey: Survey,
+        chosen: dict[int, _Candidate],
+        links: dict[int, Links],
+        repairs: dict[int, Repair],
+    ) -> set[int]:
+        """Gives the definitions of another shard to those that lack changes which the metadata group no longer has for
+        them; returns these shards."""
+        confirmed = {shard: self._confirmed_definitions(shard) for shard in repairs}
+        behind = {shard for shard, it in repairs.items() if it.applied.definitions_sequence < confirmed[shard]}
+        if not behind:
+            return behind
+        donor = max(links, key=lambda shard: links[shard].progress.definitions_sequence)
+        server, kind = _reader(donor, survey, chosen)
+        progress, records = map(bytes.fromhex, ask({server: ["definitions", donor, kind]})[server])
+        latest = AppliedRecord.FromString(progress)
+        for shard in behind:
+            if latest.definitions_sequence < confirmed[shard]:
+                raise CopyError(f"No shard has the definitions that shard {shard} has lost: restore the whole cluster.")
+            applied = repairs[shard].applied
+            repairs[shard].changes |= decode_changes(records)
+            applied.definitions_sequence = latest.definitions_sequence
+            applied.machine_version = max(applied.machine_version, latest.machine_version)
+            if latest.HasField("slot_table"):
+                applied.slot_table.CopyFrom(latest.slot_table)
+        return behind
+
+    def _confirmed_definitions(self, shard: int) -> int:
+        """Returns the last change that the metadata group will not send to a shard again."""
+        self._engine.flush(METADATA_SHARD)
+        with self._stores.view(METADATA_SHARD, math.inf) as view:
+            assert view is not None, "every server has the metadata"
+            for _, value in view.scan(OUTBOX + shard.to_bytes(4), OUTBOX + (shard + 1).to_bytes(4)):
+                return OutboxEntry.FromString(value.removeprefix(FORMAT)).sequence - 1
+            return read_applied(view).outbox_sequence
+
+    def _repair(self, ask: Ask, chosen: dict[int, _Candidate], repairs: dict[int, Repair], renewed: set[int]) -> None:
+        work: dict[int, list[tuple[int, str, str, bool]]] = {}
+        for shard, repair in repairs.items():
+            changes = encode_changes(repair.changes | {stored_state.KEY: FORMAT + repair.applied.SerializeToString()})
+            work.setdefault(chosen[shard].server, []).append(
+                (shard, chosen[shard].kind, changes.hex(), shard in renewed)
+            )
+        ask({server: ["repair", own] for server, own in work.items()})
+
+    def _commit(self, ask: Ask, survey: Survey, chosen: dict[int, _Candidate], *, resends_table: bool) -> None:
+        """Removes the former servers, and starts the shards. `resends_table`: a shard has missed the change of the slot
+        table that releases its parked messages."""
+        now = self._survey(ask, survey.servers)
+        if (now.lost, now.removed, now.table) != (survey.lost, survey.removed, survey.table):
+            raise CopyError("Nothing was changed, because the cluster has changed meanwhile: repeat the command.")
+        planned = now.new_servers({shard: it.server for shard, it in chosen.items()})
+
+        def evaluate() -> MetadataChange[None]:
+            change: MetadataChange[None] = MetadataChange(None)
+            for stored in self._definitions.all(Kind.SERVER, CLUSTER_SCOPE):
+                if int(stored.name) in survey.removed:
+                    entry = ServerEntry.FromString(stored.value)
+                    entry.state = SERVER_REMOVED
+                    change.put(stored.key, entry.SerializeToString(), stored)
+            for stored in self._definitions.all(Kind.PLACEMENT, CLUSTER_SCOPE):
+                if (shard := int(stored.name)) in planned:
+                    placement = Placement(shard=shard, servers=planned[shard], cluster=self._cluster.this.cluster)
+                    placement.planned_ms = self._engine.wall_ms()
+                    change.put(stored.key, placement.SerializeToString(), stored)
+            if resends_table and (table := self._definitions.get(Kind.SLOT_TABLE, CLUSTER_SCOPE, "")):
+                change.put(table.key, table.value, table)
+            return change
+
+        logger.warning("recovering shards %s without servers %s", survey.lost, survey.removed)
+        self._definitions.change_unread(evaluate)
+        # Every server refuses the removed ones before a shard starts.
+        ask({server: ["survey"] for server in survey.servers})
+        hosts = {it.server for it in chosen.values()}
+        ask({host: ["install", [shard for shard in chosen if chosen[shard].server == host], []] for host in hosts})
+        stale = {
+            server: [it for it in survey.replicas(server) if it in chosen and chosen[it].server != server]
+            for server in survey.servers
+        }
+        ask({server: ["install", [], shards] for server, shards in stale.items()})
+
+
+def _reader(shard: int, survey: Survey, chosen: dict[int, _Candidate]) -> tuple[int, str]:
+    """Returns the server that reads a shard, and the kind of its candidate."""
+    if shard in chosen:
+        return chosen[shard].server, chosen[shard].kind
+    if shard not in survey.leaders:
+        raise CopyError(f"Shard {shard} is electing a leader: repeat the command.")
+    return survey.leaders[shard], ""
+
+
+def _describe(survey: Survey, chosen: dict[int, _Candidate], repairs: dict[int, Repair]) -> dict[str, Any]:
+    """Returns what the operator confirms. `decision` is the part that must still hold then."""
+    shards = [
+        {
+            "shard": shard,
+            "server": it.server,
+            "isReplica": it.kind == REPLICA,
+            "entry": it.applied.index,
+            "asOfMs": it.applied.last_stamp_ms,
+            "hasLostMessages": repairs[shard].has_lost_messages,
+            "schedules": repairs[shard].schedules,
+        }
+        for shard, it in chosen.items()
+    ]
+    decision = [survey.removed, [[shard, it.server, it.applied.index] for shard, it in chosen.items()]]
+    return {"lost": survey.lost, "removed": survey.removed, "shards": shards, "decision": decision}

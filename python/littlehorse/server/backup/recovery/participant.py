@@ -1,0 +1,218 @@
+"""Executes the steps of a recovery on one server. Only the last one changes its replicas."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import math
+import os
+import shutil
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from littlehorse.server import engine as server_engine
+from littlehorse.server.backup.conversations import Caller
+from littlehorse.server.backup.recovery import request
+from littlehorse.server.backup.recovery.links import hex_of, read_links
+from littlehorse.server.backup.recovery.restored import mark_others_remote
+from littlehorse.server.backup.restore.replay import keep_slots
+from littlehorse.server.backup.restore.sources import store_folder
+from littlehorse.server.cluster.local_member import Membership
+from littlehorse.server.cluster.resharding.slot_mover import DEFINITIONS, DEFINITIONS_END
+from littlehorse.server.engine import Engine
+from littlehorse.server.errors import CopyError
+from littlehorse.server.internal.record_pb2 import ChangesKept
+from littlehorse.server.storage import stored_state
+from littlehorse.server.storage.data_dir import DataDir
+from littlehorse.server.storage.shard_stores import ShardStores
+from littlehorse.server.storage.stored_state import conf_state, load_applied, read_applied, write_applied
+from littlehorse.shard.durable import sync
+from littlehorse.shard.scan import FORMAT, View
+from littlehorse.shard.store import Store, StoreMemory
+
+logger = logging.getLogger(__name__)
+
+PROCEDURE = "recover-shards"
+REPLICA, RESTORED = "replica", "restored"
+"""Kinds of candidates for a lost shard."""
+FEEDS, FEEDS_END = b"F", b"G"
+"""`TABLE_CHANGE_RETENTION` in rust/lh_machine/src/key.rs."""
+STORE_BYTES = 32 << 20
+"""Memory for the store of a candidate."""
+UNCHANGING_FILES = (".sst", ".seg")
+"""Files that a candidate shares with its repaired copy."""
+
+
+class Participant:
+    """The procedure that a coordinator calls. Each message names one of the public methods, with its arguments."""
+
+    def __init__(
+        self,
+        stores: ShardStores,
+        engine: Engine,
+        cluster: Membership,
+        check_copy: Callable[[Path], None],
+        between_archive_parts: Callable[[], AbstractContextManager[None]],
+    ) -> None:
+        """`check_copy` raises CopyError for a damaged data directory. Deletes the leftovers of a killed server."""
+        self._stores = stores
+        self._engine = engine
+        self._cluster = cluster
+        self._check_copy = check_copy
+        self._between_archive_parts = between_archive_parts
+        self._folder = stores.directory.path / request.FOLDER
+        self._lock = threading.Lock()
+        self._check_cancelled: Callable[[], None] = lambda: None
+        self._delete_candidates()
+
+    def __call__(self, message: Any, caller: Caller) -> None:
+        """Executes steps until the caller leaves, which raises CopyError."""
+        if not self._lock.acquire(timeout=request.ACCEPT_SECONDS):
+            raise CopyError("It takes part in another recovery.")
+        steps: dict[str, Callable[..., Any]] = {
+            step.__name__: step
+            for step in (self.survey, self.offer, self.links, self.definitions, self.repair, self.install)
+        }
+        self._check_cancelled = caller.check
+        try:
+            while True:
+                message = caller.exchange(steps[message[0]](*message[1:]))
+        finally:
+            self._delete_candidates()
+            self._lock.release()
+
+    def survey(self) -> dict[str, Any]:
+        """Returns the groups that this server stores, and the servers that respond to it, with the latest metadata."""
+        self._engine.meta_get(b"")
+        groups = [it for it in self._cluster.groups() if it.is_stored]
+        return {
+            "groups": [[it.shard, it.leader, sorted(it.voters), sorted(it.members)] for it in groups],
+            "reaches": sorted(self._cluster.responding_servers()),
+            "free": shutil.disk_usage(self._stores.directory.path).free,
+        }
+
+    def offer(self, lost: list[int], with_restored: bool) -> list[tuple[int, str, str, int]]:
+        """Returns this server's candidates: shard, kind, progress, and the number of run shards of its directory."""
+        offers = []
+        for shard in lost:
+            self._copy_replica(shard)
+            for kind in (REPLICA, RESTORED) if with_restored else (REPLICA,):
+                if identity := server_engine.stored_identity(str(self._candidate(shard, kind))):
+                    with self._view(shard, kind) as view:
+                        offers.append((shard, kind, hex_of(read_applied(view)), identity.run_shards))
+        return offers
+
+    def links(self, shards: list[tuple[int, str]], lost: list[int], owners: list[int]) -> list[dict[str, Any]]:
+        """Returns the links of candidates, and of working shards, which have no kind."""
+        found = []
+        for shard, kind in shards:
+            with self._view(shard, kind) as view:
+                found.append(asdict(read_links(view, shard, lost, owners, self._check_cancelled)))
+        return found
+
+    def definitions(self, shard: int, kind: str) -> tuple[str, str]:
+        """Returns the progress of a shard, and its definitions at that moment."""
+        with self._view(shard, kind) as view:
+            records = stored_state.encode_changes(dict(view.scan(DEFINITIONS, DEFINITIONS_END)))
+            return hex_of(read_applied(view)), records.hex()
+
+    def repair(self, repairs: list[tuple[int, str, str, bool]]) -> None:
+        """Writes changes to copies of candidates, and checks the results. The last field says whether the changes
+        replace all definitions."""
+        for shard, kind, content, has_definitions in repairs:
+            ready, changes = self._ready(shard), stored_state.decode_changes(bytes.fromhex(content))
+            shutil.copytree(self._candidate(shard, kind), ready, copy_function=_link_or_copy)
+            with _opened(ready / store_folder(shard)) as store:
+                if has_definitions:
+                    changes = dict.fromkeys(key for key, _ in store.entries(DEFINITIONS, DEFINITIONS_END)) | changes
+                for key, value in list(store.entries(FEEDS, FEEDS_END)):
+                    # Readers of the change feed that are further get an error, see `recovery_number`.
+                    feed = ChangesKept.FromString(value.removeprefix(FORMAT))
+                    feed.copy_start = feed.next
+                    changes[key] = FORMAT + feed.SerializeToString()
+                stored_state.write_changes(store, changes)
+                store.persist()
+            self._check_copy(ready)
+
+    def install(self, own: list[int], others: list[int]) -> None:
+        """Starts repaired shards with this server as their only member, and deletes its replicas of the others."""
+        assert self._cluster.replicas is not None, "a running server has them"
+        this, keeper = self._cluster.this, self._cluster.replicas.keeper
+        assert keeper is not None, "they were started"
+        for shard in own:
+            path, identity = (
+                self._ready(shard) / store_folder(shard),
+                server_engine.stored_identity(str(self._ready(shard))),
+            )
+            assert identity is not None, "it was checked"
+            with _opened(path) as store:
+                keep_slots(store, identity.run_shards, self._stores.directory.run_shards)
+                applied = load_applied(store)
+                applied.conf_state = conf_state(this.cluster, [this.number])
+                applied.term = stored_state.term_after_recovery(applied.term, self._engine.wall_ms())
+                write_applied(store, applied)
+            with self._between_archive_parts():
+                keeper.replace(shard, path)
+            logger.warning("shard %d was recovered: it continues from entry %d", shard, applied.index)
+        for shard in others:
+            with self._between_archive_parts():
+                keeper.replace(shard, None)
+            shutil.rmtree(self._candidate(shard, REPLICA), ignore_errors=True)
+
+    def _copy_replica(self, shard: int) -> None:
+        """Makes a candidate of this server's replica with all its entries, also those that no majority confirmed."""
+        store, target = self._stores.get(shard), self._candidate(shard, REPLICA)
+        if store is None:
+            return
+        shutil.rmtree(target, ignore_errors=True)
+        directory = DataDir(target, self._stores.directory.run_shards)
+        path = directory.stores[shard]
+        path.parent.mkdir(parents=True)
+        last = next(group.last_index for group in self._cluster.groups() if group.shard == shard)
+        log = self._engine.pin_log()
+        try:
+            store.checkpoint(path)
+            mark_others_remote(directory)
+            with _opened(path) as copy:
+                log.replay([copy if it == path else None for it in directory.stores], str(target), {shard: last})
+        finally:
+            log.release()
+        for folder in (path.parent, self._folder, self._folder.parent):
+            sync(folder)
+
+    @contextlib.contextmanager
+    def _view(self, shard: int, kind: str) -> Iterator[View]:
+        if kind:
+            with _opened(self._candidate(shard, kind) / store_folder(shard)) as store, store.view() as view:
+                yield view
+            return
+        self._engine.flush(shard)
+        with self._stores.view(shard, math.inf) as own:
+            if own is None:
+                raise CopyError(f"Shard {shard} has just moved to another server: repeat the command.")
+            yield own
+
+    def _candidate(self, shard: int, kind: str) -> Path:
+        restored = request.command_folder(self._folder.parent) / str(shard)
+        return restored if kind == RESTORED else self._folder / f"{shard}.{REPLICA}"
+
+    def _ready(self, shard: int) -> Path:
+        return self._folder / f"{shard}.ready"
+
+    def _delete_candidates(self) -> None:
+        """Keeps those of replicas that an interrupted installation has deleted: they may be the last copies."""
+        for path in self._folder.glob("*.*"):
+            if path.suffix != f".{REPLICA}" or self._stores.get(int(path.stem)) is not None:
+                shutil.rmtree(path, ignore_errors=True)
+
+
+def _opened(path: Path) -> AbstractContextManager[Store]:
+    return contextlib.closing(Store(path, StoreMemory.share(STORE_BYTES, 1)))
+
+
+def _link_or_copy(source: str, target: str) -> None:
+    os.link(source, target) if source.endswith(UNCHANGING_FILES) else shutil.copy(source, target)
