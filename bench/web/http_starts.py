@@ -47,14 +47,14 @@ async def bench_order(customer: str, order: Order) -> int:
 
 
 def http_starts(setting: Setting) -> Summary:
-    """Sends the same requests to both routes of one process, alternately."""
+    """Sends the same requests to the routes of one process, alternately."""
     out, effort = setting.out, setting.effort
     with running_server(out / "http-data", setting.shards, out / "http-server.log", setting.lh) as server:
         host, _, port = server.address.rpartition(":")
         with LHConfig() as config:
             config.load({"LHC_API_HOST": host, "LHC_API_PORT": port})
             deploy(bench_order, config=config)
-        command = [sys.executable, "-m", "bench.web.two_routes", server.address]
+        command = [sys.executable, "-m", "bench.web.routes_process", server.address]
         with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as web:
             assert web.stdout is not None
             ports = [int(each) for each in web.stdout.readline().split()]
@@ -64,47 +64,49 @@ def http_starts(setting: Setting) -> Summary:
                 _measure(each, web.pid, effort.warmup_s)
             rounds = []
             for number in range(1, effort.rounds + 1):
-                start, empty = (_measure(each, web.pid, effort.window_s) for each in ports)
-                rounds.append((*start, *empty))
+                start, empty, guarded = (_measure(each, web.pid, effort.window_s) for each in ports)
+                rounds.append((*start, *empty, guarded[1]))
                 progress(f"round {number}/{effort.rounds}  {start[1]:.0f} µs per start, {empty[1]:.0f} µs if empty")
     names = ("starts_per_s", "web_cpu_us_per_start", "empty_per_s", "web_cpu_us_per_empty")
     return {
         **single_server(setting.shards).as_keys(),
         **{name: round(statistics.median(one[at] for one in rounds), 1) for at, name in enumerate(names)},
         "ratio_to_empty": round(statistics.median(one[3] / one[1] for one in rounds), 3),
+        "ratio_to_guarded": round(statistics.median(one[4] / one[1] for one in rounds), 3),
         "errors": 0,
         "problems": [],
     }
 
 
 def _measure(port: int, process_id: int, seconds: float) -> tuple[float, float]:
-    """Returns the requests per second, and the µs of the web process's processor for each."""
+    """Returns the requests per second, and the µs of the web process's processor for each, on open connections."""
 
-    async def load() -> int:
-        return sum(await asyncio.gather(*(_send(port, began + seconds) for _ in range(CONNECTIONS))))
+    async def measure() -> tuple[float, float]:
+        connections = [await asyncio.open_connection("127.0.0.1", port) for _ in range(CONNECTIONS)]
+        try:
+            await asyncio.gather(*(_send(*each, 0) for each in connections))
+            before, began = cpu_seconds(process_id), time.monotonic()
+            count = sum(await asyncio.gather(*(_send(*each, began + seconds) for each in connections)))
+            after, duration = cpu_seconds(process_id), time.monotonic() - began
+        finally:
+            for _, writer in connections:
+                writer.close()
+        if before is None or after is None:
+            raise BenchError("http_starts needs /proc")
+        return count / duration, max(after - before, 0.01) / count * 1e6  # the clock of /proc has steps of 10 ms
 
-    before, began = cpu_seconds(process_id), time.monotonic()
-    count = asyncio.run(load())
-    after, duration = cpu_seconds(process_id), time.monotonic() - began
-    if before is None or after is None:
-        raise BenchError("http_starts needs /proc")
-    return count / duration, max(after - before, 0.01) / count * 1e6  # the clock of /proc has steps of 10 ms
+    return asyncio.run(measure())
 
 
-async def _send(port: int, end: float) -> int:
+async def _send(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, end: float) -> int:
     """Sends requests on one connection until a time, at least one; returns their number."""
-    reader, writer = await asyncio.open_connection("127.0.0.1", port)
     count = 0
-    try:
-        while not count or time.monotonic() < end:
-            writer.write(REQUEST.replace(b"KEY", uuid.uuid4().hex.encode()))
-            head = await reader.readuntil(b"\r\n\r\n")
-            length = _LENGTH.search(head)
-            body = await reader.readexactly(int(length[1]) if length else 0)
-            if not head.startswith(b"HTTP/1.1 201"):
-                raise BenchError(f"a start has failed: {head[:40]!r} {body!r}")
-            count += 1
-    finally:
-        writer.close()
-        await writer.wait_closed()
+    while not count or time.monotonic() < end:
+        writer.write(REQUEST.replace(b"KEY", uuid.uuid4().hex.encode()))
+        head = await reader.readuntil(b"\r\n\r\n")
+        length = _LENGTH.search(head)
+        body = await reader.readexactly(int(length[1]) if length else 0)
+        if not head.startswith(b"HTTP/1.1 201"):
+            raise BenchError(f"a start has failed: {head[:40]!r} {body!r}")
+        count += 1
     return count

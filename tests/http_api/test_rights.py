@@ -19,7 +19,8 @@ from tests.support.driver import ServerProcess, eventually
 __all__ = ["canned"]
 
 START = "/workflows/order/runs"
-STARTER = acls(("ACL_WORKFLOW", "READ"), ("ACL_WORKFLOW", "RUN"))
+STARTING = ("ACL_WORKFLOW", "READ"), ("ACL_WORKFLOW", "RUN")
+STARTER = acls(*STARTING)
 
 
 def as_caller(name: str, tenant: str = "acme") -> dict[str, str]:
@@ -29,7 +30,7 @@ def as_caller(name: str, tenant: str = "acme") -> dict[str, str]:
 
 @pytest.fixture(scope="module")
 def locked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ServerProcess, Callers, Provider]]:
-    """A server that checks tokens. The tenant `acme` has the workflow `order`, which only `shop` may start."""
+    """A server that checks tokens. The tenant `acme` has the workflow `order`, which `shop` and `orders` may start."""
     with Provider() as provider:
         server = ServerProcess(tmp_path_factory.mktemp("locked") / "data", "--shards", "1", *provider.flags)
         try:
@@ -39,6 +40,7 @@ def locked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ServerPro
                     callers.call(ADMIN, "PutTenant", PutTenantRequest(id=tenant))
                     callers.call(ADMIN, "PutWfSpec", Workflow("order", lambda thread: None).compile(), tenant)
                 callers.put(ADMIN, "shop", acls(), acme=STARTER, limited=STARTER)
+                callers.put(ADMIN, "orders", acls(), acme=acls(*STARTING, name="order"))
                 callers.put(ADMIN, "reader", acls(), acme=acls(("ACL_WORKFLOW", "READ")))
                 yield server, callers, provider
         finally:
@@ -68,6 +70,16 @@ def test_rights_and_tenants_apply(locked: tuple[ServerProcess, Callers, Provider
         assert "omitted" in document["info"]["description"]
 
 
+def test_rights_for_one_workflow_start_it_once(locked: tuple[ServerProcess, Callers, Provider]) -> None:
+    """Such a caller cannot read runs, so a repetition only gets the id."""
+    headers = as_caller("orders") | {"Idempotency-Key": "once"}
+    with serving(locked[0].address) as api:
+        assert ok(api.post(START, headers=headers), 201)["run"] == "once"
+        again = api.post(START, headers=headers)
+        assert "already started" in problem(again, 409)
+        assert again.json()["run"] == "once"
+
+
 def test_a_quota_says_when_to_repeat(locked: tuple[ServerProcess, Callers, Provider]) -> None:
     """The web process does not wait in the caller's place."""
     server, callers, _ = locked
@@ -86,7 +98,7 @@ def test_a_quota_says_when_to_repeat(locked: tuple[ServerProcess, Callers, Provi
 def test_a_webhook_has_the_rights_of_its_own_token(
     locked: tuple[ServerProcess, Callers, Provider], tmp_path: Path
 ) -> None:
-    """The sender's headers choose neither token nor tenant. A changed file applies without a restart."""
+    """The sender's headers choose neither token nor tenant. Rights for one workflow are enough to find a duplicate."""
     server, _, provider = locked
     file, headers = tmp_path / "webhooks.toml", as_caller(ADMIN, "limited")
     (tmp_path / "secret").write_text(GITHUB_SECRET)
@@ -95,7 +107,9 @@ def test_a_webhook_has_the_rights_of_its_own_token(
     file.write_text(f'{start}token_file = "token"')
     with serving(server.address, file) as api:
         assert "not set up" in problem(from_github(api, b"{}", headers), 503)
-        file.write_text(f'{start}client_id = "shop"\nclient_secret_file = "secret"\ntoken_url = "{provider.url}/token"')
+        file.write_text(
+            f'{start}client_id = "orders"\nclient_secret_file = "secret"\ntoken_url = "{provider.url}/token"'
+        )
         eventually(lambda: from_github(api, b"{}", headers).status_code == 200, "the new file applies")
         ok(api.get(f"/runs/{ok(from_github(api, b'{}'))['run']}", headers=as_caller("reader")))
 

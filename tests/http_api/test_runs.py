@@ -3,11 +3,12 @@
 import json
 
 import httpx
+import pytest
 
 from littlehorse.client import Client
 from tests.http_api.conftest import config_of, ok, problem
 from tests.http_api.workflows import ORDER
-from tests.support.driver import ServerProcess
+from tests.support.driver import ServerProcess, eventually
 
 
 def test_a_run_waits_for_a_correlated_event(api: httpx.Client) -> None:
@@ -41,6 +42,22 @@ def test_a_follower_sees_the_step_that_an_event_ends(api: httpx.Client) -> None:
     assert not ok(api.post(send, json={"content": "Ada"}, headers=key))["is_new"]
     assert "other content" in problem(api.post(send, json={"content": "Bob"}, headers=key), 422)
     assert not ok(api.post(send, json={"content": "Bob"}), 201)["is_taken"]
+
+
+def test_a_follower_that_leaves_makes_room(api: httpx.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its run continues to wait, so only the disconnection can end its stream."""
+    monkeypatch.setattr("littlehorse.http_api.runs.FOLLOWERS_MAX", 1)
+    path = f"/runs/{ok(api.post('/workflows/parcel/runs'), 201)['run']}/follow"
+
+    def is_accepted() -> bool:
+        with api.stream("GET", path) as response:
+            return response.status_code == 200
+
+    with api.stream("GET", path) as first:
+        lines = first.iter_lines()
+        next(lines)
+        assert not is_accepted()
+    eventually(is_accepted, "another follower is accepted")
 
 
 def test_unknown_things_are_not_found(api: httpx.Client) -> None:

@@ -21,6 +21,7 @@ import stripe
 from littlehorse.durable import deploy
 from littlehorse.http_api.webhooks.definitions import load_webhooks
 from littlehorse.http_api.webhooks.signatures import PROVIDERS, SignatureError
+from tests.docs.pages import blocks
 from tests.http_api.conftest import client_of, config_of, ok, problem, serving
 from tests.http_api.workflows import ORDER, checkout, invoice
 from tests.support.driver import ServerProcess, eventually
@@ -234,3 +235,13 @@ def test_a_server_does_not_start_with_a_wrong_file(tmp_path: Path) -> None:
     done = subprocess.run(server.command(), capture_output=True, text=True, timeout=60)
     assert done.returncode
     assert "none.toml cannot be read" in done.stderr
+
+
+def test_the_example_of_the_manual_is_valid(repository: Path, tmp_path: Path) -> None:
+    """Both of its rules are read."""
+    (example,) = (
+        each for each in blocks((repository / "docs/http-api.md").read_text("utf-8")) if each.language == "toml"
+    )
+    (tmp_path / "webhooks.toml").write_text(example.text)
+    (tmp_path / "stripe-secret.txt").write_text(STRIPE_SECRET)
+    assert len(load_webhooks(tmp_path / "webhooks.toml")["payments"].rules) == 2

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -88,4 +89,9 @@ async def _variables(connection: AsyncConnection, run: WfRun, wf_spec: WfSpec | 
 
 def time_text(timestamp: Timestamp) -> str:
     """Formats a time in UTC, with whole seconds."""
-    return moment(timestamp).isoformat(timespec="seconds")
+    return _second_text(timestamp.seconds)
+
+
+@lru_cache(maxsize=16)  # the runs that a busy program starts share their second
+def _second_text(seconds: int) -> str:
+    return moment(Timestamp(seconds=seconds)).isoformat()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import grpc
 from starlette.responses import Response
 
 from littlehorse.catalog.descriptions import summary
@@ -18,15 +19,15 @@ from littlehorse.http_api.runs import state_of, wait_for_end
 from littlehorse.model import RunWfRequest, VariableId, WfRun, WfRunId
 
 
-async def start_once(connection: CallerConnection, request: RunWfRequest) -> tuple[WfRun, bool]:
-    """Starts a run, or finds the one with its id; also returns whether it is new. Raises ClientError."""
+async def start_once(connection: CallerConnection, request: RunWfRequest) -> WfRun | None:
+    """Starts a run; returns None if one with its id exists. Raises ClientError."""
     try:
-        return await connection.call(connection.rpcs.RunWf, request), True
-    except Conflict:
-        existing = await connection.read(connection.rpcs.GetWfRun, WfRunId(id=request.id)) if request.id else None
-        if existing is None:  # a limit has refused the run
-            raise
-        return existing, False
+        run: WfRun = await connection.call(connection.rpcs.RunWf, request)
+    except Conflict as error:
+        if isinstance(error.__cause__, grpc.RpcError) and error.__cause__.code() is grpc.StatusCode.ALREADY_EXISTS:
+            return None
+        raise  # a limit has refused the run
+    return run
 
 
 async def _start(call: Call) -> Response:
@@ -34,10 +35,13 @@ async def _start(call: Call) -> Response:
 
     async def start(workflow: WorkflowInterface) -> tuple[WfRun, bool]:
         request = RunWfRequest(wf_spec_name=workflow.id.name, id=id, variables=await call.read(workflow.read_inputs))
-        run, is_new = await start_once(connection.with_metadata(call.trace_context), request)
-        if not is_new:
-            await _require_repetition(connection, workflow, request, run)
-        return run, is_new
+        if (run := await start_once(connection.with_metadata(call.trace_context), request)) is not None:
+            return run, True
+        run = await connection.read(connection.rpcs.GetWfRun, WfRunId(id=id))
+        if run is None:  # e.g. with rights for certain names only (decision 026)
+            raise Problem(409, f"This {KEY_HEADER} has already started a run, which you cannot read", run=id)
+        await _require_repetition(connection, workflow, request, run)
+        return run, False
 
     run, is_new = await call.services.workflows.use(connection, call.path["workflow"], start)
     state = summary(run)

@@ -38,6 +38,12 @@ _HEADERS = [
     (name.lower().encode(), value.encode())
     for name, value in (request_checks.HEADERS | {"Cache-Control": "no-store"}).items()
 ]
+# The others concern pages only, and each costs a start over the API a hundredth of its time.
+_API_HEADERS = [
+    header
+    for header in _HEADERS
+    if header[0] in (b"cache-control", b"x-content-type-options", b"cross-origin-resource-policy")
+]
 _BUSY = "Too many requests are in progress; try again in a moment."
 
 
@@ -65,7 +71,9 @@ class Guard:
                 has_responded = True
                 own = list(message.get("headers", ()))
                 names = {name for name, _ in own}
-                added = [header for header in _HEADERS if header[0] not in names]
+                added = [
+                    header for header in (_API_HEADERS if _is_for_api(scope) else _HEADERS) if header[0] not in names
+                ]
                 message = {**message, "headers": [*own, *added, (b"date", _date(int(time.time())))]}
             await send(message)
 

@@ -46,7 +46,7 @@ def json_of(text: str, expected: type) -> str:
 
 
 def _content(text: str) -> Any:
-    return json.loads(text, object_pairs_hook=_object, parse_float=_float, parse_constant=_no_number)
+    return _DECODER.decode(text)
 
 
 def _float(text: str) -> WrittenFloat:
@@ -68,6 +68,9 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 def _no_number(name: str) -> Any:
     raise ValueError(f"JSON has no {name}")
+
+
+_DECODER = json.JSONDecoder(object_pairs_hook=_object, parse_float=_float, parse_constant=_no_number)
 
 
 def _cause(text: str, error: json.JSONDecodeError) -> str:

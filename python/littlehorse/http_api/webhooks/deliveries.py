@@ -114,7 +114,7 @@ async def _start(call: Call, connection: CallerConnection, rule: Rule, id: str, 
         _require_retention(f"runs of {rule.workflow}", workflow.retention_seconds)
         inputs = await process(call.body, lambda: workflow.read_payload(given))
         request = RunWfRequest(wf_spec_name=rule.workflow, id=id, variables=inputs)
-        return (await start_once(connection.with_metadata(call.trace_context), request))[1]
+        return await start_once(connection.with_metadata(call.trace_context), request) is not None
 
     is_new = await call.services.workflows.use(connection, rule.workflow, start)
     return {"outcome": "started" if is_new else "duplicate", "run": id}
