@@ -67,6 +67,7 @@ def test_cases_against_the_real_server(driver: Path, tmp_path: Path) -> None:
         "overload",
         "split",
         "web_process",
+        "http_starts",
     ]
     assert main(["--quick", "--driver", str(driver), "--out", str(out), "--only", ",".join(names)]) == 0
     result = json.loads(out.read_text(encoding="utf-8"))

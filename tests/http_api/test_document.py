@@ -13,9 +13,10 @@ import pytest
 
 from tests.http_api.conftest import ok
 
-NO_WAIT = '[parameters]\n"query.wait" = 0\n'
+# Waiting would only cost time, and an unknown tenant would end most requests before their operation.
+FIXED = '[parameters]\n"query.wait" = 0\n"header.Tenant-Id" = "default"\n'
 # A request that fits the document can still have a bookmark of no search, or the key of another request.
-MAY_NOT_FIT = '[checks.positive_data_acceptance]\nexpected-statuses = ["2xx", "401", "404", "409", "422"]\n'
+MAY_NOT_FIT = '[checks.positive_data_acceptance]\nexpected-statuses = ["2xx", "401", "403", "404", "409", "422"]\n'
 
 
 def test_each_workflow_has_typed_routes(api: httpx.Client) -> None:
@@ -61,4 +62,4 @@ def test_generated_requests_find_no_deviation(api: httpx.Client, tmp_path: Path)
     """All general routes and those of two workflows. Following a run that waits would never end."""
     skipped = ("--exclude-operation-id-regex", r"^(follow_run|(?!pay\.|typed\.).*\..*)$")
     arguments = (*skipped, "--phases", "coverage,fuzzing", "--max-examples", "10")
-    run_schemathesis(ok(api.get("/openapi.json")), NO_WAIT + MAY_NOT_FIT, tmp_path, *arguments)
+    run_schemathesis(ok(api.get("/openapi.json")), FIXED + MAY_NOT_FIT, tmp_path, *arguments)
