@@ -232,6 +232,13 @@ def test_a_move_says_what_it_waits_for(
     assert (move.progress, move.state) == expected
 
 
+def test_the_second_of_two_servers_is_complete_without_a_vote() -> None:
+    """Its shard moves only until it has the data."""
+    two = group(1, (1,), learners=[2], planned=[1, 2])
+    assert [move.coming for move in view({1: two, 2: ShardStatus(shard="0", leader=1)}, 2).moves] == [[2]]
+    assert view({1: two, 2: two}, 2).moves == []
+
+
 def test_the_server_that_reports_may_get_the_copy() -> None:
     """It has the name of the shard before it has the data."""
     copy = ReplicaCopy(shard="0", source=1, copied_bytes=1, total_bytes=4)

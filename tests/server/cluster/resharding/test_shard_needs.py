@@ -15,6 +15,7 @@ from littlehorse.server.cluster.resharding.shard_needs import (
     ClusterSize,
     GrowthPolicy,
     ReplicaLoad,
+    shards_for_all,
 )
 from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.settings.setting import SHARDS_MAX
@@ -139,3 +140,12 @@ def test_a_server_without_a_replica_causes_a_split_within_minutes() -> None:
     table = policy.wanted(TWO, size, EMPTY_SERVER_SECONDS)
     assert table is not None
     assert (table.wanted_shards, table.HasField("split_shard")) == (3, False)
+
+
+@pytest.mark.parametrize(
+    ("zones", "copies", "shards"),
+    [("", 3, 1), ("...", 3, 1), ("....", 3, 2), ("aaaab", 5, 1), ("aaabc", 3, 3), ("aaabcccddd", 5, 3)],
+)
+def test_zones_may_need_more_shards(zones: str, copies: int, shards: int) -> None:
+    """In the last case both of two shards would use the only server of zone b, and leave one of the others empty."""
+    assert shards_for_all({server: zone.strip(".") for server, zone in enumerate(zones)}, copies) == shards

@@ -16,6 +16,8 @@ from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING, SERVER_MEMBE
 from tests.server.cluster.simulation.cluster import SimulatedCluster
 
 SEEDS = int(os.environ.get("LH_SIMULATION_SEEDS", "12"))
+FORMER_FAILURES = (142, 203, 232, 329)
+"""Seeds that left a server empty, or planned a shard only for servers that were lost before they had it."""
 REST_SECONDS = 330.0
 """Longer than every delay of the control loops that matters here, and the interval at which shards are added."""
 RESTS_MAX = 12
@@ -84,7 +86,7 @@ def check(cluster: SimulatedCluster) -> None:
     assert all(leads[group.leader] - leads[server] <= 1 for group in groups for server in group.voters)
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", sorted({*range(SEEDS), *FORMER_FAILURES}))
 def test_a_small_cluster_comes_to_rest(seed: int) -> None:
     """It grows from one server, with and without a number of copies and zones."""
     chance = random.Random(seed)

@@ -91,28 +91,44 @@ class PlacementPlanner:
         has_all_leaders = all(shard in groups for report in reports.values() for shard in report.store_bytes)
         is_moving = False
         if copies and (plan or (members > copies and has_all_leaders)):
-            # A shard enters the stored plan with the servers that have its data.
-            new = {shard: _with_data(group) for shard, (_, group) in groups.items() if shard not in plan}
-            if new:
-                self._registry.store_voters(new)
-            is_moving = self._move_replicas(plan | new, copies, entries, reports, groups)
+            capacities = self._capacities(entries, reports)
+            plan |= self._plan_present_members(plan, capacities, groups)
+            is_moving = self._move_replicas(plan, copies, capacities, reports, groups)
         if not is_moving:
             self._balance_leaders(entries, groups, {shard for shard in groups if _load(shard, reports) > HOT_LOAD})
         self._replace_leaving_leaders(entries, groups)
         return INTERVAL_SECONDS
 
+    def _plan_present_members(
+        self,
+        plan: Mapping[int, frozenset[int]],
+        capacities: Mapping[int, ServerCapacity],
+        groups: Mapping[int, tuple[int, LedGroup]],
+    ) -> dict[int, frozenset[int]]:
+        """Stores and returns the servers that have a shard, if it has no plan, or one that can never be reached."""
+        present = {server for server, capacity in capacities.items() if capacity.state is not ServerState.LOST}
+        found = {}
+        for shard, (_, group) in groups.items():
+            if shard not in plan:
+                # Learners that still wait for their copy have nothing to lose.
+                found[shard] = frozenset(group.voters) | {peer.server for peer in group.peers if peer.matched}
+            elif 2 * len(plan[shard] & present) <= len(plan[shard]) and plan[shard] != set(group.voters):
+                found[shard] = frozenset(group.voters)
+        if found:
+            self._registry.store_voters(found)
+        return found
+
     def _move_replicas(
         self,
         plan: Mapping[int, frozenset[int]],
         copies: int,
-        entries: Mapping[int, ServerEntry],
+        capacities: Mapping[int, ServerCapacity],
         reports: Mapping[int, ServerReport],
         groups: Mapping[int, tuple[int, LedGroup]],
     ) -> bool:
         """Stores the next moves; returns whether any are under way."""
         loads = {shard: ShardLoad(plan[shard], _size(shard, reports), _load(shard, reports)) for shard in plan}
         moving = {shard: move for shard in plan if (move := _move_under_way(shard, plan[shard], groups.get(shard)))}
-        capacities = self._capacities(entries, reports)
         moves = plan_moves(capacities, loads, copies, moving)
         self.latest = PlannedRound(
             capacities, loads, copies, moving | {move.shard: move for move in moves}, self._seconds_left(capacities)
@@ -224,11 +240,6 @@ def _up_to_date(group: LedGroup) -> set[int]:
         for peer in group.peers
         if peer.is_active and not peer.needs_data_copy and group.last_index - peer.matched <= CAUGHT_UP_ENTRIES
     }
-
-
-def _with_data(group: LedGroup) -> frozenset[int]:
-    """Returns the members except the learners that still wait for their copy."""
-    return frozenset(group.voters) | {peer.server for peer in group.peers if peer.matched}
 
 
 def _move_under_way(shard: int, planned: frozenset[int], led: tuple[int, LedGroup] | None) -> Move | None:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.member_registry import LEAVING_STATES
 from littlehorse.server.cluster.membership.server_calls import CallingEngine, call
-from littlehorse.server.cluster.placement.placement_plan import first_servers
+from littlehorse.server.cluster.placement.placement_plan import copies_wanted, first_servers
 from littlehorse.server.cluster.placement.replica_service import ReplicaService
 from littlehorse.server.cluster.resharding.shard_needs import ClusterSize, ReplicaLoad, shards_for_all
 from littlehorse.server.engine_port import METADATA_SHARD
@@ -106,9 +106,11 @@ class ClusterShards:
                     loads[shard] = ReplicaLoad(load, report.threads)
         responding_threads = sum(report.threads for report in reports.values())
         copies = self._replicas.copies()
-        entries = self._cluster.known_servers().items()
-        zones = {server: it.zone for server, it in entries if server in reports and it.state not in LEAVING_STATES}
-        shards_min = shards_for_all(zones, copies) if copies else 0
+        staying = {server: it for server, it in self._cluster.known_servers().items() if it.state not in LEAVING_STATES}
+        zones = {server: entry.zone for server, entry in staying.items() if server in reports}
+        shards_min = 0
+        if copies and not self._replicas.plan()[0].has_all_members:
+            shards_min = shards_for_all(zones, copies_wanted(copies, len(staying)))
         return ClusterSize(sum(threads) if all(threads) else 0, store_bytes, loads, responding_threads, shards_min)
 
     def slot_load(self, shard: int) -> dict[int, int]:

@@ -52,14 +52,16 @@ class ClusterSize:
 def shards_for_all(zones: Mapping[int, str], copies: int) -> int:
     """Returns the number of shards with which each server can have a replica. `zones` has every server, "" = none.
 
-    The copies of a shard spread over the zones, so the largest zone may need more shards than the servers as a whole.
+    The copies of a shard spread over the zones: a large zone gets only its part of them, and a small one no less.
     """
-    sizes = Counter(zone or server for server, zone in zones.items())
-    needed = math.ceil(len(zones) / copies)
-    for size in sizes.values():
-        copies_in_zone = max(math.ceil(copies / len(sizes)), copies - (len(zones) - size))
-        needed = max(needed, math.ceil(size / copies_in_zone))
-    return needed
+    sizes = Counter(zone or server for server, zone in zones.items()).values()
+    shards = 1
+    for size in sizes:
+        most = max(math.ceil(copies / len(sizes)), copies - (len(zones) - size))
+        shards = max(shards, math.ceil(size / most))
+    while sum(max(size, shards * min(size, copies // len(sizes))) for size in sizes) > shards * copies:
+        shards += 1
+    return shards
 
 
 class GrowthPolicy:
