@@ -111,6 +111,7 @@ impl World {
             variables: variables.iter().map(|(name, new)| ((*name).to_owned(), value(new))).collect(),
             principal: "ann".to_owned(),
             node_name: String::new(),
+            trace: None,
         };
         self.reply_to(command)
     }
