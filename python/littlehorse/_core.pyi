@@ -432,6 +432,10 @@ class TaskWorkerClient:
         """Returns a descriptor that is readable while `take` has something to return."""
     def open_stream(self, /) -> None:
         """Opens a PollTask stream in place of the previous one, if any; connects if necessary."""
+    def open_session(self, /, heartbeat_interval_ms: int, now_seconds: float) -> None:
+        """Opens a WorkerSession instead, with heartbeats on the clock of `now_seconds`, which is `time.monotonic()`."""
+    def send_message(self, /, message: bytes) -> None:
+        """Sends a serialized request in the session."""
     def half_close(self, /) -> None:
         """Sends no more polls; tasks of claims in progress still arrive."""
     def cancel_stream(self, /) -> None:
@@ -443,4 +447,4 @@ class TaskWorkerClient:
         deliver it may take `timeout_s`. ValueError: the timeout is invalid.
         """
     def take(self, /) -> tuple[list[bytes], list[tuple[int, str | None]], str | None]:
-        """Returns PollTaskResponses; outcomes of reports (None = success); how the stream ended ("" = no error)."""
+        """Returns serialized responses; outcomes of reports (None = success); how the stream ended ("" = no error)."""

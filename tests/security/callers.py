@@ -44,6 +44,7 @@ class Callers:
     """One connection for all callers. The token of a call identifies the caller; it is the name of a principal."""
 
     def __init__(self, address: str) -> None:
+        self.address = address
         self._channel = grpc.insecure_channel(address)
 
     def __enter__(self) -> Callers:

@@ -49,7 +49,7 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     "GetWfSpecSource": ("ACL_WORKFLOW", "READ"),
     "PutWfSpecSource": ("ACL_WORKFLOW", "WRITE_METADATA"),
     **dict.fromkeys(("CancelWfRun", "RerunWfRun", "SetVariable"), ("ACL_WORKFLOW", "RUN")),
-    **dict.fromkeys(("ReportProgress", "WatchTaskAttempt"), ("ACL_TASK", "RUN")),
+    **dict.fromkeys(("ReportProgress", "WatchTaskAttempt", "WorkerSession"), ("ACL_TASK", "RUN")),
 }
 GLOBAL_RESOURCES = ("ACL_PRINCIPAL", "ACL_TENANT", "ACL_QUOTA")
 SINGLE_PERMISSIONS = [

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Iterator
 
+import grpc
 import pytest
 
+from littlehorse.admin.admin_pb2 import ReportProgressRequest, TaskProgress, WatchTaskAttemptRequest
 from littlehorse.model import (
     PutCheckpointRequest,
+    PutTenantRequest,
     RegisterTaskWorkerRequest,
     TaskDefId,
     TaskRun,
@@ -16,6 +20,7 @@ from littlehorse.model import (
     VariableValue,
 )
 from littlehorse.story import fetch_run_data
+from tests.sdk.worker.session.by_hand import session, success
 from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
 from tests.security.provider import HOUR, Provider
 from tests.security.runs import PollStream, completed, deploy_task, start
@@ -107,3 +112,60 @@ def test_polls_continue_with_the_next_token(callers: Callers, provider: Provider
         callers.call("second", "RegisterTaskWorker", heartbeat)
         run = start(callers, "send")
         assert polls.take().task_run_id.wf_run_id == run.id
+
+
+def bearer(token: str) -> tuple[str, str]:
+    """Returns the header of a token."""
+    return "authorization", f"Bearer {token}"
+
+
+def test_a_session_has_the_rights_of_its_calls(callers: Callers) -> None:
+    """04/TW-34l, 08/A-10: streams and calls for other TaskDefs and tenants are refused, and the session continues."""
+    for task_def in ("weigh", "label"):
+        deploy_task(callers, task_def)
+        callers.put(ADMIN, f"{task_def}er", acls(("ACL_TASK", "RUN"), name=task_def))
+    callers.call(ADMIN, "PutTenant", PutTenantRequest(id="acme"))
+    start(callers, "weigh")
+    with (
+        session(callers.address, bearer("weigher")) as own,
+        session(callers.address, bearer("labeler")) as other,
+        session(callers.address, bearer(ADMIN), ("tenantid", "acme")) as foreign,
+    ):
+        assert other.end_of(other.poll("weigh")) == REFUSED
+        foreign.poll("weigh")
+        own.poll("weigh", heartbeat_timeout_ms=3_600_000)
+        own.read_until(lambda: own.tasks)
+        id = own.tasks[0].task_run_id
+        requests = {
+            "watch": WatchTaskAttemptRequest(task_run_id=id, is_heartbeat=True).SerializeToString(),
+            "progress": ReportProgressRequest(progress=[TaskProgress(task_run_id=id, number=1)]).SerializeToString(),
+            "report": success(own.tasks[0]),
+        }
+        assert foreign.codes("report", requests["report"]) == ["INVALID_ARGUMENT"]
+        for kind, request in requests.items():
+            assert (other.codes(kind, request), own.codes(kind, request)) == ([REFUSED], ["OK"]), kind
+        assert other.tasks == foreign.tasks == []
+
+
+@pytest.mark.parametrize("lost", ["token", "rights"])
+def test_a_session_ends_with_its_token_or_its_rights(callers: Callers, provider: Provider, lost: str) -> None:
+    """08/G-2: it gets no further task, and its report is not accepted."""
+    name = f"wrap-{lost}"
+    callers.put(ADMIN, name, ALL_PERMISSIONS)
+    deploy_task(callers, name)
+    start(callers, name)
+    with PollStream(callers, ADMIN, name) as polls:
+        task = polls.take()
+    expiry = int(time.time()) + (3 if lost == "token" else HOUR)
+    provider.token_info[lost] = {"active": True, "scope": "lh", "client_id": name, "exp": expiry}
+    with session(callers.address, bearer(lost)) as ending:
+        with contextlib.suppress(grpc.RpcError):  # on a slow machine, the token may have expired already
+            ending.read_until(lambda: ending.responses)
+        if lost == "token":
+            eventually(lambda: time.time() > expiry, "the token has expired")
+        else:
+            callers.put(ADMIN, name, acls(("ACL_TASK", "READ")))
+        with pytest.raises(grpc.RpcError) as end:
+            ending.codes("report", success(task))
+    assert end.value.code().name == ("UNAUTHENTICATED" if lost == "token" else "UNAVAILABLE")
+    assert callers.call(ADMIN, "GetTaskRun", task.task_run_id).status == TaskStatus.TASK_RUNNING

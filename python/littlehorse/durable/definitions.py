@@ -30,6 +30,7 @@ from littlehorse.durable.options import (
     WorkflowOptions,
     name_set,
     own_limits,
+    seconds_of,
     whole_seconds,
 )
 from littlehorse.durable.values.arguments import Floats, received, with_received_arguments
@@ -43,6 +44,7 @@ from littlehorse.durable.values.passing import Passage, is_checked
 from littlehorse.limit import Limit
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
+from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
 from littlehorse.worker.calling.task_function import is_coroutine_function
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import (
@@ -162,6 +164,12 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
             masked=masked,
             limits=own_limits(options.get("limits", ()), "task", self.name),
         )
+        heartbeat = options.get("heartbeat_timeout")
+        if is_external and heartbeat is not None:
+            raise ValueError(f"{self.name} is an external task: only its own worker can have a heartbeat timeout")
+        self._heartbeat_timeout = (
+            None if heartbeat is None else checked_heartbeat_timeout(seconds_of(heartbeat, "heartbeat timeout"))
+        )
         self.is_external = is_external
         """Whether the function only describes a task that another program executes."""
 
@@ -185,6 +193,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         result = self.signature.return_annotation
         writer = Passage(result, f"the result of {self.__name__}").result_writer if is_checked(result) else None
         vars(implementation).update(definition=self, __signature__=self.__signature__, _lh_result_writer=writer)
+        vars(implementation).update(_lh_heartbeat_timeout=self._heartbeat_timeout)
         return implementation
 
     def task_functions(self) -> Mapping[str, Callable[..., Any]]:
@@ -263,6 +272,7 @@ class _TaskArguments(TypedDict, total=False):
     retries: int
     backoff: Backoff
     timeout: Duration | None
+    heartbeat_timeout: Duration | None
     masked: str | Iterable[str]
     limits: Limit | Iterable[Limit]
 
@@ -310,6 +320,8 @@ def task(function: Any = None, /, **options: Unpack[_TaskArguments]) -> Any:
         retries: How often the server retries the task after a technical failure or a timeout; 0 by default.
         backoff: The delay before a retry; by default a second at first, doubling up to ten minutes.
         timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
+        heartbeat_timeout: Time after which the attempt of a dead worker times out, or 0 for none. By default 15 seconds
+            for an `async` function, and none for one in a thread, which must check `context.cancelled` to have one.
         masked: Parameters whose values only workers may read, and "return" for the result.
         limits: Limits of this task, such as `Limit("bank", running=20)`. They are stored when it is deployed.
     """

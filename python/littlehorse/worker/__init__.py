@@ -79,6 +79,21 @@ LATE_START_SECONDS: float = 0.5
 LEASE_MARGIN_SECONDS: float = 0.2
 """How long before its timeout an attempt is cancelled, so that it has stopped when the next one starts."""
 
+HEARTBEAT_TIMEOUT_SECONDS: float = 15
+"""Default heartbeat timeout of `Workers`, for functions that can be cancelled. A restart of the server takes less."""
+
+HEARTBEAT_MARGIN_SECONDS: float = 0.5
+"""How long before its heartbeat timeout an attempt is cancelled."""
+
+SESSION_HEARTBEAT_SECONDS: float = 0.5
+"""Time between two heartbeats of a session, and between two attempts to send one in a call of its own."""
+
+SESSION_OPEN_SECONDS: float = 5
+"""Time in which a server must accept a session."""
+
+SESSION_RETRY_SECONDS: float = 1
+"""Delay before the last attempt to open a session with a server that responds to other calls."""
+
 PROGRESS_INTERVAL_SECONDS: float = 0.02
 """Delay between two messages with progress. What tasks report meanwhile is sent together."""
 
@@ -96,6 +111,9 @@ PROGRESS_MESSAGE_MAX_BYTES: int = 60 * 1024
 
 PROGRESS_QUEUE_MAX_BYTES: int = 1024 * 1024
 """Maximum size of the progress that waits to be sent. The oldest messages are dropped beyond it."""
+
+USE_SESSION: bool = True
+"""Whether workers use a session where the server offers one. Without it, attempts have no heartbeat timeout."""
 
 USE_EXTENSION: bool = True
 """Whether workers use the extension to poll and report, if it is installed and the connection needs no TLS."""

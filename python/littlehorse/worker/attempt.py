@@ -8,6 +8,7 @@ import math
 import time
 from typing import TYPE_CHECKING, Any
 
+import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
 
@@ -50,13 +51,14 @@ class RunningAttempt:
     Attributes:
         claimed_after, received: The server has assigned the attempt between these times.
         lease_end: Time at which the function must have stopped; an estimate until `has_lease` is true.
+        heartbeat_end: The same for lack of confirmed heartbeats; infinite if the attempt needs none.
         work: The asyncio task that a cancellation interrupts; None while the function cannot be interrupted.
         is_interrupted: Whether a cancellation has reached the function. Only then is its exception no failure.
     """
 
     __slots__ = (
         "_progress", "_progress_sender", "_watch", "cancellation", "claimed_after", "has_begun", "has_lease",
-        "is_in_thread", "is_interrupted", "lease_end", "received", "task", "work",
+        "heartbeat_end", "is_in_thread", "is_interrupted", "lease_end", "received", "task", "work",
     )  # fmt: skip
 
     def __init__(
@@ -65,7 +67,7 @@ class RunningAttempt:
         self.task = task
         self.cancellation: Cancellation | None = None
         self.claimed_after = self.received = time.monotonic()
-        self.lease_end = math.inf
+        self.lease_end = self.heartbeat_end = math.inf
         self.has_lease = self.has_begun = self.is_in_thread = self.is_interrupted = False
         self.work: asyncio.Task[Any] | None = None
         self._watch = watch
@@ -73,8 +75,21 @@ class RunningAttempt:
         self._progress: TaskProgressStream | None = None
 
     def is_overdue(self) -> bool:
-        """Returns whether the lease has ended."""
-        return time.monotonic() >= self.lease_end
+        """Returns whether the lease has ended, or the time of the last confirmed heartbeat is used up."""
+        now = time.monotonic()
+        if now >= self.heartbeat_end and self._watch is not None and self._watch.session is not None:
+            self._watch.session.read_receipts()  # the event loop may be blocked
+        return now >= self.lease_end or now >= self.heartbeat_end
+
+    @property
+    def needs_heartbeats(self) -> bool:
+        """Whether the attempt has a heartbeat timeout."""
+        return self.heartbeat_end < math.inf
+
+    def on_heartbeat_confirmed(self, sent: float, timeout: float) -> None:
+        """Lets the attempt continue for a heartbeat timeout from `sent`; 0 = it has none. May be called anywhere."""
+        end = sent + timeout - settings.HEARTBEAT_MARGIN_SECONDS if timeout else math.inf
+        self.heartbeat_end = max(self.heartbeat_end, end) if self.needs_heartbeats else end
 
     @property
     def is_draining(self) -> bool:
@@ -87,7 +102,7 @@ class RunningAttempt:
 
     def expiry_reason(self) -> Cancellation:
         """Returns the reason of a cancellation at the end of the lease."""
-        return Cancellation.ENDED if self.has_lease else Cancellation.LOST
+        return Cancellation.ENDED if self.has_lease and self.lease_end <= self.heartbeat_end else Cancellation.LOST
 
     def must_stop(self) -> bool:
         """Returns whether the function must stop, which it then counts as knowing. May be called from any thread.

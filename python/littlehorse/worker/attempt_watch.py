@@ -11,6 +11,7 @@ call, the lease is estimated from the timeouts of earlier attempts.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 import time
 from collections import deque
@@ -29,6 +30,7 @@ from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 if TYPE_CHECKING:
     from littlehorse.admin.admin_pb2 import WatchTaskAttemptRequest, WatchTaskAttemptResponse
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
+    from littlehorse.worker.session.worker_session import WorkerSession
 
 Work = asyncio.Task[None]
 
@@ -52,6 +54,9 @@ class AttemptWatch:
 
     Parameters: `running` has the attempts by their asyncio task; `others` returns the servers to use while `server` is
     unavailable.
+
+    Attributes:
+        session: Carries the calls to `server` while it is open.
     """
 
     def __init__(
@@ -77,6 +82,7 @@ class AttemptWatch:
         self._shortest_timeout = math.inf
         self._old_poll = self._old_poll_until = -math.inf
         self.is_draining = False
+        self.session: WorkerSession | None = None
 
     def other_clients(self) -> list[LittleHorseAsyncStub]:
         """See `RunningAttempt.other_clients`."""
@@ -91,6 +97,8 @@ class AttemptWatch:
         """Estimates the lease of an attempt that has arrived. `polled` is the time at which its poll was sent."""
         if not self._is_supported:
             return
+        if self.session is not None and self.session.is_open:
+            self._is_reachable = True
         # Shards respond in any order, so an attempt may belong to the old poll that another one has just used up.
         if attempt.received < self._old_poll_until:
             polled = min(polled, self._old_poll)
@@ -125,6 +133,18 @@ class AttemptWatch:
                 self._is_reachable = False
                 _log.about(attempt.task).warning("%s does not confirm attempts, so they begin without it", self._server)
         await asyncio.sleep(0)  # raises if the response has cancelled the current task
+
+    async def send_heartbeats(self, attempt: RunningAttempt) -> None:
+        """Sends heartbeats of an attempt to all servers at the same time, until it is cancelled."""
+
+        async def send_to(server: str) -> None:
+            while True:
+                sent, request = time.monotonic(), _request(attempt, wait_ms=0)
+                with contextlib.suppress(grpc.RpcError):  # the attempt is cancelled if no server responds
+                    self._apply(attempt, sent, await self._send(server, request, f"{self._channel} heartbeats"))
+                await asyncio.sleep(settings.SESSION_HEARTBEAT_SECONDS)
+
+        await asyncio.gather(*map(send_to, self._servers()))
 
     def close(self) -> None:
         """Ends all watches."""
@@ -166,13 +186,7 @@ class AttemptWatch:
 
     async def _update(self, attempt: RunningAttempt, channel: str, wait_ms: int) -> bool:
         """Calls the servers until one responds, and applies the response. Returns whether the attempt is needed."""
-        from littlehorse.admin.admin_pb2 import WatchTaskAttemptRequest, WatchTaskAttemptResponse
-
-        task = attempt.task
-        request = WatchTaskAttemptRequest(
-            task_run_id=task.task_run_id, attempt_number=task.attempt_number, wait_ms=wait_ms
-        )
-        delay = settings.RECONNECT_MIN_SECONDS
+        request, delay = _request(attempt, wait_ms), settings.RECONNECT_MIN_SECONDS
         while True:
             sent = time.monotonic()
             try:
@@ -183,11 +197,17 @@ class AttemptWatch:
                     self._on_refusal(attempt, error.code())
                     return False
             except Exception:  # the channels of a program's own configuration may raise anything; tasks must still run
-                _log.about(task).exception("its lease cannot be requested")
+                _log.about(attempt.task).exception("its lease cannot be requested")
                 self._on_refusal(attempt, grpc.StatusCode.UNIMPLEMENTED)
                 return False
             await asyncio.sleep(delay)
             delay = min(delay * 2, settings.WATCH_RETRY_MAX_SECONDS)
+        return self._apply(attempt, sent, response)
+
+    def _apply(self, attempt: RunningAttempt, sent: float, response: WatchTaskAttemptResponse) -> bool:
+        """Applies the response to a request that was sent at this time. Returns whether the attempt is needed."""
+        from littlehorse.admin.admin_pb2 import WatchTaskAttemptResponse
+
         self._is_reachable, remaining = True, response.remaining_ms / 1000
         if response.state == WatchTaskAttemptResponse.STOPPED:
             attempt.cancel(Cancellation.STOPPED)
@@ -195,6 +215,8 @@ class AttemptWatch:
             attempt.cancel(Cancellation.ENDED)
         else:
             self._extend(attempt, sent, remaining)
+            if attempt.needs_heartbeats:
+                attempt.on_heartbeat_confirmed(sent, response.heartbeat_timeout_ms / 1000)
         return response.state == WatchTaskAttemptResponse.NEEDED
 
     def _extend(self, attempt: RunningAttempt, sent: float, remaining: float) -> None:
@@ -223,16 +245,33 @@ class AttemptWatch:
         self._shortest_timeout = min(self._timeouts)
 
     async def _call(self, request: WatchTaskAttemptRequest, channel: str) -> WatchTaskAttemptResponse:
+        return await first_response(partial(self._send, server, request, channel) for server in self._servers())
+
+    def _servers(self) -> list[str]:
+        return [self._server, *(server for server in self._others() if server != self._server)]
+
+    async def _send(self, server: str, request: WatchTaskAttemptRequest, channel: str) -> WatchTaskAttemptResponse:
+        from littlehorse.admin.admin_pb2 import WatchTaskAttemptResponse
         from littlehorse.admin.client import rpc_on
 
-        async def send(server: str) -> WatchTaskAttemptResponse:
-            rpc = rpc_on(self._config.channel(server, channel, async_channel=True), "WatchTaskAttempt")
-            timeout = request.wait_ms / 1000 + settings.WATCH_RESPONSE_SECONDS
-            response: WatchTaskAttemptResponse = await rpc(request, timeout=timeout)
-            return response
+        timeout = request.wait_ms / 1000 + settings.WATCH_RESPONSE_SECONDS
+        if server == self._server and self.session is not None and self.session.is_open:
+            serialized = await self.session.call("watch", request.SerializeToString(), timeout)
+            return WatchTaskAttemptResponse.FromString(serialized)
+        rpc = rpc_on(self._config.channel(server, channel, async_channel=True), "WatchTaskAttempt")
+        response: WatchTaskAttemptResponse = await rpc(request, timeout=timeout)
+        return response
 
-        servers = [self._server, *(server for server in self._others() if server != self._server)]
-        return await first_response(partial(send, server) for server in servers)
+
+def _request(attempt: RunningAttempt, wait_ms: int) -> WatchTaskAttemptRequest:
+    from littlehorse.admin.admin_pb2 import WatchTaskAttemptRequest
+
+    return WatchTaskAttemptRequest(
+        task_run_id=attempt.task.task_run_id,
+        attempt_number=attempt.task.attempt_number,
+        wait_ms=wait_ms,
+        is_heartbeat=attempt.needs_heartbeats,
+    )
 
 
 async def _cancel_when_overdue(attempt: RunningAttempt) -> None:
@@ -242,4 +281,4 @@ async def _cancel_when_overdue(attempt: RunningAttempt) -> None:
             await asyncio.sleep(settings.FIRST_LEASE_SECONDS / _FIRST_RESPONSE_TURNS)
     while (left := attempt.lease_end - time.monotonic()) > 0:  # noqa: ASYNC110  # `confirm` may extend it
         await asyncio.sleep(min(left, settings.WATCH_MAX_SECONDS))
-    attempt.cancel(attempt.expiry_reason())
+    attempt.cancel(Cancellation.ENDED if attempt.has_lease else Cancellation.LOST)

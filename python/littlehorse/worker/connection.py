@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
+import time
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Executor, ThreadPoolExecutor
 from functools import partial
@@ -26,10 +27,12 @@ from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
 from littlehorse.worker.progress import ProgressSender
 from littlehorse.worker.slots import Slots
 from littlehorse.worker.task import LHTask
-from littlehorse.worker.transport import Transport, open_transport
+from littlehorse.worker.transport import Transport, has_own_channels, open_transport
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
+    from littlehorse.worker.session.heartbeats import Heartbeats
+    from littlehorse.worker.session.transport import SessionTransport
 
 
 class LHConnection:
@@ -37,7 +40,7 @@ class LHConnection:
 
     Parameters: `server` is `host:port`; `on_lost` is called each time the stream breaks; `others` returns the servers
     that receive reports while this one is unavailable; `concurrency` is the maximum number of concurrent tasks, by
-    default that of `config`.
+    default that of `config`; `heartbeat_timeout` is that of attempts in a session, in seconds, or 0 for none.
     """
 
     def __init__(
@@ -48,6 +51,7 @@ class LHConnection:
         on_lost: Callable[[], None] | None = None,
         others: Callable[[], Iterable[str]] = tuple,
         concurrency: int | None = None,
+        heartbeat_timeout: float = 0,
     ) -> None:
         self.server = server
         self._log = Log("worker.connection", former="LHConnection").of(task.task_name)
@@ -69,6 +73,9 @@ class LHConnection:
         self._executor: ThreadPoolExecutor | None = None
         self._client: LittleHorseAsyncStub | None = None
         self._transport: Transport | None = None
+        self._session_transport: SessionTransport | None = None
+        self._heartbeat_timeout = heartbeat_timeout
+        self._heartbeats: Heartbeats | None = None
 
     def _poll(self) -> PollTaskRequest:
         """Returns the request of all polls of this connection (PY-32)."""
@@ -93,9 +100,7 @@ class LHConnection:
         try:
             self._progress = ProgressSender(self.server, self._config, self._others)
             self._client = self._config.stub(self.server, name=self._task.task_name, async_channel=True)
-            transport = self._transport = open_transport(
-                self.server, self._config, self._client, self._poll(), self._slots, self._on_response
-            )
+            transport = self._transport = self._open_transport(self._client, self._progress)
             while not self._is_stopping:
                 start = loop.time()
                 try:
@@ -131,8 +136,29 @@ class LHConnection:
                 work.cancel()
             if self._transport is not None:
                 self._transport.close()
+            if self._heartbeats is not None:
+                self._heartbeats.close()
+            if self._watch.session is not None:
+                self._watch.session.release()
             if self._executor is not None:
                 self._executor.shutdown(wait=False, cancel_futures=True)
+
+    def _open_transport(self, client: LittleHorseAsyncStub, progress: ProgressSender) -> Transport:
+        """Returns the transport, and lets watches, progress and heartbeats share its session."""
+        # Programs that only import this module should not load the administrative messages.
+        from littlehorse.worker.session.heartbeats import Heartbeats
+        from littlehorse.worker.session.transport import SessionTransport
+        from littlehorse.worker.session.worker_session import WorkerSession
+
+        parts = client, self._poll(), self._slots, self._on_response
+        contract = open_transport(self.server, self._config, *parts)
+        if not settings.USE_SESSION or has_own_channels(self._config):
+            return contract
+        session = self._watch.session = progress.session = WorkerSession.acquire(self.server, self._config)
+        if self._heartbeat_timeout:
+            self._heartbeats = Heartbeats(session, self._watch, self._heartbeat_timeout)
+        self._session_transport = SessionTransport(session, contract, *parts, self._heartbeat_timeout)
+        return self._session_transport
 
     def stop(self) -> None:
         """Accepts no more tasks; running ones continue. Must be called in the event loop."""
@@ -170,8 +196,8 @@ class LHConnection:
 
     def _awaited_attempts(self) -> list[RunningAttempt]:
         """Returns the running attempts whose results the server would still accept."""
-        running = self._running.values()
-        return [each for each in running if each.cancellation is not Cancellation.ENDED and not each.is_overdue()]
+        running, now = self._running.values(), time.monotonic()
+        return [each for each in running if each.cancellation is not Cancellation.ENDED and now < each.lease_end]
 
     async def _sleep(self, seconds: float) -> None:
         """Sleeps until the time is over or `stop()` is called."""
@@ -212,11 +238,15 @@ class LHConnection:
         self._work.add(work)  # asyncio holds only weak references to its tasks
         self._running[work] = attempt
         self._watch.on_received(attempt, polled)
+        if self._heartbeats and self._session_transport and self._session_transport.is_in_session:
+            self._heartbeats.add(work, attempt)
         work.add_done_callback(self._forget)
 
     def _forget(self, work: asyncio.Task[None]) -> None:
         self._work.discard(work)
         self._running.pop(work, None)  # still contained if it was cancelled before it started
+        if self._heartbeats is not None:
+            self._heartbeats.remove(work)
 
     async def _work_on(self, attempt: RunningAttempt) -> None:
         """Executes a task and reports the result. Its slot is released before the report is sent."""
@@ -243,7 +273,7 @@ class LHConnection:
             work.uncancel()
         await attempt.flush_progress()  # followers get the progress before the result
         if report is not None:
-            await send_report(attempt.task, report, send)
+            await send_report(attempt, report, send)
 
     async def _hand_back_attempt(self, attempt: RunningAttempt, report: ReportTaskRun) -> None:
         """Like `_report`, for an attempt whose function did not finish."""

@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import sys
+import time
 import traceback
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.exceptions import LHTaskException as BusinessException
@@ -25,6 +28,7 @@ from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.context import WorkerContext
+from littlehorse.worker.failover import UNREACHABLE_CODES
 from littlehorse.worker.reports import (
     ReportTooLarge,
     is_refused_for_its_size,
@@ -149,11 +153,12 @@ def _failure(scheduled_task: ScheduledTask, status: TaskStatus, error_type: LHEr
 
 
 async def send_report(
-    scheduled_task: ScheduledTask, report: ReportTaskRun, send: Callable[[ReportTaskRun], Awaitable[None]]
+    attempt: RunningAttempt, report: ReportTaskRun, send: Callable[[ReportTaskRun], Awaitable[None]]
 ) -> None:
     """Sends a report with `send` and retries after errors, at most REPORT_TASK_FAIL_RETRIES times (PY-36).
 
-    A report that is too large for the server is sent without its result.
+    A report that is too large for the server is sent without its result. That of an attempt with a heartbeat timeout
+    is repeated for as long as a server that returns would accept it.
     """
     attempts_left = settings.REPORT_TASK_FAIL_RETRIES
     while True:
@@ -162,12 +167,14 @@ async def send_report(
             await send(report)
             return
         except Exception as error:  # an error of the network or the server, or a report that cannot be encoded
-            log = _log.about(scheduled_task)
+            log = _log.about(attempt.task)
             if is_refused_for_its_size(report.ByteSize(), error):
                 report = without_result(report)
                 log.error("%s", report.error.message)
                 continue
-            if attempts_left <= 0:
+            is_outage = isinstance(error, grpc.RpcError) and error.code() in UNREACHABLE_CODES
+            is_awaited = is_outage and attempt.needs_heartbeats and time.monotonic() < attempt.lease_end
+            if attempts_left <= 0 and not is_awaited:
                 log.error("the server did not accept the report: %s", error)
                 return
             log.warning("sending the report failed, trying again: %s", error)

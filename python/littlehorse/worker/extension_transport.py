@@ -32,6 +32,46 @@ class ExtensionError(grpc.RpcError):
         return _CODES.get(name.lower(), grpc.StatusCode.UNKNOWN)
 
 
+def _new_client(server: str, config: LHConfig, poll: bytes) -> TaskWorkerClient:
+    return TaskWorkerClient(
+        server,
+        poll,
+        tenant=config.tenant_id or None,
+        keepalive_ms=config.grpc_keepalive_time_ms,
+        keepalive_timeout_ms=config.grpc_keepalive_timeout_ms,
+        waits_when_exhausted=config.grpc_resource_exhausted_retry,
+    )
+
+
+class ExtensionPipe:
+    """Implements the `Pipe` of a session with an HTTP/2 connection of its own. Raises like `ExtensionTransport`.
+
+    Its heartbeats need no interpreter, so they continue while a function holds the global lock.
+    """
+
+    def __init__(self, server: str, config: LHConfig, on_readable: Callable[[], None]) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._client = _new_client(server, config, b"")
+        self._client.open_session(round(settings.SESSION_HEARTBEAT_SECONDS * 1000), time.monotonic())
+        self._loop.add_reader(self._client.fileno(), on_readable)
+
+    def send(self, request: bytes) -> None:
+        """See `Pipe`."""
+        self._client.send_message(request)
+
+    def take(self) -> tuple[list[bytes], grpc.RpcError | None]:
+        """See `Pipe`."""
+        responses, _, ended = self._client.take()
+        if ended is None:
+            return responses, None
+        return responses, ExtensionError(ended or "Unavailable: the server has ended the session")
+
+    def close(self) -> None:
+        """See `Pipe`."""
+        self._loop.remove_reader(self._client.fileno())
+        self._client.cancel_stream()
+
+
 class ExtensionTransport:
     """Implements `Transport` with an HTTP/2 connection of its own.
 
@@ -56,14 +96,7 @@ class ExtensionTransport:
         self._stream: asyncio.Future[None] | None = None
         self._reports: dict[int, asyncio.Future[None]] = {}
         self._unsent_reports: list[tuple[int, bytes]] = []
-        self._client = TaskWorkerClient(
-            server,
-            poll.SerializeToString(),
-            tenant=config.tenant_id or None,
-            keepalive_ms=config.grpc_keepalive_time_ms,
-            keepalive_timeout_ms=config.grpc_keepalive_timeout_ms,
-            waits_when_exhausted=config.grpc_resource_exhausted_retry,
-        )
+        self._client = _new_client(server, config, poll.SerializeToString())
         self._loop.add_reader(self._client.fileno(), self._receive)
 
     async def serve(self) -> None:

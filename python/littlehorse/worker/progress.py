@@ -25,6 +25,7 @@ from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 
 if TYPE_CHECKING:
     from littlehorse.admin.admin_pb2 import TaskProgress
+    from littlehorse.worker.session.worker_session import WorkerSession
 
 _log = Log("worker", former="LHTaskWorker")
 _ANY_TYPE = TypeDefinition()
@@ -39,9 +40,13 @@ class ProgressSender:
     """Sends the progress of all tasks of a connection in batches. One call at a time contains what has come since.
 
     Parameters: `others` returns the servers to use while `server` is unavailable. Must be created in the event loop.
+
+    Attributes:
+        session: Carries the calls to `server` while it is open.
     """
 
     def __init__(self, server: str, config: LHConfig, others: Callable[[], Iterable[str]] = tuple) -> None:
+        self.session: WorkerSession | None = None
         self._server = server
         self._config = config
         self._others = others
@@ -127,6 +132,9 @@ class ProgressSender:
     async def _report(self, server: str, request: Any) -> None:
         from littlehorse.admin.client import rpc_on
 
+        if server == self._server and self.session is not None and self.session.is_open:
+            await self.session.call("progress", request.SerializeToString(), settings.PROGRESS_TIMEOUT_SECONDS)
+            return
         rpc = rpc_on(self._config.channel(server, CHANNEL, async_channel=True), "ReportProgress")
         await rpc(request, timeout=settings.PROGRESS_TIMEOUT_SECONDS)
 

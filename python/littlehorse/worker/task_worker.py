@@ -56,6 +56,7 @@ class LHTaskWorker:
         self._connection_tasks: dict[asyncio.Task[None], LHConnection] = {}
         # Maximum number of concurrent tasks for each server; None = that of the config.
         self._concurrency: int | None = None
+        self._heartbeat_timeout: float = 0
 
     def health(self) -> LHTaskWorkerHealth:
         """Returns the health according to the latest heartbeat. A worker that could not start is unhealthy."""
@@ -208,6 +209,7 @@ class LHTaskWorker:
                     on_lost=self._wake_up.set,
                     others=self._connections.keys,
                     concurrency=self._concurrency,
+                    heartbeat_timeout=self._heartbeat_timeout,
                 )
                 self._connections[host] = connection
                 connection_task = asyncio.create_task(connection.start())

@@ -57,7 +57,7 @@ def open_transport(
     Parameters: `poll` is the request of every poll; `on_response` gets each response, which owns the slot of its poll,
     and the `time.monotonic` at which the oldest pending poll was sent.
     """
-    if settings.USE_EXTENSION and _is_plain(server, config):
+    if can_use_extension(server, config):
         try:
             from littlehorse.worker.extension_transport import ExtensionTransport  # the extension may not be installed
 
@@ -70,9 +70,13 @@ def open_transport(
     return GrpcTransport(client, poll, slots, on_response)
 
 
-def _is_plain(server: str, config: LHConfig) -> bool:
+def can_use_extension(server: str, config: LHConfig) -> bool:
     """Returns whether calls need no TLS (and so no access token), no proxy, and no channel of the program's own."""
-    has_own_channels = (
-        type(config).stub is not LHConfig.stub or type(config).establish_channel is not LHConfig.establish_channel
+    return settings.USE_EXTENSION and not (
+        config.is_secure() or has_own_channels(config) or proxy_of(server) is not None
     )
-    return not (config.is_secure() or has_own_channels or proxy_of(server) is not None)
+
+
+def has_own_channels(config: LHConfig) -> bool:
+    """Returns whether the program creates its channels or clients itself. It may intercept the contract."""
+    return type(config).stub is not LHConfig.stub or type(config).establish_channel is not LHConfig.establish_channel

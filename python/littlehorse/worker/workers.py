@@ -14,6 +14,7 @@ import littlehorse.worker as settings  # read at use, so that tests can patch th
 from littlehorse.config import LHConfig
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.task_def_pb2 import TaskDef
+from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout, heartbeat_timeout_of
 from littlehorse.worker.calling.hooks import Hook, check_hooks
 from littlehorse.worker.calling.processes import ProcessPool, check_for_process
 from littlehorse.worker.connection import describe
@@ -46,6 +47,22 @@ def functions_of(definitions: Iterable[Definition]) -> dict[str, Callable[..., A
     return functions
 
 
+def _heartbeat_timeouts(
+    functions: Mapping[str, Callable[..., Any]],
+    in_processes: Collection[str],
+    given: float | Mapping[str, float] | None,
+) -> dict[str, float]:
+    """Returns the heartbeat timeout of each function. Raises TypeError or ValueError."""
+    by_name, default = (given, None) if isinstance(given, Mapping) else ({}, given)
+    if unknown := by_name.keys() - functions.keys():
+        raise ValueError(f"heartbeat_timeout names {sorted(unknown)}, for which there is no function")
+    default = None if default is None else checked_heartbeat_timeout(default)
+    return {
+        name: heartbeat_timeout_of(implementation_of(function), name in in_processes, default)
+        for name, function in functions.items()
+    } | {name: checked_heartbeat_timeout(seconds) for name, seconds in by_name.items()}
+
+
 class _RetryingWorker(LHTaskWorker):
     """A worker that waits until its server is available, and optionally registers its TaskDef."""
 
@@ -59,6 +76,7 @@ class _RetryingWorker(LHTaskWorker):
         concurrency: int | None,
         hooks: Sequence[Hook],
         processes: ProcessPool | None,
+        heartbeat_timeout: float,
     ) -> None:
         require_name(name)
         if processes is not None:
@@ -70,6 +88,7 @@ class _RetryingWorker(LHTaskWorker):
         self._registers = registers
         self._seconds = drain_seconds
         self._concurrency = concurrency
+        self._heartbeat_timeout = heartbeat_timeout
         self._hooks = hooks
         self._processes = processes
         self._liveness.notify_worker_failure()  # until the first successful heartbeat
@@ -145,7 +164,10 @@ class Workers:
     `concurrency` is the maximum number of concurrent tasks, for all functions or by name; functions without one have
     LHW_NUM_WORKER_THREADS, which is 8 by default, and in processes at most the number of processors. In a cluster, it
     applies to each server that has tasks for this program. Each of `hooks` takes a TaskInfo and returns a context
-    manager, which surrounds the function in its thread or process; the first is the outermost.
+    manager, which surrounds the function in its thread or process; the first is the outermost. `heartbeat_timeout` is
+    the number of seconds after which the attempts of a dead worker time out, or 0 for none. A single number replaces
+    the default of 15 for functions that can be cancelled. By name, it replaces the option of `@task`, and may be given
+    to a function in a thread that checks `context.cancelled`.
     Raises ValueError for a function that cannot be a task, and for a name that no TaskDef can have.
     """
 
@@ -159,6 +181,7 @@ class Workers:
         drain_seconds: float = 7,
         concurrency: int | Mapping[str, int] | None = None,
         hooks: Iterable[Hook] = (),
+        heartbeat_timeout: float | Mapping[str, float] | None = None,
     ) -> None:
         if not isinstance(functions, Mapping):
             functions = functions_of(functions)
@@ -169,6 +192,7 @@ class Workers:
             raise ValueError(f"concurrency names {sorted(unknown)}, for which there is no function")
         if invalid := {name: limit for name, limit in limits.items() if limit < 1}:
             raise ValueError(f"concurrency is {invalid}: give 1 or more")
+        timeouts = _heartbeat_timeouts(functions, in_processes, heartbeat_timeout)
         checked_hooks = check_hooks(hooks)
         self._own_config = LHConfig() if config is None else None
         self._processes = ProcessPool()
@@ -184,6 +208,7 @@ class Workers:
                 limits.get(name),
                 checked_hooks,
                 self._processes if name in in_processes else None,
+                timeouts[name],
             )
             for name, function in functions.items()
         }

@@ -24,6 +24,8 @@ pub struct Effects {
     pub thrown_events: Vec<ThrownEvent>,
     /// Keys of runs with a running attempt that is no longer needed, for the workers that watch them.
     pub stopped_runs: Vec<Vec<u8>>,
+    /// Running attempts of the command's tenant whose heartbeats the leader must count, unless it does already.
+    pub heartbeat_attempts: Vec<HeartbeatAttempt>,
     /// Not executed: WfSpecs, by tenant and name, of which a run was stopped because it looped (03/E-307).
     pub looping_specs: Vec<(String, String)>,
     /// Schedules that could not start a run, for the server's log.
@@ -55,6 +57,19 @@ pub struct TaskDispatch {
     pub poll_id: u64,
     /// The task as the worker receives it.
     pub task: pb::ScheduledTask,
+}
+
+/// A running attempt that has a heartbeat timeout.
+#[derive(Clone, Debug, PartialEq)]
+pub struct HeartbeatAttempt {
+    /// Its TaskRun.
+    pub task_run_id: pb::TaskRunId,
+    /// Its number.
+    pub attempt_number: i32,
+    /// Time of its claim, in ms since the epoch.
+    pub claimed_ms: i64,
+    /// Time without a heartbeat after which it times out.
+    pub timeout_ms: u32,
 }
 
 /// A thrown WorkflowEvent.

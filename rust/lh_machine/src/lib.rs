@@ -44,7 +44,9 @@ pub mod version;
 
 pub use apply::apply;
 pub use command::{AdmissionClass, advanced_wf_spec, continues_computation, properties};
-pub use effects::{Effects, OutboxMessage, RefusedStart, Reply, TaskDispatch, ThrownEvent, TimerUpdate};
+pub use effects::{
+    Effects, HeartbeatAttempt, OutboxMessage, RefusedStart, Reply, TaskDispatch, ThrownEvent, TimerUpdate,
+};
 pub use missing_records::missing_records;
 pub use read::{Read, ReadOutcome, read};
 pub use rejection::{Rejection, RejectionCode};

@@ -331,6 +331,12 @@ impl MachineVersion {
         self.0 >= 9
     }
 
+    /// Returns whether an attempt can have a heartbeat timeout. Before version 10, it had its overall timeout only
+    /// (04/TW-54c).
+    pub fn knows_heartbeats(self) -> bool {
+        self.0 >= 10
+    }
+
     /// Returns whether the store contains the machine version that it was written with, so that no older program opens
     /// it. Programs up to version 6 do not check it.
     pub fn is_stored(self) -> bool {

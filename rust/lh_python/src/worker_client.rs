@@ -7,7 +7,7 @@ use pyo3::{exceptions::PyValueError, prelude::*, types::PyBytes};
 
 use lh_core::worker_client::{OutgoingReport, WorkerClient, WorkerClientSettings};
 
-/// Serialized PollTaskResponses; completed reports, each with its error; how the stream ended.
+/// Serialized responses; completed reports, each with its error; how the stream ended.
 type ReceivedTuple<'py> = (Vec<Bound<'py, PyBytes>>, Vec<(u64, Option<String>)>, Option<String>);
 
 /// One connection of a worker to one server.
@@ -49,6 +49,14 @@ impl TaskWorkerClient {
 
     fn open_stream(&self) -> PyResult<()> {
         Ok(self.client.open_stream()?)
+    }
+
+    fn open_session(&self, heartbeat_interval_ms: u64, now_seconds: f64) -> PyResult<()> {
+        Ok(self.client.open_session(Duration::from_millis(heartbeat_interval_ms), now_seconds)?)
+    }
+
+    fn send_message(&self, message: &[u8]) {
+        self.client.send_message(Bytes::copy_from_slice(message));
     }
 
     fn half_close(&self) {

@@ -1,12 +1,14 @@
 """A process of workers that writes when it receives a task and when it reports it, one JSON line each.
 
-Each line on standard input is the address of the server, which is another one after each restart.
+Each line on standard input is the address of the server, which is another one after each restart. Every
+second poll uses a worker session, the others the contract.
 """
 
 from __future__ import annotations
 
 import argparse
 import asyncio
+import itertools
 import json
 import random
 import sys
@@ -17,9 +19,11 @@ from typing import Any
 import grpc
 import grpc.aio
 
+from littlehorse.admin.admin_pb2 import WorkerSessionRequest, WorkerSessionResponse
 from littlehorse.model import PollTaskRequest, ReportTaskRun, ScheduledTask, TaskDefId, TaskStatus, VariableValue
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 
+SESSION = "/lhadmin.Admin/WorkerSession"
 CALL_SECONDS = 5
 WORK_SECONDS_MAX = 0.05
 # In the last second of each period, no task ends in any process. So the limits are reached even if the server is slow.
@@ -97,26 +101,63 @@ async def serve(connection: Connection, task_def: str, worker: str, rng: random.
                 if response is grpc.aio.EOF:
                     break
                 if response.HasField("result"):
-                    write("received", response.result)
-                    await asyncio.sleep(work_seconds(rng))
-                    write("reported", response.result)
+                    await execute(response.result, rng)
                     await report(connection, response.result)
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError, grpc.aio.UsageError):
             await connection.close(channel)
 
 
-async def report(connection: Connection, task: ScheduledTask) -> None:
-    """Reports a task until the outcome is known."""
-    request = ReportTaskRun(
+async def serve_in_session(connection: Connection, task_def: str, worker: str, rng: random.Random) -> None:
+    """Like `serve`, in a worker session. A report travels together with the next credit."""
+    poll = PollTaskRequest(task_def_id=TaskDefId(name=task_def), client_id=worker)
+    while True:
+        channel, _ = await connection.stub()
+        stream = channel.stream_stream(
+            SESSION, WorkerSessionRequest.SerializeToString, WorkerSessionResponse.FromString
+        )()
+        unconfirmed: dict[int, ScheduledTask] = {}
+        try:
+            await stream.write(WorkerSessionRequest(streams=[{"number": 1, "poll": poll, "credits": 1}]))
+            numbers = itertools.count(1)
+            while (response := await stream.read()) is not grpc.aio.EOF:
+                for number in response.acknowledged_calls:
+                    del unconfirmed[number]
+                for task in [each.result for news in response.streams for each in news.responses]:
+                    await execute(task, rng)
+                    unconfirmed[number := next(numbers)] = task
+                    call = {"number": number, "report": success(task).SerializeToString()}
+                    await stream.write(WorkerSessionRequest(calls=[call], streams=[{"number": 1, "credits": 1}]))
+                if response.results or any(news.HasField("end") for news in response.streams):
+                    await stream.done_writing()
+        except (grpc.aio.AioRpcError, asyncio.InvalidStateError, grpc.aio.UsageError):
+            await connection.close(channel)
+        for task in unconfirmed.values():
+            await report(connection, task)
+
+
+async def execute(task: ScheduledTask, rng: random.Random) -> None:
+    """Records the time in which the task runs."""
+    write("received", task)
+    await asyncio.sleep(work_seconds(rng))
+    write("reported", task)
+
+
+def success(task: ScheduledTask) -> ReportTaskRun:
+    """Returns the report of a task."""
+    return ReportTaskRun(
         task_run_id=task.task_run_id,
         attempt_number=task.attempt_number,
         status=TaskStatus.TASK_SUCCESS,
         output=VariableValue(str="done"),
     )
+
+
+async def report(connection: Connection, task: ScheduledTask) -> None:
+    """Reports a task until the outcome is known."""
     while True:
         channel, stub = await connection.stub()
         try:
-            await stub.ReportTask(request, timeout=CALL_SECONDS)
+            await stub.ReportTask(success(task), timeout=CALL_SECONDS)
         except grpc.aio.AioRpcError as error:
             if error.code() in LOST:
                 await connection.close(channel)
@@ -147,7 +188,9 @@ async def main() -> None:
     rng = random.Random(chosen.name)
     serving = [
         asyncio.create_task(
-            serve(connection, task_def, f"{chosen.name}-{task_def}-{number}", random.Random(rng.random()))
+            (serve, serve_in_session)[number % 2](
+                connection, task_def, f"{chosen.name}-{task_def}-{number}", random.Random(rng.random())
+            )
         )
         for task_def, number, connection in polls
     ]

@@ -99,6 +99,7 @@ struct WaitingPoll {
     stream: u64,
     client_id: String,
     task_worker_version: Option<String>,
+    heartbeat_timeout_ms: u32,
     /// Bytes that the poll uses.
     bytes: usize,
     /// Origin of a poll of another server.
@@ -127,6 +128,7 @@ struct PollStream {
     unread_bytes: usize,
     /// Size of the latest task, which is the estimate for the tasks of claims in progress.
     task_bytes: usize,
+    heartbeat_timeout_ms: u32,
     half_closed: bool,
 }
 
@@ -368,6 +370,7 @@ impl PollStream {
             unread_task_sizes: VecDeque::new(),
             unread_bytes: 0,
             task_bytes: 0,
+            heartbeat_timeout_ms: 0,
             half_closed: false,
         }
     }
@@ -411,6 +414,12 @@ impl PollService for Dispatcher {
         (number, receiver)
     }
 
+    fn set_heartbeat_timeout(&self, stream: u64, timeout_ms: u32) {
+        if let Some(stream) = self.lock().streams.get_mut(&stream) {
+            stream.heartbeat_timeout_ms = timeout_ms;
+        }
+    }
+
     fn enqueue(&self, stream: u64, request: pb::PollTaskRequest) -> Result<(), ShardError> {
         let name = request.task_def_id.unwrap_or_default().name;
         let mut state = self.lock();
@@ -423,7 +432,7 @@ impl PollService for Dispatcher {
         if owner.waiting.len() + owner.reserved >= limits::MAX_WAITING_POLLS_PER_STREAM {
             return Err(ShardError::Exhausted("too many polls are waiting on this stream".to_owned()));
         }
-        let tenant = owner.tenant.clone();
+        let (tenant, heartbeat_timeout_ms) = (owner.tenant.clone(), owner.heartbeat_timeout_ms);
         let texts = name.len() + request.client_id.len() + request.task_worker_version.as_ref().map_or(0, String::len);
         let bytes = limits::POLL_BYTES + texts;
         if state.poll_bytes + bytes > self.poll_bytes_max {
@@ -440,6 +449,7 @@ impl PollService for Dispatcher {
             stream,
             client_id: request.client_id,
             task_worker_version: request.task_worker_version,
+            heartbeat_timeout_ms,
             bytes,
             forwarded_from: None,
         };

@@ -148,6 +148,27 @@ pub const MAX_SEND_BUFFER_BYTES: usize = 1024 * 1024;
 /// Maximum size of a poll. It consists of ids and names, which the log repeats with each claim.
 pub const MAX_POLL_BYTES: usize = 2 * 1024;
 
+/// Maximum number of open poll streams of a worker session, as many as a connection can have.
+pub const MAX_SESSION_STREAMS: usize = MAX_STREAMS_PER_CONNECTION as usize;
+
+/// Maximum number of calls in progress in a worker session: a report and a watch for each poll of a full stream.
+pub const MAX_SESSION_CALLS: usize = 20_000;
+
+/// Maximum number of attempts for which the heartbeats of a worker session count, of some 200 bytes each.
+pub const MAX_SESSION_ATTEMPTS: usize = 100_000;
+
+/// A response of a worker session takes no more tasks from this size on, so that acknowledgements never wait long.
+pub const SESSION_RESPONSE_BYTES: usize = 48 * 1024;
+
+/// Valid heartbeat timeouts, in ms. Workers send two heartbeats a second, and an election takes up to two seconds.
+pub const HEARTBEAT_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 2_000..=86_400_000;
+
+/// Heartbeats of an attempt that are passed to its shard in each heartbeat timeout. The others cost nothing.
+pub const HEARTBEATS_PER_TIMEOUT: u32 = 5;
+
+/// How long a heartbeat waits for its shard before a later one replaces it.
+pub const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(2);
+
 /// Maximum time that a call which watches a run or an attempt waits before it returns: less than [`RPC_DEADLINE_S`], and
 /// than the minute after which proxies often close a silent request.
 pub const MAX_WATCH_TIME: Duration = Duration::from_secs(50);

@@ -394,7 +394,7 @@ impl Frontend {
     fn call_audit(&self, call: &AuthorizedCall, connection: &ConnectionInfo) -> Option<Arc<CallAudit>> {
         let audit = self.parts.audit.as_ref()?;
         let is_audited = call.route.class == RouteClass::AdminWrite
-            || call.route.handler == Handler::Poll
+            || matches!(call.route.handler, Handler::Poll | Handler::Session)
             || call.route.names_acting_user()
             || call.name_filter.is_some();
         is_audited
@@ -430,6 +430,11 @@ impl Frontend {
             Handler::Poll => {
                 let origin = (connection, &head.headers);
                 let stream = hot::poll_task::open(&frontend, caller, origin, reader, response_sender, call_audit);
+                return ResponseFuture::ready(grpc_response(stream));
+            }
+            Handler::Session => {
+                let (origin, reader) = ((connection, head.headers), reader.with_audit(None));
+                let stream = hot::session::open(frontend, caller, origin, reader, response_sender, call_audit);
                 return ResponseFuture::ready(grpc_response(stream));
             }
             Handler::Unimplemented => ResponseFuture::refuse(

@@ -1,7 +1,7 @@
 //! Defines the route table: one row per RPC of the contract, with its class, its handler and the grant that it needs
 //! (08 section 4).
 
-use Handler::{Cold, ColdLongRunning, Hot, Poll, Unimplemented};
+use Handler::{Cold, ColdLongRunning, Hot, Poll, Session, Unimplemented};
 use HotRpc::*;
 use lh_machine::pb::{
     AclAction::{self, Read, Run, WriteMetadata},
@@ -74,6 +74,8 @@ pub enum Handler {
     Hot(HotRpc),
     /// The stream of polls.
     Poll,
+    /// The stream of a worker session.
+    Session,
     /// A Python handler, for RPCs that are called for each deployment or search.
     Cold,
     /// A Python handler that may take hours.
@@ -86,7 +88,7 @@ impl Handler {
     /// Returns "hot", "cold" or "unimplemented", as `make status` prints it.
     pub fn label(self) -> &'static str {
         match self {
-            Hot(_) | Poll => "hot",
+            Hot(_) | Poll | Session => "hot",
             Cold | ColdLongRunning => "cold",
             Unimplemented => "unimplemented",
         }
@@ -134,7 +136,10 @@ impl Route {
     /// Returns whether requests contain the id of a TaskRun instead of the name of its TaskDef.
     pub fn names_task_run(&self) -> bool {
         self.is_task_report()
-            || matches!(self.handler, Hot(RunRead(RunReadRpc::GetCheckpoint) | ReportProgress | WatchTaskAttempt))
+            || matches!(
+                self.handler,
+                Hot(RunRead(RunReadRpc::GetCheckpoint) | ReportProgress | WatchTaskAttempt) | Session
+            )
     }
 
     /// Returns whether requests name the user that changes a user task.
@@ -157,7 +162,7 @@ impl Route {
 
     /// Returns whether quotas count the RPC (08/Q-4).
     pub fn is_quota_limited(&self) -> bool {
-        self.is_write() && !matches!(self.handler, Poll | ColdLongRunning)
+        self.is_write() && !matches!(self.handler, Poll | Session | ColdLongRunning)
     }
 }
 
@@ -297,7 +302,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 57] = [
+pub const ADMIN_ROUTES: [Route; 58] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CancelWfRun", ADMIN_WRITE, Hot(CancelWfRun), grant(AclWorkflow, Run)),
@@ -357,6 +362,8 @@ pub const ADMIN_ROUTES: [Route; 57] = [
     row("TestNotificationChannel", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("TransferShard", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("WatchTaskAttempt", READ, Hot(WatchTaskAttempt), grant(AclTask, Run)),
+    // Quotas count the reports in it.
+    row("WorkerSession", DATA_WRITE, Session, grant(AclTask, Run)),
 ];
 
 /// RPCs in Python that no released program calls at [`STRUCT_ADMIN_PATH`].
@@ -379,7 +386,7 @@ pub fn find_admin(path: &str) -> Option<&'static Route> {
     match path.strip_prefix(ADMIN_PATH) {
         Some(name) => find(&ADMIN_ROUTES, name),
         None => find(&STRUCT_ADMIN_ROUTES, path.strip_prefix(STRUCT_ADMIN_PATH)?)
-            .filter(|route| !matches!(route.handler, Hot(_)) && !TYPED_ONLY.contains(&route.name)),
+            .filter(|route| !matches!(route.handler, Hot(_) | Session) && !TYPED_ONLY.contains(&route.name)),
     }
 }
 
@@ -446,7 +453,11 @@ mod tests {
         for route in ADMIN_ROUTES {
             let typed = find_admin(&format!("{ADMIN_PATH}{}", route.name)).unwrap();
             let Some(with_struct) = find_admin(&format!("{STRUCT_ADMIN_PATH}{}", route.name)) else {
-                assert!(matches!(route.handler, Hot(_)) || TYPED_ONLY.contains(&route.name), "{}", route.name);
+                assert!(
+                    matches!(route.handler, Hot(_) | Session) || TYPED_ONLY.contains(&route.name),
+                    "{}",
+                    route.name
+                );
                 continue;
             };
             assert_eq!((typed.uses_struct, with_struct.uses_struct), (false, true));

@@ -48,9 +48,11 @@ pub fn encode_request(message: &ShardMessage) -> Option<Vec<u8>> {
             };
             Kind::Backlog(internal::BacklogReport { queues: backlogs.iter().cloned().map(queue).collect() })
         }
-        ShardMessage::ForwardPoll { tenant, poll, .. } => {
-            Kind::ForwardPoll(internal::ForwardPoll { tenant: tenant.clone(), poll: Some(poll.clone()) })
-        }
+        ShardMessage::ForwardPoll { tenant, poll, forwarded_poll } => Kind::ForwardPoll(internal::ForwardPoll {
+            tenant: tenant.clone(),
+            poll: Some(poll.clone()),
+            heartbeat_timeout_ms: forwarded_poll.heartbeat_timeout_ms,
+        }),
         ShardMessage::Watch { request, .. } => Kind::Watch((**request).clone()),
         _ => return None,
     };
@@ -104,10 +106,11 @@ pub fn decode_request(request: &[u8]) -> Option<(ShardMessage, PendingResponse)>
             };
             Some((ShardMessage::RemoteBacklog(queues.into_iter().map(backlog).collect()), PendingResponse::None))
         }
-        Kind::ForwardPoll(internal::ForwardPoll { tenant, poll }) => {
+        Kind::ForwardPoll(internal::ForwardPoll { tenant, poll, heartbeat_timeout_ms }) => {
             let (result_sender, results) = unbounded_channel();
             // The server that forwards the poll knows its shard and number.
-            let forwarded_poll = ForwardedPoll::new(0, 0, result_sender);
+            let mut forwarded_poll = ForwardedPoll::new(0, 0, result_sender);
+            forwarded_poll.heartbeat_timeout_ms = heartbeat_timeout_ms;
             Some((
                 ShardMessage::ForwardPoll { tenant, poll: poll?, forwarded_poll },
                 PendingResponse::ForwardedPoll(results),

@@ -26,6 +26,9 @@ pub trait PollService: Send + Sync {
     /// Opens a poll stream of a tenant. Returns its number and the channel of its deliveries.
     fn open_stream(&self, tenant: &str) -> (u64, mpsc::UnboundedReceiver<Delivery>);
 
+    /// Gives the attempts that are claimed for later polls of a stream a heartbeat timeout (04/TW-54c).
+    fn set_heartbeat_timeout(&self, stream: u64, timeout_ms: u32);
+
     /// Adds a poll behind all others of its TaskDef. Errors: `Exhausted` if the stream has too many.
     fn enqueue(&self, stream: u64, request: pb::PollTaskRequest) -> Result<(), ShardError>;
 
@@ -81,6 +84,8 @@ pub struct TaskBacklog {
 /// is lost when a server, shard or stream ends.
 #[derive(Debug)]
 pub struct ForwardedPoll {
+    /// Heartbeat timeout of the attempt that is claimed for it; 0 = none.
+    pub heartbeat_timeout_ms: u32,
     shard: u32,
     number: u64,
     result_sender: Option<mpsc::UnboundedSender<ForwardedPollResult>>,
@@ -100,7 +105,7 @@ pub struct ForwardedPollResult {
 impl ForwardedPoll {
     /// Forwards the poll with this number to a shard. `result_sender` gets its result.
     pub fn new(shard: u32, number: u64, result_sender: mpsc::UnboundedSender<ForwardedPollResult>) -> Self {
-        Self { shard, number, result_sender: Some(result_sender) }
+        Self { heartbeat_timeout_ms: 0, shard, number, result_sender: Some(result_sender) }
     }
 
     /// Returns a task for the poll to the server that forwarded it.

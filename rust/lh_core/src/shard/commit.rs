@@ -218,7 +218,13 @@ impl Leader {
             if watched != WatchedCommands::None {
                 changed_runs.extend(changed_by(&core.parts.state, command, watched));
             }
-            let Some(effects) = core.apply(&stamp, command) else { return };
+            let Some(mut effects) = core.apply(&stamp, command) else { return };
+            for attempt in effects.heartbeat_attempts.drain(..) {
+                self.heartbeats.on_reminder(&command.tenant, attempt, core.parts.clock.monotonic_ns());
+            }
+            if let (Some(Kind::ReportTask(report)), Some(Ok(_))) = (&command.kind, &effects.reply) {
+                self.heartbeats.on_reported(&command.tenant, report);
+            }
             changed_runs
                 .extend(effects.stopped_runs.iter().map(|key| RunChange { run_key: key.clone(), is_stop: true }));
             effects.refused_starts.iter().for_each(log_refused_start);
@@ -251,9 +257,12 @@ fn sample_slot<C>(parts: &ReplicaParts<C>, index: u64, commands: &[Command]) {
 
 /// Returns the runs that a command is about to change, if callers must be notified of it.
 fn changed_by(state: &State, command: &Command, watched: WatchedCommands) -> impl Iterator<Item = RunChange> + use<> {
-    use Kind::{ConditionalCommand, DeleteWfRun, FireTimer, StopWfRun};
+    use Kind::{ConditionalCommand, DeleteWfRun, ExpireAttempt, FireTimer, StopWfRun};
     // A timer may end an attempt.
-    let is_stop = matches!(command.kind, Some(StopWfRun(_) | DeleteWfRun(_) | ConditionalCommand(_) | FireTimer(_)));
+    let is_stop = matches!(
+        command.kind,
+        Some(StopWfRun(_) | DeleteWfRun(_) | ConditionalCommand(_) | FireTimer(_) | ExpireAttempt(_))
+    );
     let kind = command.kind.as_ref().filter(|_| is_stop || watched == WatchedCommands::All);
     let keys = kind.map_or_else(Vec::new, |kind| behavior(kind).records(state, &command.tenant, 0));
     keys.into_iter().map(move |run_key| RunChange { run_key, is_stop })

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use lh_machine::{
-    AdmissionClass, Command, State, missing_records,
+    AdmissionClass, Command, Reply, State, missing_records,
     mutants::{self, Mutant},
     pb,
 };
@@ -18,6 +18,7 @@ use lh_machine::{
 use super::{
     commit::{BatchEffects, InFlightBatch},
     fetch::FetchReply,
+    heartbeats::Heartbeats,
     limits, moving_trees,
     reads::PendingRead,
     remote_polls::RemotePolls,
@@ -63,6 +64,7 @@ pub struct Leader {
     retry_cache: RetryCache,
     pub(super) claims: ClaimPlanner,
     pub(super) remote_polls: RemotePolls,
+    pub(super) heartbeats: Heartbeats,
     pub(super) pacer: BatchPacer,
     pub(super) overload: OverloadDetector,
     /// Commands whose records are in memory, but which would delay others.
@@ -88,8 +90,10 @@ impl Leader {
         BatchEffects::resume(timers, outbox).perform(parts.shard, parts.effector.as_ref());
         let mut claims = ClaimPlanner::new(parts.shard);
         claims.on_batch_applied(&parts.state);
+        let (term, inherited_ms) = (parts.consensus.term(), parts.state.applied().last_stamp_ms);
         Self {
-            term: parts.consensus.term(),
+            term,
+            heartbeats: Heartbeats::new(parts.shard, term, inherited_ms, parts.clock.monotonic_ns()),
             ready: VecDeque::new(),
             unfetched: VecDeque::new(),
             fetching: BTreeMap::new(),
@@ -147,6 +151,10 @@ impl Leader {
     pub fn handle_message<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, message: ShardMessage) {
         let Some(message) = moving_trees::keep_or_send_on(core, message) else { return };
         match message {
+            ShardMessage::Propose { command, reply } if self.heartbeats.is_foreign_expiry(&command) => {
+                // The receiver may have been dropped.
+                reply.into_iter().for_each(|reply| drop(reply.send(Ok(Reply::Done))));
+            }
             ShardMessage::Propose { command, reply } => self.admit(core, command, reply),
             ShardMessage::PollWaiting { tenant, task_def } => self.claims.on_poll_waiting((tenant, task_def)),
             ShardMessage::ForwardPoll { tenant, poll, forwarded_poll } => {
@@ -170,6 +178,13 @@ impl Leader {
             ShardMessage::Stop { .. } | ShardMessage::Group(_) => {
                 unreachable!("the event loop of the shard handles it")
             }
+        }
+    }
+
+    /// Proposes the timeouts of attempts whose heartbeats have stopped.
+    pub fn expire_silent_attempts<C: Consensus>(&mut self, core: &mut ReplicaCore<C>) {
+        for proposal in self.heartbeats.on_tick(core.parts.clock.monotonic_ns()) {
+            self.handle_message(core, proposal);
         }
     }
 

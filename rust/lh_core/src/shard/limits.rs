@@ -177,6 +177,14 @@ pub const SCAN_ENTRIES: usize = 10_000;
 /// Tick of Raft in ms: heartbeats every two ticks, elections after ten to twenty.
 pub const TICK_MS: u64 = 100;
 
+/// Longest time between two ticks that counts towards heartbeat timeouts, in ms. After a longer one, the process was
+/// paused, and heartbeats may still wait in its sockets.
+pub const COUNTED_PAUSE_MAX_MS: u64 = 500;
+
+/// Additional time that a new leader grants for the first heartbeat of an attempt, in ms: workers reconnect within 5 s,
+/// and repeat a report within 2 s.
+pub const RECONNECT_GRACE_MS: u64 = 8_000;
+
 /// Ticks after which a backlog is reported to other servers again: they may have restarted, and they drop it after
 /// three times as long.
 pub const BACKLOG_REPORT_TICKS: u32 = 10;

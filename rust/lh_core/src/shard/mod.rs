@@ -9,6 +9,7 @@
 //!   remote_polls.rs      asks other servers for polls        retry_cache.rs     records for callers that will retry
 //!   flush_scheduler.rs   when to flush and compact the log   fetch.rs flush.rs  background jobs that use the store
 //!   moving_trees.rs      sends requests on whose tree moves to another shard
+//!   heartbeats.rs        times out attempts whose workers have fallen silent
 //!   shard_adder.rs       adds a run shard while the others run
 //!   replication/         consensus: raft-rs, membership, read index
 //!   log/                 one log for all shards              open.rs            start-up and its checks
@@ -28,6 +29,7 @@ mod flush;
 mod flush_scheduler;
 mod follower;
 mod former_leaders;
+mod heartbeats;
 mod job_sender;
 mod leader;
 pub mod limits;

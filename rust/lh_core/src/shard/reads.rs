@@ -70,7 +70,15 @@ impl Leader {
         }
         let now_ms = core.parts.clock.wall_ms();
         match read(&core.parts.state, &pending.tenant, &pending.read, &pending.records, now_ms) {
-            ReadOutcome::Done(outcome) => pending.finish(outcome.map_err(ShardError::from)),
+            ReadOutcome::Done(mut outcome) => {
+                if let Read::TaskAttempt(id) = &pending.read
+                    && id.is_heartbeat
+                {
+                    let now_ns = core.parts.clock.monotonic_ns();
+                    outcome = outcome.map(|state| self.heartbeats.on_heartbeat(&pending.tenant, id, state, now_ns));
+                }
+                pending.finish(outcome.map_err(ShardError::from));
+            }
             ReadOutcome::Fetch(_) if pending.restarts > limits::READ_RESTARTS_MAX => {
                 pending.finish(Err(ShardError::Unavailable("the store is too slow to answer this read".to_owned())));
             }

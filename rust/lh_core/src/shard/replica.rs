@@ -252,6 +252,7 @@ impl<C: Consensus> Replica<C> {
                     leader.detect_clock_set_back(&self.core);
                     leader.read_index.retry(&mut self.core);
                     leader.remote_polls.on_tick(&self.core);
+                    leader.expire_silent_attempts(&mut self.core);
                 }
                 Role::Follower(follower) => follower.retry_held(&mut self.core),
             }

@@ -25,7 +25,7 @@ pub struct ReportOutcome {
 /// Everything that was received since the last call.
 #[derive(Debug, Default, PartialEq)]
 pub struct ReceivedItems {
-    /// Serialized PollTaskResponses of the current stream.
+    /// Serialized responses of the current stream.
     pub responses: Vec<Bytes>,
     /// Outcomes of finished reports.
     pub outcomes: Vec<ReportOutcome>,

@@ -13,11 +13,13 @@ use std::{
     io,
     os::fd::RawFd,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
+use lh_proto::admin::WorkerSessionRequest;
+use prost::Message;
 use tokio::{runtime::Handle, sync::mpsc, task::AbortHandle};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{
@@ -34,6 +36,7 @@ pub use inbox::{ReceivedItems, ReportOutcome};
 
 const POLL_TASK: &str = "/littlehorse.LittleHorse/PollTask";
 const REPORT_TASK: &str = "/littlehorse.LittleHorse/ReportTask";
+const WORKER_SESSION: &str = "/lhadmin.Admin/WorkerSession";
 const TENANT_HEADER: &str = "tenantid";
 
 /// Without this limit, the system tries to reach a dead host for two minutes, and resolves no other address meanwhile.
@@ -81,7 +84,7 @@ struct SendRequest {
 }
 
 struct TaskStream {
-    /// Sends polls; `None` once the stream is half-closed.
+    /// Sends polls, or the requests of a session; `None` once the stream is half-closed.
     polls: Option<mpsc::UnboundedSender<Bytes>>,
     task: AbortHandle,
 }
@@ -151,6 +154,37 @@ impl WorkerClient {
 
     /// Opens a PollTask stream, which replaces the previous one.
     pub fn open_stream(&self) -> io::Result<()> {
+        self.open(POLL_TASK)
+    }
+
+    /// Opens a WorkerSession as the stream, and sends a heartbeat in it at this interval, however busy the interpreter
+    /// is. `now_seconds` is the time on the caller's monotonic clock, in which heartbeats are stamped.
+    pub fn open_session(&self, heartbeat_interval: Duration, now_seconds: f64) -> io::Result<()> {
+        let opened = Instant::now();
+        self.open(WORKER_SESSION)?;
+        let requests = lock(&self.stream).as_ref().and_then(|stream| Some(stream.polls.as_ref()?.downgrade()));
+        runtime()?.spawn(async move {
+            loop {
+                tokio::time::sleep(heartbeat_interval).await;
+                let heartbeat_seconds = Some(now_seconds + opened.elapsed().as_secs_f64());
+                let heartbeat = WorkerSessionRequest { heartbeat_seconds, ..WorkerSessionRequest::default() };
+                let stream = requests.as_ref().and_then(mpsc::WeakUnboundedSender::upgrade);
+                if stream.is_none_or(|stream| stream.send(heartbeat.encode_to_vec().into()).is_err()) {
+                    return;
+                }
+            }
+        });
+        Ok(())
+    }
+
+    /// Sends a serialized request in the stream. It is dropped if the stream has ended.
+    pub fn send_message(&self, message: Bytes) {
+        if let Some(requests) = lock(&self.stream).as_ref().and_then(|stream| stream.polls.as_ref()) {
+            drop(requests.send(message));
+        }
+    }
+
+    fn open(&self, path: &'static str) -> io::Result<()> {
         let mut stream = lock(&self.stream);
         if let Some(previous) = stream.take() {
             previous.task.abort();
@@ -159,7 +193,7 @@ impl WorkerClient {
         let (polls, requests) = mpsc::unbounded_channel();
         let (caller, inbox) = (self.caller.clone(), Arc::clone(&self.inbox));
         let task = runtime()?.spawn(async move {
-            let status = read_stream(caller, &inbox, number, requests).await;
+            let status = read_stream(caller, path, &inbox, number, requests).await;
             inbox.push_stream_end(number, status.err().map(|status| describe_status(&status)).unwrap_or_default());
         });
         *stream = Some(TaskStream { polls: Some(polls), task: task.abort_handle() });
@@ -283,12 +317,13 @@ async fn send_all(
 /// Passes the responses of a stream to the inbox until it ends.
 async fn read_stream(
     caller: RpcCaller,
+    path: &'static str,
     inbox: &ReceiveBuffer,
     number: u64,
     requests: mpsc::UnboundedReceiver<Bytes>,
 ) -> Result<(), Status> {
     let request = caller.request(UnboundedReceiverStream::new(requests));
-    let path = PathAndQuery::from_static(POLL_TASK);
+    let path = PathAndQuery::from_static(path);
     let mut responses = caller.ready().await?.streaming(request, path, RawCodec).await?.into_inner();
     while let Some(response) = responses.message().await? {
         inbox.push_response(number, response);

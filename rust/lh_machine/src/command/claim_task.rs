@@ -8,6 +8,7 @@ use crate::{
     key,
     limits::{self, Requester},
     mutants::{self, Mutant},
+    node::task_heartbeats,
     pb::{self, TaskStatus},
     run::{self, NodeRunRef, Run, TaskRunRef, control::withdrawal, deadline as run_deadline, inherited_variables},
     state::metric_windows::record,
@@ -60,6 +61,15 @@ impl CommandBehavior for internal::ClaimTask {
                     record(&mut metrics.taskattempt_scheduled_to_running, stamp.now_ms - entry.scheduled_ms);
                 }
                 let mut context = state.context(stamp, effects);
+                if self.heartbeat_timeout_ms > 0 && context.machine_version.knows_heartbeats() {
+                    let (at, timeout_ms) = (task_run_ref(&entry), self.heartbeat_timeout_ms);
+                    let check = deadline::HeartbeatCheck {
+                        attempt_number: entry.attempt_number,
+                        reminder: at.reminder,
+                        timeout_ms,
+                    };
+                    task_heartbeats::remind_leader(&mut run, at.node_run, check, &mut context);
+                }
                 run_deadline::update_timer(&mut run, &mut context);
                 if !context.definitions.limits().is_empty() {
                     limits::permits::on_started(&run, requester(&entry, &self.task_def_name), &mut context);

@@ -8,10 +8,10 @@ use crate::{
     key,
     limits::permit_pools,
     missing_records::ancestor_records,
-    node::{external_event, sleep, task, user_task::trigger},
+    node::{external_event, sleep, task, task_heartbeats, user_task::trigger},
     pb::{self, TaskStatus},
     placement,
-    run::{self, NodeRunRef, Run, TaskRunRef, advance, clock_set_back, deadline, events},
+    run::{self, NodeRunRef, Run, TaskRunRef, advance, clock_set_back, deadline, events, task_run_ref},
     state::Context,
 };
 
@@ -84,7 +84,8 @@ fn permit_pool(command: &internal::FireTimer) -> Option<&str> {
 /// Returns the time at which the command takes effect: that of the earliest deadline, however late it is
 /// processed (03/E-230), but not before the latest progress of the run and its ancestors. Later deadlines have
 /// timers of their own. Deadlines that only archive or delete data are ignored here, because they set no visible
-/// times; they are processed together. So is the next slice of a computation, during which time passes.
+/// times; they are processed together. So is the next slice of a computation, during which time passes, and a
+/// reminder of heartbeats.
 fn command_time(state: &State, run: &Run, now_ms: i64) -> i64 {
     let mut advanced_ms = run.advanced_ms;
     let id = run.id();
@@ -93,8 +94,9 @@ fn command_time(state: &State, run: &Run, now_ms: i64) -> i64 {
         advanced_ms = advanced_ms.max(state.run(&key::run(&run.tenant, id)).map_or(0, |run| run.advanced_ms));
         above = id.parent_wf_run_id.as_deref();
     }
-    let sets_time =
-        |kind: &Option<Kind>| !matches!(kind, Some(Kind::Archive(_) | Kind::EventRetention(_) | Kind::Continue(_)));
+    let sets_time = |kind: &Option<Kind>| {
+        !matches!(kind, Some(Kind::Archive(_) | Kind::EventRetention(_) | Kind::Continue(_) | Kind::HeartbeatCheck(_)))
+    };
     let relevant = run.deadlines.iter().filter(|deadline| sets_time(&deadline.kind));
     let due_ms = relevant.map(|deadline| deadline.due_ms).min().unwrap_or(now_ms);
     due_ms.max(advanced_ms).min(now_ms)
@@ -160,6 +162,7 @@ fn handle(run: &mut Run, due: &internal::Deadline, was_missed: bool, context: &m
                 time_out(run, at, due.due_ms, context);
             }
         }
+        Some(Kind::HeartbeatCheck(check)) => task_heartbeats::remind_leader(run, node_ref, *check, context),
         Some(Kind::CorrelatedEventTtl(_)) => correlated_event::remove_event(run),
         Some(Kind::ScheduledStart(_)) => scheduled_wf_run::start(run, due.due_ms, was_missed, context),
         Some(Kind::UserTaskTrigger(due_trigger)) => {
@@ -178,7 +181,8 @@ fn last_attempt_is(run: &Run, at: TaskRunRef, number: i32, status: TaskStatus) -
 }
 
 /// Ends the attempt with the time of its deadline, however late it is processed.
-fn time_out(run: &mut Run, at: TaskRunRef, deadline_ms: i64, context: &mut Context<'_>) {
+pub(crate) fn time_out(run: &mut Run, at: TaskRunRef, deadline_ms: i64, context: &mut Context<'_>) {
+    task_run_ref::clear_deadlines(run, at);
     let Some((task_run, _)) = run.task_mut(at) else { return };
     if let Some(attempt) = task_run.attempts.last_mut() {
         attempt.set_status(pb::TaskStatus::TaskTimeout);

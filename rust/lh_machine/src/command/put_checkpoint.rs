@@ -76,7 +76,9 @@ fn move_timeout(run: &mut Run, at: TaskRunRef, attempt_number: i32, now_ms: i64)
     task_run.total_checkpoints += 1;
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
     let timeout = TaskTimeout { attempt_number, checkpoints: task_run.total_checkpoints, reminder: at.reminder };
+    let check = run.deadlines.iter().find(|it| task_run_ref::heartbeat_check(it, at).is_some()).cloned();
     task_run_ref::clear_deadlines(run, at);
+    run.deadlines.extend(check);
     deadline::add(run, at.node_run, due_ms, Kind::TaskTimeout(timeout));
 }
 

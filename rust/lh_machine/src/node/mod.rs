@@ -9,6 +9,7 @@ pub mod sleep;
 mod start_multiple_threads;
 mod start_thread;
 pub mod task;
+pub(crate) mod task_heartbeats;
 pub mod thread_waits;
 mod throw_event;
 pub mod user_task;

@@ -7,9 +7,9 @@ use super::{FetchedRecords, ReadInterrupt, get::record_in, view::with_run};
 use crate::{
     MachineVersion, Rejection, State,
     internal::{self, deadline::Kind},
-    node::task,
+    node::{task, task_heartbeats::heartbeat_timeout_ms},
     pb::TaskStatus,
-    run::{TaskRunRef, control::withdrawal::stopped_thread},
+    run::{TaskRunRef, control::withdrawal::stopped_thread, milliseconds},
 };
 
 /// Returns an [`internal::TaskAttemptState`]. Errors: `NOT_FOUND` if there is no such attempt, also after its run was
@@ -41,12 +41,15 @@ pub(super) fn task_attempt(
         let is_returnable =
             version.withdraws_attempts() || at.reminder.is_none() && version.reschedules_returned_tasks();
         let is_stopped = || stopped_thread(at.node_run.thread, &|number| view.thread(number)).is_some();
+        let is_running = attempt.status() == TaskStatus::TaskRunning;
         let attempt_state = internal::TaskAttemptState {
             task_def_name: task_run.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default(),
-            is_running: attempt.status() == TaskStatus::TaskRunning,
+            is_running,
             is_stopped: view.is_cancelled || record.is_abandoned || is_returnable && is_stopped(),
             remaining_ms: due_ms.map_or(0, |due_ms| due_ms.saturating_sub(now_ms)),
             is_masked: task::is_masked(task_state) || task_run.input_variables.iter().any(|input| input.masked),
+            heartbeat_timeout_ms: heartbeat_timeout_ms(view.deadlines, at).filter(|_| is_running).unwrap_or(0),
+            claimed_ms: attempt.start_time.as_ref().map_or(0, milliseconds),
         };
         Ok(attempt_state.encode_to_vec())
     })

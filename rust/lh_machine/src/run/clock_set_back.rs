@@ -4,7 +4,7 @@
 use super::{NodeRunRef, Run, TaskRunRef, milliseconds};
 use crate::{
     internal::{Deadline, deadline::Kind},
-    node::{sleep, task, user_task},
+    node::{sleep, task, task_heartbeats, user_task},
 };
 
 /// Makes waits that started in the future start now. Returns whether there were any. Deadlines at an absolute time do
@@ -40,6 +40,7 @@ fn started_ms(run: &Run, deadline: &Deadline) -> Option<i64> {
             let task_run = run.task(TaskRunRef { node_run: node_ref, reminder: timeout.reminder })?;
             Some(deadline.due_ms - i64::from(task_run.timeout_seconds) * 1000)
         }
+        Kind::HeartbeatCheck(check) => Some(deadline.due_ms - task_heartbeats::check_interval_ms(check.timeout_ms)),
         Kind::TaskRetry(retry) => {
             let task_run = run.task(TaskRunRef { node_run: node_ref, reminder: retry.reminder })?;
             let ended = usize::try_from(retry.attempt_number).ok()?;

@@ -109,6 +109,7 @@ pub fn end_run(run: &mut Run, status: pb::LhStatus, context: &mut Context<'_>) {
 pub fn clear_waits(run: &mut Run, thread: i32) {
     run.thread_waits.remove(thread);
     run.deadlines.retain(|deadline| {
-        deadline.thread_run_number != thread || matches!(deadline.kind, Some(Kind::TaskTimeout(_) | Kind::TaskRetry(_)))
+        deadline.thread_run_number != thread
+            || matches!(deadline.kind, Some(Kind::TaskTimeout(_) | Kind::TaskRetry(_) | Kind::HeartbeatCheck(_)))
     });
 }

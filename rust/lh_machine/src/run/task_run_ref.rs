@@ -4,7 +4,10 @@ use std::fmt::Write;
 
 use super::{NodeRunRef, Run};
 use crate::{
-    internal::{NodeRecord, TaskState, deadline::Kind},
+    internal::{
+        Deadline, NodeRecord, TaskState,
+        deadline::{HeartbeatCheck, Kind},
+    },
     pb::{self, TaskStatus},
 };
 
@@ -125,12 +128,20 @@ pub fn has_open_reminder(record: &NodeRecord) -> bool {
     record.reminders.iter().filter_map(|reminder| reminder.task_run.as_ref()).any(|task| is_open(task.status()))
 }
 
-/// Removes the timeout and retry deadlines of the TaskRun.
+/// Returns the content of a deadline if it is the heartbeat check of this TaskRun.
+pub fn heartbeat_check(deadline: &Deadline, at: TaskRunRef) -> Option<&HeartbeatCheck> {
+    let Some(Kind::HeartbeatCheck(check)) = &deadline.kind else { return None };
+    let node_run = NodeRunRef::new(deadline.thread_run_number, deadline.position);
+    (TaskRunRef { node_run, reminder: check.reminder } == at).then_some(check)
+}
+
+/// Removes the deadlines of the TaskRun.
 pub fn clear_deadlines(run: &mut Run, at: TaskRunRef) {
     run.deadlines.retain(|deadline| {
         let reminder = match &deadline.kind {
             Some(Kind::TaskTimeout(timeout)) => timeout.reminder,
             Some(Kind::TaskRetry(retry)) => retry.reminder,
+            Some(Kind::HeartbeatCheck(check)) => check.reminder,
             _ => return true,
         };
         NodeRunRef::new(deadline.thread_run_number, deadline.position) != at.node_run || reminder != at.reminder

@@ -6,6 +6,7 @@ ignores `context.cancelled` has no retries here, and a worker with a pool of pro
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import random
@@ -40,6 +41,9 @@ from tests.sdk.worker.soak.records import read_calls, violations
 from tests.support.driver import LH, ROOT, ServerProcess, eventually
 
 TIMEOUT_SECONDS = 2
+# Some runs of the functions with a heartbeat timeout have this one, so that only heartbeats reveal a dead worker.
+LONG_TIMEOUT_SECONDS = 3600
+WITH_HEARTBEATS = ("async", "process")
 RETRIES = 200
 DRAIN_SECONDS = 0.1
 # Longest time without progress.
@@ -53,7 +57,7 @@ _ENDED = (LHStatus.COMPLETED, LHStatus.ERROR)
 
 @dataclass(frozen=True)
 class Plan:
-    """Size of a soak. `kill_margin` replaces LEASE_MARGIN_SECONDS for the pool, whose kills a busy machine delays."""
+    """Size of a soak. `kill_margin` replaces the margins of the pool, whose kills a busy machine delays."""
 
     seed: int
     faults: int
@@ -78,8 +82,9 @@ class WorkerProcess:
         self.has_pool, self._log = has_pool, log
         self._is_killed = False
         chosen = [f"--only={name}" for name in tasks.TASKS if (name == "process") == has_pool]
-        pool = ["--in-processes=process"] if has_pool else []
-        command = [LH, "work", tasks.__name__, f"--drain={DRAIN_SECONDS}", "--concurrency=4", *chosen, *pool]
+        options = ["--in-processes=process"] if has_pool else []
+        options.append(f"--heartbeat-timeout={TIMEOUT_SECONDS + has_pool}")
+        command = [LH, "work", tasks.__name__, f"--drain={DRAIN_SECONDS}", "--concurrency=4", *chosen, *options]
         with log.open("w") as output:
             self.process = subprocess.Popen(command, stdout=output, stderr=output, cwd=ROOT, env=environment)
 
@@ -155,8 +160,9 @@ class WorkerSoak:
         self._config.load({"LHC_API_HOST": host, "LHC_API_PORT": port})
         for name, function in tasks.TASKS.items():
             create_task_def(function, name, self._config)
-            for retries in (0, RETRIES):
-                create_workflow_spec(Workflow(f"{name}-{retries}", partial(_one_task, name, retries)), self._config)
+            for retries, timeout in itertools.product((0, RETRIES), (TIMEOUT_SECONDS, LONG_TIMEOUT_SECONDS)):
+                body = partial(_one_task, name, retries, timeout)
+                create_workflow_spec(Workflow(f"{name}-{retries}-{timeout}", body), self._config)
         self._workers = [self._new_worker(has_pool) for has_pool in (False, False, True, True)]
 
     def _new_worker(self, has_pool: bool) -> WorkerProcess:
@@ -176,14 +182,15 @@ class WorkerSoak:
         return getattr(self._config.stub(), rpc)(request, timeout=STUCK_SECONDS, wait_for_ready=True)
 
     def _start_run(self, name: str, blocks: float = 0, overruns: bool = False) -> str:
-        """Starts a run. Its function first `blocks` for these seconds; its first call `overruns` the timeout."""
+        """Starts a run. Its function first `blocks` for these seconds; its first call `overruns` the short timeout."""
         rng, run = self._task_rng, f"{name}-{len(self._statuses)}"
         has_retries = overruns or (name != "unchecked" and not blocks and rng.random() < 0.5)
-        overruns = overruns or (has_retries and rng.random() < 0.25)
+        is_long = name in WITH_HEARTBEATS and (overruns or rng.random() < 0.5)
+        overruns = overruns or (has_retries and not is_long and rng.random() < 0.25)
         seconds = rng.uniform(0, 1.6 if name == "unchecked" else 0.6)
         order = {"run": run, "seconds": seconds, "blocks": blocks, "overruns": overruns}
         variables = {"order": VariableValue(str=json.dumps(order))}
-        workflow = f"{name}-{RETRIES if has_retries else 0}"
+        workflow = f"{name}-{RETRIES if has_retries else 0}-{LONG_TIMEOUT_SECONDS if is_long else TIMEOUT_SECONDS}"
         self._call("RunWf", RunWfRequest(wf_spec_name=workflow, id=run, variables=variables))
         self._statuses[run] = LHStatus.RUNNING
         if has_retries:
@@ -283,8 +290,8 @@ class WorkerSoak:
         return outcome
 
 
-def _one_task(name: str, retries: int, thread: WorkflowThread) -> None:
-    thread.execute(name, thread.declare_str("order"), timeout_seconds=TIMEOUT_SECONDS, retries=retries)
+def _one_task(name: str, retries: int, timeout: int, thread: WorkflowThread) -> None:
+    thread.execute(name, thread.declare_str("order"), timeout_seconds=timeout, retries=retries)
 
 
 def _function_of(run: str) -> str:

@@ -69,6 +69,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="time for running tasks to finish at the end; others are returned to the server (default: 7)",
     )
     parser.add_argument(
+        "--heartbeat-timeout",
+        type=_heartbeat_timeout,
+        metavar="SECONDS",
+        help=(
+            "time after which the tasks of this worker are retried if it dies, for async functions and those in "
+            "processes; 0 = only after their own timeout (default: 15)"
+        ),
+    )
+    parser.add_argument(
         "--in-processes",
         action="append",
         default=[],
@@ -135,6 +144,7 @@ def _load_workers(connection: Connection, arguments: argparse.Namespace) -> tupl
             drain_seconds=arguments.drain,
             concurrency=limits,
             hooks=getattr(module, "TASK_HOOKS", ()),
+            heartbeat_timeout=arguments.heartbeat_timeout,
         )
     _complete_logging()
     return workers, names
@@ -228,6 +238,15 @@ def _functions(module: ModuleType, source: str) -> Functions:
             "execute, or give them the decorator @task."
         )
     return functions
+
+
+def _heartbeat_timeout(text: str) -> float:
+    from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
+
+    try:
+        return checked_heartbeat_timeout(float(text))
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
 
 
 def _concurrency(text: str) -> tuple[str, int]:

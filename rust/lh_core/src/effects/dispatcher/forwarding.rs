@@ -168,10 +168,13 @@ impl Dispatcher {
             forwarded.extend(claims.into_iter().map(|claim| (shard, claim)));
         }
         drop(guard);
-        for (shard, ClaimTask { task_def_name, poll_id, client_id, task_worker_version, .. }) in forwarded {
+        for (shard, ClaimTask { task_def_name, poll_id, client_id, task_worker_version, heartbeat_timeout_ms, .. }) in
+            forwarded
+        {
             let task_def_id = Some(pb::TaskDefId { name: task_def_name });
             let poll = pb::PollTaskRequest { task_def_id, client_id, task_worker_version };
-            let forwarded_poll = ForwardedPoll::new(shard, poll_id, self.forward_results.sender.clone());
+            let mut forwarded_poll = ForwardedPoll::new(shard, poll_id, self.forward_results.sender.clone());
+            forwarded_poll.heartbeat_timeout_ms = heartbeat_timeout_ms;
             // The local replica of the shard knows its leader. If the replica has stopped, the poll is returned.
             self.shards.send(shard, ShardMessage::ForwardPoll { tenant: tenant.to_owned(), poll, forwarded_poll });
         }
@@ -209,11 +212,19 @@ impl Dispatcher {
         let number = state.last_number;
         let queue = state.queues.entry(tenant).or_default().entry(task_def).or_default();
         let pb::PollTaskRequest { client_id, task_worker_version, .. } = poll;
+        let heartbeat_timeout_ms = forwarded_poll.heartbeat_timeout_ms;
         let origin = Some(Box::new(ForwardOrigin { shard, poll: forwarded_poll }));
         // The memory of the poll is limited by the server where its worker polls, and by the number of local tasks.
         queue.forwarded_polls.insert(
             number,
-            WaitingPoll { stream: 0, client_id, task_worker_version, bytes: 0, forwarded_from: origin },
+            WaitingPoll {
+                stream: 0,
+                client_id,
+                task_worker_version,
+                heartbeat_timeout_ms,
+                bytes: 0,
+                forwarded_from: origin,
+            },
         );
         // The poll stays reserved for this shard until it has checked its queue, even if other shards have newer tasks.
         queue.waiting_shards.add(shard, since_ms);

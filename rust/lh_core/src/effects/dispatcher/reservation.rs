@@ -49,6 +49,7 @@ impl PollReservation<'_> {
                 client_id: poll.client_id.clone(),
                 task_worker_version: poll.task_worker_version.clone(),
                 takes_oldest: false,
+                heartbeat_timeout_ms: poll.heartbeat_timeout_ms,
             });
             self.reserved.insert(number, ReservedPoll { poll, since, tenant, task_def });
         }

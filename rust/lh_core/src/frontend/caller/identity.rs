@@ -174,7 +174,8 @@ impl Caller {
         own.into_iter().chain(self.group_principals.iter().map(String::as_str))
     }
 
-    fn authenticated_identity(&self) -> Option<AuthenticatedIdentity> {
+    /// Returns the identity from which the principal was resolved.
+    pub fn authenticated_identity(&self) -> Option<AuthenticatedIdentity> {
         Some(AuthenticatedIdentity { name: self.identity.clone()?, claims: self.claims.clone() })
     }
 

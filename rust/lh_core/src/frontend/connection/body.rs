@@ -10,7 +10,10 @@ use http::{HeaderMap, HeaderValue};
 use http_body::{Body, Frame};
 use tonic::Status;
 
-use crate::frontend::{hot::poll_task::PollBody, status};
+use crate::frontend::{
+    hot::{poll_task::PollBody, session::SessionBody},
+    status,
+};
 
 /// Body of a response of the frontend.
 #[derive(Default)]
@@ -24,6 +27,8 @@ pub enum ResponseBody {
     Trailers,
     /// The stream of `PollTask`.
     TaskStream(Box<PollBody>),
+    /// The stream of `WorkerSession`.
+    Session(Box<SessionBody>),
     /// A response of the health service.
     Health(tonic::body::Body),
 }
@@ -63,6 +68,7 @@ impl Body for ResponseBody {
                 Poll::Ready(Some(Ok(Frame::trailers(ok_trailers()))))
             }
             Self::TaskStream(polls) => polls.poll_frame(context).map(|frame| frame.map(Ok)),
+            Self::Session(session) => session.poll_frame(context).map(|frame| frame.map(Ok)),
             Self::Health(health) => Pin::new(health).poll_frame(context),
         }
     }
@@ -70,7 +76,7 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Empty => true,
-            Self::Message(_) | Self::Trailers | Self::TaskStream(_) => false,
+            Self::Message(_) | Self::Trailers | Self::TaskStream(_) | Self::Session(_) => false,
             Self::Health(health) => health.is_end_stream(),
         }
     }

@@ -23,6 +23,7 @@ pub mod run_reads;
 pub mod run_watches;
 pub mod run_wf;
 pub mod scheduled_wf_run;
+pub mod session;
 pub mod stop_wf_run;
 pub mod user_task_run;
 pub mod whoami;

@@ -50,7 +50,7 @@ use crate::{
 const REQUESTS_PER_TURN: usize = 64;
 
 /// Interval after which a stream checks again whether its quotas permit polls, because they may have been raised.
-const MAX_QUOTA_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const MAX_QUOTA_PAUSE: Duration = Duration::from_secs(1);
 
 /// Prefix of the user agent of Java clients.
 const JAVA_USER_AGENT_PREFIX: &[u8] = b"grpc-java";

@@ -20,6 +20,17 @@ use crate::frontend::{
 /// `INVALID_ARGUMENT` for a missing or unknown TaskRun or attempt (04/TW-40).
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let report: pb::ReportTaskRun = decode("ReportTask", request.clone())?;
+    propose(frontend, caller, report, request).await?;
+    Ok(EncodedFrames::EMPTY)
+}
+
+/// Checks and proposes a report that was decoded from `request`.
+pub(super) async fn propose(
+    frontend: &Frontend,
+    caller: &Caller,
+    report: pb::ReportTaskRun,
+    request: Bytes,
+) -> Result<(), Status> {
     let task_run_id = report.task_run_id.as_ref();
     let wf_run_id = task_run_id.and_then(|id| id.wf_run_id.as_ref());
     let root = placement::root_id(required_wf_run_id(wf_run_id, "task_run_id.wf_run_id")?);
@@ -38,7 +49,7 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     frontend.outstanding_tasks.on_report_answered(attempt);
     outcome?;
     frontend.outstanding_tasks.on_report_accepted();
-    Ok(EncodedFrames::EMPTY)
+    Ok(())
 }
 
 /// Returns the exception that our workers append to the report of a failure (04/TW-57b).

@@ -92,7 +92,11 @@ async fn accept_progress(
     caller: &Caller,
     mut message: TaskProgress,
 ) -> Result<(pb::WfRunId, Vec<u8>), Status> {
-    let id = TaskAttemptId { task_run_id: message.task_run_id.clone(), attempt_number: message.attempt_number };
+    let id = TaskAttemptId {
+        task_run_id: message.task_run_id.clone(),
+        attempt_number: message.attempt_number,
+        is_heartbeat: false,
+    };
     let key = (caller.tenant.clone(), id.encode_to_vec());
     let known = frontend.reporting_attempts.lock().get(&key).cloned();
     let attempt = match known {
@@ -145,11 +149,26 @@ pub async fn follow_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes)
 
 /// Handles `WatchTaskAttempt`. Errors: `INVALID_ARGUMENT` for missing ids; `UNAVAILABLE` when the server stops.
 pub async fn watch_task_attempt(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
-    let WatchTaskAttemptRequest { task_run_id, attempt_number, wait_ms } = decode("WatchTaskAttempt", request)?;
+    let response = await_attempt_state(frontend, caller, decode("WatchTaskAttempt", request)?).await?;
+    Ok(EncodedFrames::encode(&response))
+}
+
+/// Returns the state of an attempt, when it is no longer needed or the time to wait is over.
+pub(super) async fn await_attempt_state(
+    frontend: &Frontend,
+    caller: &Caller,
+    request: WatchTaskAttemptRequest,
+) -> Result<WatchTaskAttemptResponse, Status> {
+    let WatchTaskAttemptRequest { task_run_id, attempt_number, wait_ms, is_heartbeat } = request;
     let wf_run_id = task_run_id.as_ref().and_then(|id| id.wf_run_id.clone());
-    let id = TaskAttemptId { task_run_id, attempt_number };
+    let id = TaskAttemptId { task_run_id, attempt_number, is_heartbeat: false };
     let (received, deadline) = (Instant::now(), wait_deadline(wait_ms));
-    let mut found = read_attempt_state(frontend, caller, id.clone(), received).await?;
+    if is_heartbeat && caller.task_run_filter.is_some() {
+        // The right is checked before the heartbeat has its effect.
+        read_attempt_state(frontend, caller, id.clone(), received).await?;
+    }
+    let mut found =
+        read_attempt_state(frontend, caller, TaskAttemptId { is_heartbeat, ..id.clone() }, received).await?;
     while found.state() == State::Needed && Instant::now() < deadline {
         let wf_run_id = required_wf_run_id(wf_run_id.as_ref(), "task_run_id.wf_run_id")?;
         // The wait begins before the read, so that no stop is missed.
@@ -161,7 +180,7 @@ pub async fn watch_task_attempt(frontend: &Frontend, caller: &Caller, request: B
         stop.await?;
         found = read_attempt_state(frontend, caller, id.clone(), received).await?;
     }
-    Ok(EncodedFrames::encode(&found))
+    Ok(found)
 }
 
 /// Reads the state of an attempt for a request that was received at this time.
@@ -187,7 +206,11 @@ async fn read_attempt_state(
         TaskAttemptState { is_stopped: true, .. } => State::Stopped,
         _ => State::Needed,
     };
-    Ok(WatchTaskAttemptResponse { state: state as i32, remaining_ms: attempt.remaining_ms + waited_ms })
+    Ok(WatchTaskAttemptResponse {
+        state: state as i32,
+        remaining_ms: attempt.remaining_ms + waited_ms,
+        heartbeat_timeout_ms: attempt.heartbeat_timeout_ms,
+    })
 }
 
 fn wait_deadline(wait_ms: i64) -> Instant {

@@ -147,7 +147,7 @@ fn abandon(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) {
     }
     run.deadlines.retain(|deadline| {
         NodeRunRef::new(deadline.thread_run_number, deadline.position) != node_ref
-            || matches!(deadline.kind, Some(Kind::TaskTimeout(_) | Kind::TaskRetry(_)))
+            || matches!(deadline.kind, Some(Kind::TaskTimeout(_) | Kind::TaskRetry(_) | Kind::HeartbeatCheck(_)))
     });
 }
 

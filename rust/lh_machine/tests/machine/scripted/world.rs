@@ -140,6 +140,7 @@ impl World {
                 client_id: format!("worker-{}", words[2]),
                 task_worker_version: None,
                 takes_oldest: words.get(3) == Some(&"oldest"),
+                heartbeat_timeout_ms: 0,
             }),
             "unclaim" => Kind::UnclaimTask(internal::UnclaimTask {
                 task_run_id: Some(task_run_id(words[1], words[2])),

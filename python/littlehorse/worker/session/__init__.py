@@ -1,0 +1,9 @@
+"""The worker session: one stream from a process to a server, which all its workers share (04/TW-34l).
+
+| File | Content |
+|---|---|
+| `transport.py` | polls and reports of one connection: in the session, or by the contract if the server has none |
+| `worker_session.py` | the session: collects what the event loop sends in one turn, and distributes the responses |
+| `pipe.py` | moves its messages and sends heartbeats, in threads, so that a blocked event loop still counts as alive |
+| `heartbeats.py` | cancels attempts whose heartbeats are not confirmed, before another worker gets them |
+"""

@@ -1,0 +1,81 @@
+"""Cancels the attempts whose heartbeats no server confirms, before they time out (04/TW-54d).
+
+The session sends the heartbeats. A receipt lets an attempt continue for one heartbeat timeout from the moment at which
+its heartbeat was sent. If receipts cease, each server of the cluster gets heartbeats in calls of their own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Sequence
+
+from littlehorse.admin.admin_pb2 import HeartbeatReceipt
+from littlehorse.worker.attempt import Cancellation, RunningAttempt
+from littlehorse.worker.attempt_watch import AttemptWatch, Work
+from littlehorse.worker.session.worker_session import WorkerSession
+
+_CHECK_SECONDS = 0.1
+"""Interval of the checks. It is a part of HEARTBEAT_MARGIN_SECONDS."""
+
+
+class Heartbeats:
+    """The attempts of one connection that have a heartbeat timeout, until they are reported."""
+
+    def __init__(self, session: WorkerSession, watch: AttemptWatch, timeout: float) -> None:
+        self._session = session
+        self._watch = watch
+        self._timeout = timeout
+        self._attempts: dict[Work, RunningAttempt] = {}
+        self._rescues: dict[Work, asyncio.Task[None]] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        session.receipt_listeners.append(self._on_receipts)
+
+    def add(self, work: Work, attempt: RunningAttempt) -> None:
+        """Begins the heartbeat timeout of an attempt that the session has delivered."""
+        attempt.on_heartbeat_confirmed(attempt.claimed_after, self._timeout)
+        self._attempts[work] = attempt
+        if self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(_CHECK_SECONDS, self._check)
+
+    def remove(self, work: Work) -> None:
+        """Forgets an attempt that is reported, or needs no report."""
+        self._attempts.pop(work, None)
+        if self._rescues and (rescue := self._rescues.pop(work, None)) is not None:
+            rescue.cancel()
+
+    def close(self) -> None:
+        """Forgets all attempts."""
+        self._session.receipt_listeners.remove(self._on_receipts)
+        for work in list(self._attempts):
+            self.remove(work)
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _on_receipts(self, receipts: Sequence[HeartbeatReceipt]) -> None:
+        """Extends the attempts of this connection among the receipts. Called from any thread."""
+        attempts: dict[str, list[RunningAttempt]] = {}
+        for attempt in self._attempts.copy().values():
+            attempts.setdefault(attempt.task.task_run_id.task_guid, []).append(attempt)
+        for receipt in receipts if attempts else ():
+            for attempt in attempts.get(receipt.task_run_id.task_guid, ()):
+                task = attempt.task
+                if (task.task_run_id, task.attempt_number) == (receipt.task_run_id, receipt.attempt_number):
+                    attempt.on_heartbeat_confirmed(receipt.heartbeat_seconds, receipt.heartbeat_timeout_ms / 1000)
+
+    def _check(self) -> None:
+        self._session.read_receipts()  # the event loop may have been blocked
+        now = time.monotonic()
+        for work, attempt in self._attempts.items():
+            left = attempt.heartbeat_end - now
+            # An attempt that was late on arrival waits for its confirmation.
+            if left <= 0 and (attempt.has_begun or now >= attempt.received + self._timeout):
+                attempt.cancel(Cancellation.LOST)
+            # Heartbeats continue after that cancellation: a server that returns must get the report before a timeout.
+            if left < self._timeout / 2 and attempt.cancellation is not Cancellation.ENDED:
+                if work not in self._rescues:
+                    self._rescues[work] = asyncio.create_task(self._watch.send_heartbeats(attempt))
+            elif work in self._rescues:
+                self._rescues.pop(work).cancel()
+        loop = asyncio.get_running_loop()
+        self._timer = loop.call_later(_CHECK_SECONDS, self._check) if self._attempts else None

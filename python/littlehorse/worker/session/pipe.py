@@ -1,0 +1,119 @@
+"""Moves the serialized messages of a session, and sends its heartbeats, independently of the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import queue
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import Protocol
+
+import grpc
+
+import littlehorse.worker as settings  # read at use, so that tests can patch them
+from littlehorse.admin.admin_pb2 import WorkerSessionRequest
+from littlehorse.config import LHConfig
+from littlehorse.worker.transport import can_use_extension
+
+CHANNEL = "session"
+_PATH = "/lhadmin.Admin/WorkerSession"
+
+
+class SessionError(grpc.RpcError):
+    """The status with which a session, or a stream or call in it, has failed."""
+
+    def __init__(self, code: grpc.StatusCode, details: str) -> None:
+        super().__init__(f"{code.name}: {details}")
+        self._code = code
+        self._details = details
+
+    def code(self) -> grpc.StatusCode:
+        return self._code
+
+    def details(self) -> str:
+        return self._details
+
+
+class Pipe(Protocol):
+    """One call of WorkerSession. It calls a function in the event loop when there is something to take."""
+
+    def send(self, request: bytes) -> None:
+        """Sends a request; never blocks. It is dropped if the call has ended."""
+
+    def take(self) -> tuple[list[bytes], grpc.RpcError | None]:
+        """Returns the new responses, and the error if the call has ended after them. May be called from any thread."""
+
+    def close(self) -> None:
+        """Cancels the call."""
+
+
+def open_pipe(server: str, config: LHConfig, on_readable: Callable[[], None]) -> Pipe:
+    """Starts a call through the extension if possible. Must be called in the event loop."""
+    if can_use_extension(server, config):
+        # `open_transport` has logged the reason.
+        with contextlib.suppress(ImportError, NotImplementedError, ValueError, OSError):
+            from littlehorse.worker.extension_transport import ExtensionPipe  # the extension may not be installed
+
+            return ExtensionPipe(server, config, on_readable)
+    return GrpcPipe(server, config, on_readable)
+
+
+class GrpcPipe:
+    """Implements `Pipe` on a synchronous channel, with a thread for each direction."""
+
+    def __init__(self, server: str, config: LHConfig, on_readable: Callable[[], None]) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._on_readable = on_readable
+        self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+        self._received: deque[bytes | grpc.RpcError] = deque()
+        self._call = config.channel(server, CHANNEL).stream_stream(_PATH)(self._with_heartbeats())
+        threading.Thread(target=self._read, name="lh-session", daemon=True).start()
+
+    def _with_heartbeats(self) -> Iterator[bytes]:
+        """Yields the requests. gRPC iterates in a thread of its own."""
+        due = time.monotonic() + settings.SESSION_HEARTBEAT_SECONDS
+        while True:
+            if (now := time.monotonic()) >= due:
+                due = now + settings.SESSION_HEARTBEAT_SECONDS
+                yield WorkerSessionRequest(heartbeat_seconds=now).SerializeToString()
+            with contextlib.suppress(queue.Empty):
+                if (request := self._requests.get(timeout=due - now)) is None:
+                    return
+                yield request
+
+    def _read(self) -> None:
+        end: grpc.RpcError = SessionError(grpc.StatusCode.UNAVAILABLE, "the server has ended the session")
+        try:
+            for response in self._call:
+                self._push(response)
+        except grpc.RpcError as error:
+            end = SessionError(error.code(), error.details() or "")
+        finally:
+            self._push(end)
+
+    def _push(self, item: bytes | grpc.RpcError) -> None:
+        self._received.append(item)
+        with contextlib.suppress(RuntimeError):  # the loop was closed
+            self._loop.call_soon_threadsafe(self._on_readable)
+
+    def send(self, request: bytes) -> None:
+        """See `Pipe`."""
+        self._requests.put(request)
+
+    def take(self) -> tuple[list[bytes], grpc.RpcError | None]:
+        """See `Pipe`."""
+        responses: list[bytes] = []
+        while self._received:
+            item = self._received.popleft()
+            if not isinstance(item, bytes):
+                return responses, item
+            responses.append(item)
+        return responses, None
+
+    def close(self) -> None:
+        """See `Pipe`."""
+        self._call.cancel()
+        self._requests.put(None)

@@ -1,0 +1,290 @@
+"""Shares one stream to a server among the workers of an event loop, and reopens it on request."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Literal
+
+import grpc
+from google.protobuf.message import DecodeError
+
+import littlehorse.worker as settings  # read at use, so that tests can patch them
+from littlehorse.admin.admin_pb2 import (
+    HeartbeatReceipt,
+    PollStreamRequest,
+    SessionCallResult,
+    SessionStatus,
+    WorkerSessionRequest,
+    WorkerSessionResponse,
+)
+from littlehorse.config import LHConfig
+from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse
+from littlehorse.worker.session.pipe import Pipe, SessionError, open_pipe
+
+CallKind = Literal["report", "progress", "watch"]
+ReceiptListener = Callable[[Sequence[HeartbeatReceipt]], None]
+
+_CODES = {code.value[0]: code for code in grpc.StatusCode}
+
+_BATCH_BYTES = 256 * 1024
+"""Size from which a request is sent at once. With the largest call, it stays below the limit of a message."""
+
+_DEADLINE_CHECK_SECONDS = 0.5
+"""Interval at which calls are compared with their deadlines. A timer for each would cost more than the call."""
+
+_sessions: dict[tuple[asyncio.AbstractEventLoop, int, str | None, str], WorkerSession] = {}
+
+
+class SessionEnded(SessionError):
+    """The session has ended before the response of a call, which may have taken effect."""
+
+
+@dataclass(slots=True)
+class _Call:
+    kind: CallKind
+    request: bytes
+    response: asyncio.Future[bytes]
+    deadline: float
+
+
+@dataclass(slots=True)
+class _PollStream:
+    on_responses: Callable[[Iterable[PollTaskResponse]], None]
+    ended: asyncio.Future[None]
+
+
+class WorkerSession:
+    """The session with one server. Except for `read_receipts`, its methods must be called in the event loop.
+
+    Attributes:
+        is_open: Whether the server has accepted the present stream.
+        receipt_listeners: Functions that get the receipts of heartbeats, in any thread.
+    """
+
+    def __init__(self, server: str, config: LHConfig) -> None:
+        self.is_open = False
+        self.receipt_listeners: list[ReceiptListener] = []
+        self._server = server
+        self._config = config
+        self._loop = asyncio.get_running_loop()
+        self._key = (self._loop, id(config), config.tenant_id, server)
+        self._users = 0
+        self._numbers = itertools.count(1)
+        self._pipe: Pipe | None = None
+        self._opening: asyncio.Future[grpc.RpcError | None] | None = None
+        self._reading = threading.RLock()
+        self._received: deque[WorkerSessionResponse | grpc.RpcError] = deque()
+        self._unsent: WorkerSessionRequest | None = None
+        self._unsent_bytes = 0
+        self._calls: dict[int, _Call] = {}
+        self._streams: dict[int, _PollStream] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    @classmethod
+    def acquire(cls, server: str, config: LHConfig) -> WorkerSession:
+        """Returns the session of this event loop for a server and a configuration. `release` must follow."""
+        new = cls(server, config)
+        session = _sessions.setdefault(new._key, new)
+        session._users += 1
+        return session
+
+    def release(self) -> None:
+        """Ends the session if it has no other user."""
+        self._users -= 1
+        if self._users == 0:
+            del _sessions[self._key]
+            self._end(SessionError(grpc.StatusCode.CANCELLED, "the worker has stopped"))
+
+    async def open(self) -> grpc.RpcError | None:
+        """Opens the session unless it is open. Returns the error if that fails."""
+        if self._opening is None:
+            self._pipe = open_pipe(self._server, self._config, self._dispatch)
+            self._opening = self._loop.create_future()
+            self._timer = self._loop.call_later(settings.SESSION_OPEN_SECONDS, self._check_deadlines)
+        error = await asyncio.shield(self._opening)
+        if error is None and not self.is_open:
+            return SessionError(grpc.StatusCode.UNAVAILABLE, "the session has ended at once")
+        return error
+
+    # ---- requests, while the session is open
+
+    def open_stream(
+        self,
+        poll: PollTaskRequest,
+        heartbeat_timeout: float,
+        on_responses: Callable[[Iterable[PollTaskResponse]], None],
+    ) -> tuple[int, asyncio.Future[None]]:
+        """Opens a poll stream. Returns its number, and a future for its end, which raises grpc.RpcError."""
+        number, ended = next(self._numbers), self._loop.create_future()
+        self._streams[number] = _PollStream(on_responses, ended)
+        self._request().streams.add(number=number, poll=poll, heartbeat_timeout_ms=round(heartbeat_timeout * 1000))
+        return number, ended
+
+    def poll(self, stream: int, count: int) -> None:
+        """Requests this many tasks."""
+        if stream in self._streams:
+            self._request().streams.add(number=stream, credits=count)
+
+    def half_close(self, stream: int) -> None:
+        """Withdraws the polls of a stream. It ends after the tasks that are already claimed."""
+        if stream in self._streams:
+            self._request().streams.add(number=stream, end=PollStreamRequest.HALF_CLOSE)
+
+    def cancel_stream(self, stream: int) -> None:
+        """Ends a stream at once, and the heartbeats of its attempts, even if it has ended before."""
+        if (cancelled := self._streams.pop(stream, None)) is not None:
+            cancelled.ended.cancel()
+        if self.is_open:
+            self._request().streams.add(number=stream, end=PollStreamRequest.CANCEL)
+
+    def call(self, kind: CallKind, request: bytes, timeout: float) -> asyncio.Future[bytes]:
+        """Starts a call with a serialized request. The future has the response, or raises SessionError."""
+        number, response = next(self._numbers), self._loop.create_future()
+        self._calls[number] = _Call(kind, request, response, time.monotonic() + timeout)
+        if kind == "watch":
+            response.add_done_callback(partial(self._cancel_watch, number))
+        if self._timer is None:
+            self._timer = self._loop.call_later(_DEADLINE_CHECK_SECONDS, self._check_deadlines)
+        self._send_call(number)
+        return response
+
+    def _send_call(self, number: int) -> None:
+        if (call := self._calls.get(number)) is not None:
+            setattr(self._request().calls.add(number=number), call.kind, call.request)
+            self._unsent_bytes += len(call.request)
+            if self._unsent_bytes >= _BATCH_BYTES:
+                self._flush()
+
+    def _cancel_watch(self, number: int, _: object) -> None:
+        if self._calls.pop(number, None) is not None:
+            self._request().cancelled_calls.append(number)
+
+    def _request(self) -> WorkerSessionRequest:
+        """Returns the request that is sent at the end of this turn of the event loop."""
+        if self._unsent is None:
+            self._unsent = WorkerSessionRequest()
+            self._loop.call_soon(self._flush)
+        return self._unsent
+
+    def _flush(self) -> None:
+        request, self._unsent, self._unsent_bytes = self._unsent, None, 0
+        if request is not None and self._pipe is not None:
+            self._pipe.send(request.SerializeToString())
+
+    # ---- responses
+
+    def read_receipts(self) -> None:
+        """Passes on the receipts that have arrived, even while the event loop is blocked. May be called anywhere."""
+        if self._read():
+            with contextlib.suppress(RuntimeError):  # the loop was closed
+                self._loop.call_soon_threadsafe(self._dispatch)
+
+    def _read(self) -> bool:
+        """Decodes what has arrived, and passes on the receipts. Returns whether anything is left to dispatch."""
+        with self._reading:
+            messages, end = ([], None) if self._pipe is None else self._pipe.take()
+            try:
+                for response in map(WorkerSessionResponse.FromString, messages):
+                    self._received.append(response)
+                    if response.receipts:
+                        for listener in tuple(self.receipt_listeners):
+                            listener(response.receipts)
+            except DecodeError as error:  # the rest of the stream cannot be trusted either
+                end = SessionError(grpc.StatusCode.INTERNAL, f"a response cannot be read: {error}")
+            if end is not None:
+                self._received.append(end)
+            return bool(self._received)
+
+    def _dispatch(self) -> None:
+        self._read()
+        while self._received:
+            item = self._received.popleft()
+            if isinstance(item, grpc.RpcError):
+                self._end(item)
+            else:
+                self._on_response(item)
+
+    def _on_response(self, response: WorkerSessionResponse) -> None:
+        if self._opening is not None and not self.is_open:
+            self.is_open = True
+            self._opening.set_result(None)
+            self._stop_timer()
+        for number in response.acknowledged_calls:
+            if (call := self._calls.pop(number, None)) is not None and not call.response.done():
+                call.response.set_result(b"")
+        for result in response.results:
+            self._on_result(result)
+        for news in response.streams:
+            if (stream := self._streams.get(news.number)) is not None:
+                stream.on_responses(news.responses)
+                if news.HasField("end"):
+                    _finish(self._streams.pop(news.number).ended, _error_of(news.end))
+
+    def _on_result(self, result: SessionCallResult) -> None:
+        if (call := self._calls.get(result.number)) is None or call.response.done():
+            return
+        if result.error.retry_delay_ms and self._config.grpc_resource_exhausted_retry:  # PY-14
+            call.deadline += result.error.retry_delay_ms / 1000
+            self._loop.call_later(result.error.retry_delay_ms / 1000, self._send_call, result.number)
+            return
+        del self._calls[result.number]
+        if (error := _error_of(result.error)) is None:
+            call.response.set_result(result.response)
+        else:
+            call.response.set_exception(error)
+
+    def _check_deadlines(self) -> None:
+        """Ends a session that the server does not accept in time, and calls without a response."""
+        self._dispatch()  # the event loop may have been blocked
+        self._stop_timer()
+        late, now = partial(SessionError, grpc.StatusCode.DEADLINE_EXCEEDED, "no answer in time"), time.monotonic()
+        if not self.is_open:
+            self._end(late())
+        for number in [number for number, call in self._calls.items() if call.deadline <= now]:
+            _finish(self._calls.pop(number).response, late())
+        if self._calls:
+            self._timer = self._loop.call_later(_DEADLINE_CHECK_SECONDS, self._check_deadlines)
+
+    def _stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _end(self, error: grpc.RpcError) -> None:
+        """Closes the stream, and fails everything that waits for it."""
+        with self._reading:
+            pipe, self._pipe = self._pipe, None
+            self._received.clear()
+        if pipe is not None:
+            pipe.close()
+        self._stop_timer()
+        if self._opening is not None and not self._opening.done():
+            self._opening.set_result(error)
+        self.is_open, self._opening, self._unsent = False, None, None
+        while self._streams:
+            _finish(self._streams.popitem()[1].ended, error)
+        while self._calls:
+            ended = SessionEnded(grpc.StatusCode.UNAVAILABLE, f"the session has ended: {error}")
+            _finish(self._calls.popitem()[1].response, ended)
+
+
+def _error_of(status: SessionStatus) -> SessionError | None:
+    return SessionError(_CODES.get(status.code, grpc.StatusCode.UNKNOWN), status.message) if status.code else None
+
+
+def _finish(future: asyncio.Future[None] | asyncio.Future[bytes], error: grpc.RpcError | None) -> None:
+    """Completes a future, unless its caller was cancelled."""
+    if future.done():
+        return
+    if error is None:
+        future.set_result(None)  # type: ignore[arg-type]  # only streams end without an error
+    else:
+        future.set_exception(error)

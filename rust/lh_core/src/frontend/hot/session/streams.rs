@@ -1,0 +1,249 @@
+//! Serves the poll streams of a session. To the dispatcher, each is like a call of `PollTask`, with a poll per credit.
+
+use std::{
+    collections::BTreeMap,
+    pin::Pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::{Context, Poll, ready},
+};
+
+use lh_machine::{
+    admin::{PollStreamRequest, PollStreamResponse, SessionStatus, WorkerSessionResponse, poll_stream_request::End},
+    pb,
+};
+use prost::Message;
+use tokio::{
+    sync::mpsc::UnboundedReceiver,
+    time::{Sleep, sleep},
+};
+use tonic::{Code, Status};
+
+use super::{
+    SessionOrigin,
+    attempts::{AttemptKey, HeldAttempts},
+};
+use crate::{
+    frontend::{hot::poll_task::MAX_QUOTA_PAUSE, ids::required_task_def, limits, status},
+    ports::Delivery,
+};
+
+/// The poll streams of a session.
+pub struct SessionStreams {
+    origin: Arc<SessionOrigin>,
+    /// By the numbers that the worker has chosen.
+    streams: BTreeMap<u64, SessionStream>,
+    /// The stream that has filled the last response. The next one begins behind it, so that no stream starves.
+    last_served: u64,
+    /// No credits become polls before it ends, because task reports have overdrawn a quota.
+    quota_pause: Option<Pin<Box<Sleep>>>,
+}
+
+struct SessionStream {
+    origin: Arc<SessionOrigin>,
+    /// Its number in the dispatcher.
+    dispatcher_stream: u64,
+    poll: pb::PollTaskRequest,
+    heartbeat_timeout_ms: u32,
+    /// Credits that are no polls yet.
+    credits: u32,
+    is_half_closed: bool,
+    deliveries: UnboundedReceiver<Delivery>,
+    /// A delivery that was received and not processed yet.
+    held_delivery: Option<Delivery>,
+    /// The error with which the stream ends in the next response.
+    refusal: Option<Status>,
+}
+
+impl SessionStreams {
+    /// Creates the empty set of a session.
+    pub(super) fn new(origin: Arc<SessionOrigin>) -> Self {
+        Self { origin, streams: BTreeMap::new(), last_served: 0, quota_pause: None }
+    }
+
+    /// Returns whether no stream is open.
+    pub fn is_empty(&self) -> bool {
+        self.streams.is_empty()
+    }
+
+    /// Applies a request, unless its stream has ended. Errors, which end the session: the stream cannot be opened.
+    pub fn change(&mut self, mut request: PollStreamRequest, attempts: &mut HeldAttempts) -> Result<(), Status> {
+        let number = request.number;
+        if let Some(poll) = request.poll.take() {
+            if number == 0 || self.streams.contains_key(&number) {
+                return Err(status::invalid(format!("A new poll stream cannot have the number {number}")));
+            }
+            if self.streams.len() >= limits::MAX_SESSION_STREAMS {
+                let most = limits::MAX_SESSION_STREAMS;
+                return Err(Status::resource_exhausted(format!("A session has {most} poll streams at most")));
+            }
+            self.streams.insert(number, SessionStream::open(self.origin.clone(), poll, request.heartbeat_timeout_ms));
+        }
+        if request.end() == End::Cancel {
+            self.streams.remove(&number);
+            attempts.release_stream(number);
+        }
+        if let Some(stream) = self.streams.get_mut(&number).filter(|stream| !stream.is_half_closed) {
+            stream.credits = stream.credits.saturating_add(request.credits);
+            if request.end() == End::HalfClose {
+                stream.half_close();
+            }
+        }
+        Ok(())
+    }
+
+    /// Withdraws the polls of all streams.
+    pub fn half_close_all(&mut self) {
+        self.streams.values_mut().for_each(SessionStream::half_close);
+    }
+
+    /// Receives the next delivery of each stream. Returns whether there is a task.
+    pub fn poll_deliveries(&mut self, context: &mut Context<'_>) -> bool {
+        for stream in self.streams.values_mut().filter(|stream| stream.held_delivery.is_none()) {
+            if let Poll::Ready(delivery) = stream.deliveries.poll_recv(context) {
+                stream.held_delivery = delivery;
+            }
+        }
+        self.streams.values().any(|stream| matches!(stream.held_delivery, Some(Delivery::Task { .. })))
+    }
+
+    /// Queues a poll for each credit, and adds tasks and the ends of streams to the response.
+    pub fn respond(
+        &mut self,
+        context: &mut Context<'_>,
+        attempts: &mut HeldAttempts,
+        response: &mut WorkerSessionResponse,
+    ) {
+        if self.streams.values().any(|stream| stream.credits > 0) && self.poll_quota_pause(context).is_ready() {
+            self.streams.values_mut().for_each(SessionStream::enqueue_polls);
+        }
+        let has_news = |stream: &SessionStream| stream.held_delivery.is_some() || stream.refusal.is_some();
+        let mut numbers: Vec<u64> = self.streams.iter().filter(|(_, it)| has_news(it)).map(|(it, _)| *it).collect();
+        let served = numbers.partition_point(|number| *number <= self.last_served);
+        numbers.rotate_left(served);
+        let mut space = limits::SESSION_RESPONSE_BYTES;
+        for number in numbers {
+            let Some(stream) = self.streams.get_mut(&number).filter(|_| space > 0) else { break };
+            let news = stream.take_news(number, &mut space, attempts);
+            if news.end.is_some() {
+                self.streams.remove(&number);
+            }
+            response.streams.push(news);
+            self.last_served = number;
+        }
+    }
+
+    /// Waits until the quotas of the caller permit more tasks (08/Q-4).
+    fn poll_quota_pause(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        loop {
+            if let Some(pause) = &mut self.quota_pause {
+                ready!(pause.as_mut().poll(context));
+                self.quota_pause = None;
+            }
+            let delay = self.origin.frontend.quota_reporter.poll_delay(&self.origin.caller);
+            if delay.is_zero() {
+                return Poll::Ready(());
+            }
+            self.quota_pause = Some(Box::pin(sleep(delay.min(MAX_QUOTA_PAUSE))));
+        }
+    }
+}
+
+impl SessionStream {
+    fn open(origin: Arc<SessionOrigin>, mut poll: pb::PollTaskRequest, heartbeat_timeout_ms: u32) -> Self {
+        let polls = &origin.frontend.parts.polls;
+        let (dispatcher_stream, deliveries) = polls.open_stream(&origin.caller.tenant);
+        polls.set_heartbeat_timeout(dispatcher_stream, heartbeat_timeout_ms);
+        let refusal = if poll.encoded_len() > limits::MAX_POLL_BYTES {
+            poll = pb::PollTaskRequest::default();
+            Some(status::invalid(format!("A poll has {} bytes at most", limits::MAX_POLL_BYTES)))
+        } else {
+            check(&origin, &poll, heartbeat_timeout_ms).err()
+        };
+        let (credits, is_half_closed, held_delivery) = (0, false, None);
+        Self {
+            origin,
+            dispatcher_stream,
+            poll,
+            heartbeat_timeout_ms,
+            credits,
+            is_half_closed,
+            deliveries,
+            held_delivery,
+            refusal,
+        }
+    }
+
+    fn half_close(&mut self) {
+        self.credits = 0;
+        if !std::mem::replace(&mut self.is_half_closed, true) {
+            self.origin.frontend.parts.polls.half_close(self.dispatcher_stream);
+        }
+    }
+
+    fn enqueue_polls(&mut self) {
+        let frontend = &self.origin.frontend;
+        while self.credits > 0 && self.refusal.is_none() {
+            self.credits -= 1;
+            frontend.metrics.polls.received.fetch_add(1, Relaxed);
+            frontend.outstanding_tasks.on_polled(self.poll.task_def_id.as_ref().map_or("", |id| &id.name));
+            let queued = frontend.parts.polls.enqueue(self.dispatcher_stream, self.poll.clone());
+            self.refusal = queued.err().map(|error| status::from_shard_error(&error));
+        }
+    }
+
+    /// Takes the delivered tasks, as long as there is space, and the end of the stream.
+    fn take_news(&mut self, number: u64, space: &mut usize, attempts: &mut HeldAttempts) -> PollStreamResponse {
+        let frontend = &self.origin.frontend;
+        let (mut responses, mut end) = (Vec::new(), self.refusal.take().map(Err));
+        while end.is_none() && *space > 0 {
+            match self.held_delivery.take().or_else(|| self.deliveries.try_recv().ok()) {
+                Some(Delivery::Task { task, .. }) => {
+                    let (id, outstanding) = (task.task_run_id.as_ref(), &frontend.outstanding_tasks);
+                    outstanding.on_delivered(outstanding.attempt_id(id, task.attempt_number));
+                    if self.heartbeat_timeout_ms > 0 {
+                        attempts.hold(AttemptKey::new(id, task.attempt_number), number, self.heartbeat_timeout_ms);
+                    }
+                    *space = space.saturating_sub(task.encoded_len());
+                    responses.push(pb::PollTaskResponse { result: Some(*task) });
+                }
+                Some(Delivery::Finished) => end = Some(Ok(())),
+                Some(Delivery::Closed(error)) => end = Some(Err(status::from_shard_error(&error))),
+                None => break,
+            }
+        }
+        // Called last, so that a check whether the server is idle finds each task in one of the two counts.
+        frontend.parts.polls.on_tasks_read(self.dispatcher_stream, responses.len());
+        frontend.metrics.polls.sent.fetch_add(responses.len() as u64, Relaxed);
+        let end = end.map(|outcome| {
+            frontend.metrics.polls.record(outcome.as_ref().map_or_else(Status::code, |()| Code::Ok));
+            let refuse = |error| self.origin.to_session_status("PollTask", &self.poll.encode_to_vec().into(), error);
+            outcome.map_or_else(refuse, |()| SessionStatus::default())
+        });
+        PollStreamResponse { number, responses, end }
+    }
+}
+
+/// Refuses a stream that could never be served, or whose TaskDef the caller may not run.
+fn check(origin: &SessionOrigin, poll: &pb::PollTaskRequest, heartbeat_timeout_ms: u32) -> Result<(), Status> {
+    let name = required_task_def(poll.task_def_id.as_ref(), "task_def_id")?;
+    if let Some(filter) = &origin.caller.task_run_filter {
+        filter.check_task_def(name.to_owned())?;
+    }
+    let valid = limits::HEARTBEAT_TIMEOUT_MS;
+    if heartbeat_timeout_ms != 0 && !valid.contains(&heartbeat_timeout_ms) {
+        let (least, most) = valid.into_inner();
+        return Err(status::invalid(format!("A heartbeat timeout has {least} to {most} ms, or 0 for none")));
+    }
+    Ok(())
+}
+
+impl Drop for SessionStream {
+    /// Removes the polls, and undoes the claims of tasks that were not sent (04/TW-23).
+    fn drop(&mut self) {
+        let polls = &self.origin.frontend.parts.polls;
+        if let Some(Delivery::Task { shard, task }) = self.held_delivery.take() {
+            polls.return_task(self.dispatcher_stream, shard, task);
+        }
+        polls.close(self.dispatcher_stream, &mut self.deliveries);
+    }
+}

@@ -1,0 +1,18 @@
+"""A task for `lh work`, whose first attempt never ends."""
+
+import asyncio
+import os
+from pathlib import Path
+
+from littlehorse.durable import task
+from littlehorse.limit import Limit
+from littlehorse.worker import WorkerContext
+
+
+@task(retries=1, timeout=3600, limits=Limit("one-at-a-time", running=1))
+async def hang_once(path: str, context: WorkerContext) -> int:
+    """Writes its process id to the file."""
+    if context.attempt_number == 0:
+        Path(path).write_text(str(os.getpid()))  # noqa: ASYNC240
+        await asyncio.Event().wait()
+    return context.attempt_number
