@@ -408,9 +408,8 @@ impl Frontend {
         response_sender: &ResponseSender,
         connection: &ConnectionInfo,
     ) -> ResponseFuture {
-        let call_audit = frontend.call_audit(&call, connection);
+        let (call_audit, (head, body)) = (frontend.call_audit(&call, connection), request.into_parts());
         let AuthorizedCall { route, mut caller, reservation, name_filter } = call;
-        let (head, body) = request.into_parts();
         if route.handler == Handler::Hot(HotRpc::RegisterTaskWorker) {
             caller.worker_hosts = frontend.worker_hosts(&connection.listener, head.uri.authority());
         }
@@ -424,8 +423,7 @@ impl Frontend {
         }
         caller.task_run_filter = name_filter.clone().filter(NameFilter::needs_task_def).map(Box::new);
         let reader = FrameReader::new(body, reservation).with_name_filter(name_filter).with_audit(call_audit.clone());
-        let (frontend, response_sender) = (frontend.clone(), response_sender.clone());
-        let must_send = route.is_write();
+        let (frontend, response_sender, must_send) = (frontend.clone(), response_sender.clone(), route.is_write());
         let response = match route.handler {
             Handler::Poll => {
                 let origin = (connection, &head.headers);
