@@ -79,6 +79,7 @@ CASES: dict[str, Case] = {
     "chain10": Case(_driven("chain10"), SPEED),
     "chain10_1": Case(_driven("chain10_1"), SPEED),
     "chain10_512": Case(_driven("chain10_512"), SPEED),
+    "chain10_session": Case(_driven("chain10_session"), SPEED),
     "schedule_latency": Case(_driven("schedule_latency"), DELAY),
     "schedule_latency_half": Case(_driven("schedule_latency_half"), DELAY),
     "disk": Case(disk.disk, DELAY),

@@ -9,7 +9,9 @@ from bench.server import Server, running_server
 from bench.setting import LENGTH, Setting
 from bench.summary import NO_ENGINE, Summary, ratio, single_server, summarize
 
-IN_FLIGHT = {"transport": 64, "chain10": 64, "chain10_1": 1, "chain10_512": 512}
+IN_FLIGHT = {"transport": 64, "chain10": 64, "chain10_1": 1, "chain10_512": 512, "chain10_session": 64}
+IN_SESSION = {"session": "true", "connections": 1, "streams": 1}
+"""Options of `chain10_session`: like one worker process, the driver has one session."""
 LATENCY_RATE_PER_S = 10.0
 LATENCY = ("schedule_latency", "schedule_latency_half")
 LATENCY_POLLS = 512
@@ -51,8 +53,9 @@ def measure(names: Sequence[str], setting: Setting) -> dict[str, Summary]:
         name: summarize(drives, NO_ENGINE if name == "transport" else durability) for name, drives in rounds.items()
     }
     cases |= {name: summarize([one], durability) | floor_of(floors[name]) for name, one in latencies.items()}
-    if "chain10" in rounds and "transport" in rounds:
-        cases["chain10"]["ratio_to_transport"] = ratio(rounds["chain10"], rounds["transport"])
+    for name in ("chain10", "chain10_session"):
+        if name in rounds and "transport" in rounds:
+            cases[name]["ratio_to_transport"] = ratio(rounds[name], rounds["transport"])
     return {name: cases[name] for name in names}
 
 
@@ -94,6 +97,8 @@ def drive_case(name: str, setting: Setting, server: Server, extra_options: Mappi
     if name == "transport":
         return drive("transport", options, setting.driver)
     options |= {"server": server.address, "server-pid": server.process_id}
+    if name == "chain10_session":
+        options |= IN_SESSION
     return drive("chain", options | dict(extra_options), setting.driver)
 
 

@@ -13,7 +13,7 @@ use crate::{
 
 /// Shortest payload. It must have room for the run's sequence number as 16 hexadecimal digits.
 const PAYLOAD_BYTES_MIN: usize = 16;
-const SHARED: [&str; 19] = [
+const SHARED: [&str; 20] = [
     "server",
     "name",
     "ca",
@@ -28,6 +28,7 @@ const SHARED: [&str; 19] = [
     "warmup-tasks",
     "connections",
     "streams",
+    "session",
     "polls",
     "payload",
     "task-timeout",
@@ -94,6 +95,7 @@ impl Options {
             window_tasks: self.get("tasks")?,
             connections: self.at_least("connections", 3, 1)?,
             streams: self.at_least("streams", 2, 1)?,
+            uses_session: self.get("session")?.unwrap_or(false),
             polls: self.at_least("polls", polls, 1)?,
             payload_bytes: self.at_least("payload", PAYLOAD_BYTES_MIN, PAYLOAD_BYTES_MIN)?,
             drain: self.seconds("drain", 30.0)?,

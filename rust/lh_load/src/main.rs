@@ -52,6 +52,7 @@ options:
   --warmup-tasks N    begin the window after N tasks; --warmup is then the longest it may take
   --connections N     HTTP/2 connections                (3)
   --streams N         poll streams per connection       (2)
+  --session true      each stream is a worker session, with its reports (not for transport)
   --polls N           waiting polls over all streams    (as many as runs in flight; latency: 64)
   --payload BYTES     size of each task's input/output  (16, at least 16)
   --task-timeout S    timeout of each task; drives longer than it also pay for deadlines of tasks done long ago (60)

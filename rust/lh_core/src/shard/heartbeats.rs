@@ -134,3 +134,7 @@ impl Heartbeats {
 fn key_of(tenant: &str, id: &pb::TaskRunId) -> (Vec<u8>, String) {
     (key::run(tenant, id.wf_run_id.as_ref().unwrap_or(&pb::WfRunId::default())), id.task_guid.clone())
 }
+
+#[cfg(test)]
+#[path = "tests/heartbeats.rs"]
+mod tests;

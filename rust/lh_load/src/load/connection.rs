@@ -13,7 +13,10 @@ use std::{
 use http::uri::PathAndQuery;
 use hyper::{body::Incoming, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use lh_proto::littlehorse::{PollTaskRequest, PollTaskResponse};
+use lh_proto::{
+    admin::{WorkerSessionRequest, WorkerSessionResponse},
+    littlehorse::{PollTaskRequest, PollTaskResponse},
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -126,6 +129,17 @@ impl Connection {
         let mut grpc = self.ready().await?;
         let path = PathAndQuery::from_static("/littlehorse.LittleHorse/PollTask");
         let requests = Request::new(UnboundedReceiverStream::new(polls));
+        grpc.streaming(requests, path, ProstCodec::default()).await.map(Response::into_inner)
+    }
+
+    /// Opens a worker session, which sends the messages of `requests`.
+    pub async fn worker_session(
+        &self,
+        requests: mpsc::UnboundedReceiver<WorkerSessionRequest>,
+    ) -> Result<Streaming<WorkerSessionResponse>, Status> {
+        let mut grpc = self.ready().await?;
+        let path = PathAndQuery::from_static("/lhadmin.Admin/WorkerSession");
+        let requests = Request::new(UnboundedReceiverStream::new(requests));
         grpc.streaming(requests, path, ProstCodec::default()).await.map(Response::into_inner)
     }
 

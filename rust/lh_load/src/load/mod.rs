@@ -5,6 +5,7 @@ pub mod definitions;
 pub mod ledger;
 pub mod plan;
 pub mod report;
+pub mod session;
 pub mod start;
 pub mod tls;
 pub mod verify;

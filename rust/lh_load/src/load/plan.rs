@@ -50,6 +50,8 @@ pub struct Plan {
     pub connections: usize,
     /// Poll streams per connection.
     pub streams: usize,
+    /// Whether each stream is a worker session, which carries its reports, too.
+    pub uses_session: bool,
     /// Number of waiting polls, over all streams.
     pub polls: usize,
     /// Length of the STR that each run, task input and task output carries.

@@ -49,6 +49,7 @@ pub fn outcome(plan: &Plan, entries: &LedgerEntries, window: &Window, verified: 
         "case": plan.case, "length": plan.length, "in_flight": in_flight, "rate_per_s": rate,
         "payload_bytes": plan.payload_bytes, "task_timeout_s": plan.task_timeout_s, "loop": plan.is_loop,
         "connections": plan.connections, "streams_per_connection": plan.streams,
+        "session": plan.uses_session,
         "polls": plan.polls, "warmup_s": rounded(plan.warmup.as_secs_f64()), "window_s": rounded(seconds),
         "tasks": entries.window_tasks, "runs": entries.window_runs,
         "tasks_per_s": per_second(entries.window_tasks), "wf_per_s": per_second(entries.window_runs),

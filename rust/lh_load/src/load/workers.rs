@@ -19,6 +19,7 @@ use super::{
     definitions::{INPUT, text},
     ledger::{Ledger, payload, run_id},
     plan::{Plan, StartPolicy},
+    session,
 };
 
 /// Delay before a refused RunWf, a failed report or a broken stream is retried.
@@ -84,8 +85,12 @@ impl Load {
     /// Keeps `polls` polls waiting on one stream until the drive ends.
     pub async fn work(self: Arc<Self>, connection: Connection, poll: PollTaskRequest, polls: usize) {
         loop {
-            let status = self.serve_stream(&connection, &poll, polls).await;
-            self.ledger.on_error("PollTask", &status);
+            let (rpc, status) = if self.plan.uses_session {
+                ("WorkerSession", session::serve(&self, &connection, &poll, polls).await)
+            } else {
+                ("PollTask", self.serve_stream(&connection, &poll, polls).await)
+            };
+            self.ledger.on_error(rpc, &status);
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
@@ -116,7 +121,15 @@ impl Load {
         }
     }
 
-    /// Reports success with the task's input as its output. Starts the next run after the last task.
+    /// Records an acknowledged report. Starts the next run after the last task.
+    pub fn on_report_accepted(self: &Arc<Self>, run: &str, task_number: u32, sent: Instant) {
+        let finished = self.ledger.on_report_accepted(run, task_number, self.plan.length, sent.elapsed());
+        if finished && matches!(self.plan.pace, StartPolicy::InFlight(_)) {
+            self.start_run();
+        }
+    }
+
+    /// Reports success with the task's input as its output.
     async fn report(self: Arc<Self>, connection: Connection, task: ScheduledTask) {
         let run = run_id(&task).to_owned();
         let number = self.ledger.task_number(&task);
@@ -124,13 +137,7 @@ impl Load {
         for _ in 0..REPORT_ATTEMPTS_MAX {
             let sent = Instant::now();
             match connection.unary::<_, ()>("/littlehorse.LittleHorse/ReportTask", report.clone()).await {
-                Ok(()) => {
-                    let finished = self.ledger.on_report_accepted(&run, number, self.plan.length, sent.elapsed());
-                    if finished && matches!(self.plan.pace, StartPolicy::InFlight(_)) {
-                        self.start_run();
-                    }
-                    return;
-                }
+                Ok(()) => return self.on_report_accepted(&run, number, sent),
                 Err(status) => {
                     self.ledger.on_error("ReportTask", &status);
                     tokio::time::sleep(RETRY_DELAY).await;
@@ -140,7 +147,8 @@ impl Load {
     }
 }
 
-fn success(task: ScheduledTask) -> ReportTaskRun {
+/// Returns the report whose output is the input of the task.
+pub fn success(task: ScheduledTask) -> ReportTaskRun {
     let output = task.variables.into_iter().next().and_then(|variable| variable.value).unwrap_or_default();
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     ReportTaskRun {
