@@ -5,7 +5,7 @@
 //!   program.rs ──► compile.rs ──► scenario.rs ◄── operations.rs (operators), surroundings.rs (workers, staff, clock)
 //!                                     │ replies and attempts; client.rs: public reads
 //!                                     ▼
-//!                                  model/
+//!                                  model/, spans.rs
 //! ```
 //!
 //! `make control-seeds` runs more seeds (`SEEDS=100000 FIRST=0`), or prints one (`SEED=7`).
@@ -18,6 +18,7 @@ mod model;
 mod operations;
 mod program;
 mod scenario;
+mod spans;
 mod surroundings;
 
 use std::{collections::BTreeMap, ops::Range};
@@ -36,8 +37,8 @@ const SEEDS_DEFAULT: u64 = 300;
 const MOVES: usize = 90;
 
 /// The operations that must be accepted at least once in ten seeds.
-const OPERATIONS: [&str; 9] =
-    ["start", "stop", "resume", "cancel", "correct", "correct key", "rescue", "rerun", "migrate"];
+const OPERATIONS: [&str; 10] =
+    ["start", "stop", "resume", "cancel", "correct", "correct key", "rescue", "rerun", "migrate", "span"];
 
 /// Number of seeds in which each planted fault must be found.
 const SEEDS_FOR_MUTANTS: u64 = 3_000;
@@ -91,7 +92,9 @@ fn play(scenario: &mut Scenario<'_>) -> Checked {
         while !scenario.random.one_in(4) && scenario.continue_count()? {}
     }
     scenario.finish()?;
-    scenario.erase()
+    scenario.check_ended_spans()?;
+    scenario.erase()?;
+    scenario.check_whole_traces()
 }
 
 /// Returns the number of seeds that break each rule with some of them, and the number of operations.

@@ -72,8 +72,10 @@ impl Scenario<'_> {
             id: Some(id.id.clone()),
             parent_wf_run_id: None,
         };
-        let reply =
-            self.command("start", &id, Kind::RunWf(internal::RunWf { request: Some(request), ..Default::default() }));
+        let trace_id_low = 1 + self.counts.values().sum::<usize>() as u64;
+        let trace = Some(Box::new(internal::TraceContext { trace_id_low, ..Default::default() }));
+        let start = internal::RunWf { request: Some(request), trace, ..Default::default() };
+        let reply = self.command("start", &id, Kind::RunWf(start));
         let at = known.unwrap_or_else(|| {
             self.model.runs.push(RunModel { id, workflow: "order", inputs, ..Default::default() });
             self.model.runs.len() - 1

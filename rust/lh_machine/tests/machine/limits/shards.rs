@@ -8,6 +8,7 @@ use lh_machine::{
     key::{self, MetaKind},
     missing_records, pb, placement,
     read::{FetchedRecords, Read, ReadOutcome, read},
+    trace::Span,
 };
 use prost::Message;
 
@@ -30,6 +31,10 @@ pub struct Shards {
     pub version: u32,
     /// Runs that were requested by [`Shards::run_wf`], as a search would find them.
     requested: BTreeSet<String>,
+    /// All spans so far.
+    pub spans: Vec<Span>,
+    /// The `traceparent` of each traced attempt that a worker has got, by guid and number.
+    pub traceparents: BTreeMap<(String, i32), String>,
     definitions: u64,
     seed: u64,
 }
@@ -46,6 +51,8 @@ impl Shards {
             now_ms: 1_000_000,
             version: MachineVersion::CURRENT.number(),
             requested: BTreeSet::new(),
+            spans: Vec::new(),
+            traceparents: BTreeMap::new(),
             definitions: 0,
             seed: 0,
         };
@@ -153,6 +160,14 @@ impl Shards {
         self.seed += 1;
         let stamp = Stamp { now_ms: self.now_ms, seed: self.seed, machine_version: self.version, copy_number: 0 };
         let effects = apply(state, &stamp, &command);
+        self.spans.extend(effects.spans.iter().cloned());
+        let attempt = |id: &Option<pb::TaskRunId>, number| (id.clone().unwrap().task_guid, number);
+        for task in effects.tasks.iter().map(|it| &it.task).filter(|task| !task.traceparent.is_empty()) {
+            self.traceparents.insert(attempt(&task.task_run_id, task.attempt_number), task.traceparent.clone());
+        }
+        if let Some(Kind::UnclaimTask(unclaim)) = &command.kind {
+            self.traceparents.remove(&attempt(&unclaim.task_run_id, unclaim.attempt_number));
+        }
         for message in &effects.outbox {
             self.messages.entry((shard as u32, message.target_shard)).or_default().push_back(message.clone());
         }
