@@ -13,9 +13,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from littlehorse.cli.commands.tasks import dev
 from tests.cli.conftest import Result
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
@@ -112,3 +114,11 @@ def test_a_server_that_cannot_start_says_why(tmp_path: Path) -> None:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
         done = subprocess.run([*COMMAND, f"--listen={address}"], cwd=tmp_path, capture_output=True, text=True)
     assert (done.returncode, "The server did not start" in done.stderr, address in done.stderr) == (1, True, True)
+
+
+def test_the_address_of_the_dashboard_is_one_write(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Another thread prints at the same time. Without a buffer, its text would become part of the address."""
+    writes: list[str] = []
+    monkeypatch.setattr(sys, "stdout", SimpleNamespace(write=writes.append, flush=lambda: None))
+    dev._print_log(["INFO The dashboard is at http://127.0.0.1:1/\n"])
+    assert writes[0] == "The dashboard is at http://127.0.0.1:1/\n"

@@ -85,9 +85,14 @@ def _print_log(output: Iterable[str]) -> None:
     """Prints the address of the dashboard, warnings and errors."""
     for line in output:
         if found := _DASHBOARD.search(line):
-            print(found[0], flush=True)
+            _print_line(found[0])
         elif not _ROUTINE.search(line):
             print(f"server: {line}", end="", file=sys.stderr, flush=True)
+
+
+def _print_line(text: str) -> None:
+    """Writes a line together with its end, so that text of another thread cannot come between them."""
+    print(f"{text}\n", end="", flush=True)
 
 
 def _work(source: str, address: str, server: subprocess.Popen[str]) -> int:
@@ -96,7 +101,7 @@ def _work(source: str, address: str, server: subprocess.Popen[str]) -> int:
     environment = {name: value for name, value in os.environ.items() if not name.startswith("LHC_")}
     environment |= {API_HOST: host, API_PORT: port}
     if address != DEFAULT_ADDRESS:
-        print(f"In another terminal: export {API_HOST}={host} {API_PORT}={port}", flush=True)
+        _print_line(f"In another terminal: export {API_HOST}={host} {API_PORT}={port}")
     command = ["work", "--deploy", "--reload", f"--config-file={os.devnull}", "--", source]
     with tied_process.running(command, env=environment) as workers:
         for number in (signal.SIGINT, signal.SIGTERM):
