@@ -16,7 +16,7 @@ from littlehorse.dashboard.response import RequestError
 from littlehorse.dashboard.rows import row_of
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.model import LHStatus, SearchWfRunRequest, WfSpecId
-from littlehorse.story import RunData
+from littlehorse.story import RunData, fetch_permit_waits
 
 DAY_MS = 24 * 60 * 60 * 1000
 _STATUSES: dict[str, Any] = dict(LHStatus.items())
@@ -64,9 +64,11 @@ def fetch_page(
     *,
     newest_first: bool = True,
     columns: Sequence[str] = (),
+    with_limits: bool = False,
 ) -> RunPage:
     """Fetches up to `most` runs that match a search, with the values of the variables `columns`.
 
+    With `with_limits`, the reasons include limits, which costs a call for each run or task that waits for its start.
     Raises RequestError for an invalid bookmark.
     """
     request = SearchWfRunRequest()
@@ -78,7 +80,12 @@ def fetch_page(
         except binascii.Error as error:
             raise RequestError(400, "no place", "before is not a position in the list.") from error
     found: ListWfRunsResponse = client.call_admin("ListWfRuns" if newest_first else "ListOldestWfRuns", request)
-    rows = [row_of(client, run_data_of(row)) | {"values": values_of(row, columns)} for row in found.rows]
+    rows = []
+    for row in found.rows:
+        data = run_data_of(row)
+        if with_limits:
+            fetch_permit_waits(client.call, data)
+        rows.append(row_of(client, data) | {"values": values_of(row, columns)})
     return RunPage(rows, base64.urlsafe_b64encode(found.bookmark).decode(), found.looked_at, found.until_ms)
 
 

@@ -11,6 +11,7 @@ from littlehorse.story.run_data import (
     RunData,
     fetch_current_steps,
     fetch_newest_steps,
+    fetch_permit_waits,
     fetch_run_data,
 )
 from littlehorse.story.wait_reasons import WaitReason, wait_reasons
@@ -23,6 +24,7 @@ __all__ = [
     "describe_run",
     "fetch_current_steps",
     "fetch_newest_steps",
+    "fetch_permit_waits",
     "fetch_run_data",
     "wait_reasons",
 ]

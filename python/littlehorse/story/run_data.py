@@ -107,7 +107,7 @@ def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHI
     data.left_out = max(0, len(archived) - archived_threads)
     data.archived = [_archived_thread(call, run, number) for number in archived[data.left_out :]]
     _fetch_workers(call, data)
-    _fetch_permit_waits(call, data)
+    fetch_permit_waits(call, data)
     return with_programs(call, data)
 
 
@@ -189,7 +189,7 @@ def fetch_current_steps(call: Call, run: WfRun) -> RunData:
         if node.user_task.HasField("user_task_run_id"):
             data.user_tasks += _list_if_permitted(call, "GetUserTaskRun", node.user_task.user_task_run_id)
     _fetch_workers(call, data)
-    _fetch_permit_waits(call, data)
+    fetch_permit_waits(call, data)
     return data
 
 
@@ -238,7 +238,7 @@ def _fetch_workers(call: Call, data: RunData) -> None:
             data.workers[name] = None
 
 
-def _fetch_permit_waits(call: Call, data: RunData) -> None:
+def fetch_permit_waits(call: Call, data: RunData) -> None:
     """Fetches for which limits the run and its waiting tasks wait."""
     waiting = [task.id.task_guid for task in data.tasks if task.status == TASK_SCHEDULED][:THREADS_MAX]
     for guid in [""] if data.run.status == STARTING else waiting:

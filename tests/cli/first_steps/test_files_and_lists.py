@@ -124,3 +124,14 @@ def test_runs_are_listed_newest_first(shop: Lh, monkeypatch: pytest.MonkeyPatch)
     *rows, _, note = shop("runs list --limit 2").out.splitlines()
     assert [line.split()[0] for line in rows] == ["RUN", "c", "b"]
     assert [line.split()[0] for line in shop(f"runs list {note.split()[-1]}").out.splitlines()] == ["RUN", "a"]
+
+
+@pytest.mark.parametrize("limited", ["--workflow parcel", "--task weigh"])
+def test_the_list_names_a_limit_as_the_reason(shop: Lh, limited: str) -> None:
+    """A run that has not begun has no step with a reason, and a task would seem to wait for a worker."""
+    assert shop(f"limits put scales {limited} --running 1").exit_code == 0
+    for id in ("first", "second"):
+        assert shop(f"runs start parcel --id {id} --var item=tea --var grams=500 --var tags=[]").exit_code == 0
+    waits = {run["id"]: run["wait"] for run in json.loads(shop("runs list -o json").out)["runs"]}
+    assert "waits for its turn" in waits["second"]
+    assert "waits for its turn" not in waits["first"]

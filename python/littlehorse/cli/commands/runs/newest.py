@@ -66,7 +66,7 @@ def _fetch(connection: Connection, search: SearchWfRunRequest, most: int, place:
     rows: list[Any] = []
     try:
         while True:
-            page = fetch_page(client, search, min(most - len(rows), _PAGE_RUNS), place)
+            page = fetch_page(client, search, min(most - len(rows), _PAGE_RUNS), place, with_limits=True)
             rows, place = [*rows, *page.rows], page.bookmark
             if not place or len(rows) >= most:
                 return rows, place
