@@ -35,6 +35,14 @@ def test_each_workflow_has_typed_routes(api: httpx.Client) -> None:
     assert [tag["name"] for tag in ok(api.get("/openapi.json?prefix=pa"))["tags"]] == ["parcel", "pay"]
 
 
+def test_each_record_has_a_name_of_its_own(api: httpx.Client) -> None:
+    """Generators name a class by its title, else by its key, and omit the routes of a second one with that name."""
+    schemas = ok(api.get("/openapi.json"))["components"]["schemas"]
+    names = [schema.get("title", key) for key, schema in schemas.items()]
+    assert {"checkout.Order", "checkout.result.Order"} <= schemas.keys()
+    assert sorted(names) == sorted(set(names))
+
+
 def run_schemathesis(document: dict[str, Any], config: str, folder: Path, *arguments: str) -> None:
     """Runs all checks with a fixed seed, unless LH_TEST_SEED names another."""
     (folder / "schemathesis.toml").write_text(config)

@@ -1,5 +1,7 @@
 """Hostile and damaged requests are refused with their cause, and start nothing."""
 
+import gzip
+
 import httpx
 import pytest
 
@@ -64,6 +66,14 @@ def test_other_sites_cannot_use_a_browser(api: httpx.Client, headers: dict[str, 
         response = api.request(method, path, headers=headers)
         problem(response, status)
         assert "access-control-allow-origin" not in response.headers
+
+
+@pytest.mark.parametrize("path", [START, "/webhooks/shop"])
+def test_a_compressed_body_is_named_as_the_cause(api: httpx.Client, path: str) -> None:
+    """It would look like UTF-16, or like a wrong signature."""
+    response = api.post(path, content=gzip.compress(b'{"data":{}}'), headers=JSON | {"Content-Encoding": "gzip"})
+    assert "Content-Encoding" in problem(response, 415)
+    assert response.headers["accept-encoding"] == "identity"
 
 
 def test_only_json_is_read(api: httpx.Client) -> None:

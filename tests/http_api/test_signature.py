@@ -11,6 +11,7 @@ from uuid import UUID, uuid4
 import jsonschema
 import pydantic
 import pytest
+from pydantic.alias_generators import to_camel
 
 from littlehorse.converter import ValueMismatch
 from littlehorse.durable.values.signature import signature_text
@@ -83,6 +84,43 @@ def test_reader_and_validator_agree(annotation: Any, valid: list[Any], invalid: 
         assert not validator.is_valid(data)
         with pytest.raises(ValueMismatch):
             read(data)
+
+
+class Invoice(pydantic.BaseModel):
+    """Has each kind of alias."""
+
+    model_config = pydantic.ConfigDict(alias_generator=to_camel)
+
+    discount_cents: int = 0
+    sender: str = pydantic.Field("", validation_alias=pydantic.AliasChoices("from", "by"))
+    last: int = pydantic.Field(0, validation_alias=pydantic.AliasPath("lines", -1, "id"))
+    note: str = pydantic.Field("", serialization_alias="text")
+
+
+class Refund(pydantic.BaseModel):
+    """Differs from an invoice by a field that has an alias."""
+
+    refund_id: str = pydantic.Field(alias="refundId")
+
+
+@pytest.mark.parametrize(
+    "payload",
+    [
+        {"discountCents": 500, "other": 1},
+        {"discount_cents": 1},
+        {"discount_cents": 1, "discountCents": 2},
+        {"by": "b", "from": "a"},
+        {"by": "b", "text": "c"},
+        {"lines": [{"id": 1}, {"id": 2}]},
+        {"lines": [], "last": 3},
+        {"lines": "text"},
+        {"refundId": "r"},
+    ],
+)
+def test_a_payload_is_read_by_aliases_as_pydantic_does(payload: dict[str, Any]) -> None:
+    """As an unknown field, the value would be dropped, and the run would get the default."""
+    expected = pydantic.TypeAdapter(Invoice | Refund).validate_python(payload, by_alias=True, by_name=True)
+    assert reader_of(schema_of(Invoice | Refund), drops_unknown=True)(payload) == expected.model_dump()
 
 
 def test_readers_return_the_stored_form() -> None:

@@ -27,6 +27,9 @@ PATTERNS = {
 """Regular expressions of the formats that JSON Schema does not define. Its own `duration` has months, and its `time`
 needs a zone."""
 
+ALIASES = "x-aliases"
+"""The keyword for the other places of a field in data of other programs: a list of paths, of which the first counts."""
+
 
 def text_schema(format: str) -> Schema:
     """Returns the schema of texts in a format of JSON Schema or of `PATTERNS`."""

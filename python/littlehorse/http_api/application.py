@@ -81,6 +81,8 @@ class _Resource:
             allowed = ", ".join(self._methods)
             raise Problem(405, f"This path takes {allowed}", {"Allow": allowed})
         self._refuse_other_sites(request)
+        if request.headers.get("content-encoding", "").lower() not in ("", "identity"):
+            raise Problem(415, "Send the body uncompressed, without Content-Encoding", {"Accept-Encoding": "identity"})
         credentials = () if operation.is_signed else await self._services.server.credentials(request)
         return await operation.handle(Call(operation, request, await request.body(), self._services, credentials))
 

@@ -13,7 +13,7 @@ from littlehorse.admin.admin_pb2 import WfSpecSource
 from littlehorse.catalog.catalog import Catalog, docstring_in
 from littlehorse.catalog.workflow import Workflow, is_function
 from littlehorse.client.errors import NotAllowed
-from littlehorse.converter.json_schema import Schema, text_schema
+from littlehorse.converter.json_schema import ALIASES, Schema, text_schema
 from littlehorse.http_api import response_schemas as schemas
 from littlehorse.http_api.interfaces import WorkflowInterface
 from littlehorse.http_api.operation import (
@@ -38,7 +38,7 @@ _PROBLEMS = {
     408: "The request arrived too slowly",
     409: "The state of the run or the task, or a limit, does not allow it",
     413: "The body, or what it would make of the run, is too large",
-    415: "The body does not have the type application/json",
+    415: "The body does not have the type application/json, or is compressed",
     421: "The web process does not answer to this host name",
     422: "The values do not fit, or their key was used with other values",
     429: "A quota is used up, or the server is overloaded: repeat the request after Retry-After",
@@ -151,7 +151,8 @@ class _Document:
                 hoisted[keyword] = [self._hoisted(each, prefix) for each in value]
             elif keyword in ("items", "additionalProperties") and isinstance(value, dict):
                 hoisted[keyword] = self._hoisted(value, prefix)
-            else:
+            # Generators name a class by its title, which several workflows may share; its key is unique.
+            elif keyword not in ("title", ALIASES):
                 hoisted[keyword] = value
         return hoisted
 

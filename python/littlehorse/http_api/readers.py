@@ -17,12 +17,13 @@ from typing import Any
 
 from littlehorse.cli.input.json_text import WrittenFloat
 from littlehorse.converter import ValueMismatch
-from littlehorse.converter.json_schema import PATTERNS, Schema
+from littlehorse.converter.json_schema import ALIASES, PATTERNS, Schema
 from littlehorse.converter.json_values import duration_of, duration_text
 
 Reader = Callable[[Any], Any]
 """Returns the stored form of JSON data. Raises ValueMismatch."""
 
+_ABSENT = object()
 _DAY = "[0-9]{4}-[0-9]{2}-[0-9]{2}"
 _INSTANT = rf"{_DAY}[Tt][0-9]{{2}}:[0-9]{{2}}:[0-9]{{2}}(\.[0-9]{{1,30}})?([Zz]|[+-][0-9]{{2}}:[0-5][0-9])"
 _UUID = "[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
@@ -72,7 +73,10 @@ _BOUNDS: dict[str, tuple[Callable[[Any, Any], bool], str]] = {
 
 
 def reader_of(schema: Schema, drops_unknown: bool = False) -> Reader:
-    """Returns the reader of a schema. With `drops_unknown`, unknown fields of records are removed, not refused."""
+    """Returns the reader of a schema.
+
+    With `drops_unknown`, unknown fields of records are removed, not refused, and fields are found by their aliases.
+    """
     return _ReaderBuilder(schema.get("$defs", {}), drops_unknown).reader(schema)
 
 
@@ -112,6 +116,7 @@ class _ReaderBuilder:
         def read(data: Any) -> Any:
             if type(data) is not dict:
                 raise ValueMismatch("must be an object")
+            data = self._by_names(schema, data)
             if not (drops_unknown or data.keys() <= readers.keys()):
                 unknown = next(name for name in data if name not in readers)
                 raise ValueMismatch(f"has no field {unknown[:100]!r}; it has: {', '.join(readers) or 'none'}")
@@ -126,6 +131,13 @@ class _ReaderBuilder:
             return fields
 
         return read
+
+    def _by_names(self, record: Schema, data: dict[str, Any]) -> dict[str, Any]:
+        """Returns the fields of a record by their names. An alias takes precedence, as in pydantic."""
+        if not self._drops_unknown:
+            return data
+        places = {name: [*each.get(ALIASES, ()), [name]] for name, each in record["properties"].items()}
+        return {name: value for name, paths in places.items() if (value := _first_at(paths, data)) is not _ABSENT}
 
     def _map(self, schema: Schema) -> Reader:
         read_key = self.reader(schema.get("propertyNames", {}))
@@ -166,9 +178,12 @@ class _ReaderBuilder:
         # A whole number stays one in `float | int`.
         others = sorted(members, key=lambda member: member[0].get("type") == "number")
 
+        def distance(record: Schema, data: dict[str, Any]) -> tuple[int, ...]:
+            return _distance(record, self._by_names(record, data), len(data))
+
         def read(data: Any) -> Any:
             if type(data) is dict and records:
-                return min(records, key=lambda member: _distance(member[0], data))[1](data)
+                return min(records, key=lambda member: distance(member[0], data))[1](data)
             mismatches = []
             for _, reader in others:
                 try:
@@ -186,13 +201,27 @@ def _name_in(reference: Schema) -> str:
     return str(reference["$ref"]).removeprefix("#/$defs/")
 
 
-def _distance(record: Schema, data: dict[str, Any]) -> tuple[int, ...]:
-    """Returns how badly data fits a record: its wrong tags, missing fields, unknown fields and omitted ones."""
+def _first_at(paths: list[list[Any]], data: Any) -> Any:
+    """Returns the value at the first of the paths that the data has, or `_ABSENT`."""
+    for path in paths:
+        value = data
+        try:
+            for step in path:
+                value = value[step] if type(value) in (dict, list) else _ABSENT
+        except (LookupError, TypeError):  # TypeError: a name in an array
+            continue
+        if value is not _ABSENT:
+            return value
+    return _ABSENT
+
+
+def _distance(record: Schema, data: dict[str, Any], sent: int) -> tuple[int, ...]:
+    """Returns how badly `sent` fields fit a record: wrong tags, missing fields, unknown fields and omitted ones."""
     properties = record["properties"]
     tags = [(data[name], each["enum"]) for name, each in properties.items() if "enum" in each and name in data]
     known = sum(name in data for name in properties)
     missing = sum(name not in data for name in record.get("required", ()))
-    return sum(tag not in choices for tag, choices in tags), missing, len(data) - known, len(properties) - known
+    return sum(tag not in choices for tag, choices in tags), missing, sent - known, len(properties) - known
 
 
 def _part(reader: Reader, data: Any, name: object) -> Any:

@@ -25,7 +25,7 @@ from uuid import UUID
 
 from littlehorse.converter import codec_for, json_text
 from littlehorse.converter.codec_builder import hints_of
-from littlehorse.converter.json_schema import INTEGER, Schema, key_schema, record_schema, text_schema
+from littlehorse.converter.json_schema import ALIASES, INTEGER, Schema, key_schema, record_schema, text_schema
 from littlehorse.converter.json_values import is_pydantic_model
 from littlehorse.converter.unions import UnionCodec
 from littlehorse.durable.values.annotations import known_fields
@@ -176,8 +176,16 @@ class _SchemaBuilder:
                         part[keyword] = bound
         if field.description:
             schema["description"] = field.description
+        if (aliases := _alias_paths(field.validation_alias)) not in ([], [[name]]):
+            schema[ALIASES] = aliases
         has_value = not field.is_required() and field.default_factory is None
         return schema | _default(field.default if has_value else _NO_DEFAULT, field.default_factory)
+
+
+def _alias_paths(alias: Any) -> list[list[str | int]]:
+    """Returns the paths of a name, an AliasPath or AliasChoices of pydantic."""
+    choices = [] if alias is None else getattr(alias, "choices", [alias])
+    return [[each] if isinstance(each, str) else list(each.path) for each in choices]
 
 
 def _default(value: Any, factory: Any) -> Schema:
