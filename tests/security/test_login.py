@@ -78,6 +78,7 @@ def test_the_lifecycle_of_a_login(
     monkeypatch.setenv("LHC_CA_CERT", str(authority.certificate))
 
     assert "log in with `lh login`" in lh("whoami")
+    assert "only over TLS" in lh("whoami")
     openid.expires_in = 5  # so soon that the next command renews the token
     assert "You are logged in. Next: lh whoami" in lh("login")
     assert credentials_file(home).stat().st_mode & 0o777 == 0o600

@@ -2,25 +2,27 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from types import SimpleNamespace
 from typing import Any
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qs, quote, urlsplit
 
 import pytest
+import requests
 
 from littlehorse.cli.access.identity_provider import IdentityProvider, Refused
 from littlehorse.cli.errors import CliError
 from littlehorse.dashboard import ServerTarget
 from littlehorse.dashboard.listener import serve_with
 from littlehorse.model import PutTenantRequest, ServerACLs
-from littlehorse.web.logins import sessions, user_token
+from littlehorse.web.logins import code_flow, sessions, user_token
 from littlehorse.web.settings import ProviderSettings, WebSettings
 from tests.security.callers import Callers, acls
-from tests.support.driver import ServerProcess
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 from tests.support.openid_provider import RealProvider
 from tests.web.published import Visitor, account, start_server
 
@@ -78,6 +80,50 @@ def test_a_login_with_a_client_secret(provider: RealProvider, started: tuple[Ser
     }
     assert stolen.get(ACCESS).status_code == 401
     assert provider.SECRET not in server.log()
+
+
+def test_a_logout_has_the_id_token_if_the_provider_demands_it(visit: Visit, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The provider verifies the token. Its endpoint stands in for Okta's, of which there are two kinds."""
+    for path in ("/oauth2/v1/logout", "/oauth2/default/v1/logout"):
+        assert code_flow.NEEDS_ID_TOKEN_PATH.fullmatch(path)
+    monkeypatch.setattr(code_flow, "NEEDS_ID_TOKEN_PATH", re.compile("/session/end"))
+    visitor = visit()
+    visitor.log_in("admin")
+    address = visitor.post("api/logout").json()["address"]
+    assert parse_qs(urlsplit(address).query)["id_token_hint"]
+    assert visitor.get(address).ok
+    assert not visitor.get(address.replace("id_token_hint=", "id_token_hint=x")).ok
+    assert "id_token_hint" not in visitor.post("api/logout").json()["address"]
+
+
+def test_a_page_is_served_for_its_own_login_only(visit: Visit, provider: RealProvider) -> None:
+    """All tabs share the cookie, so each names the login with which it was loaded, or that it had none."""
+    provider.set_account("zoe", account("Zoë 100%", "admins"))
+    visitor = visit()
+    visitor.log_in("zoe")
+
+    def read_as(name: str) -> requests.Response:
+        headers = {"X-Littlehorse-Login": f'"{quote(name)}"'}
+        return requests.get(visitor.url + ACCESS, headers=headers, cookies=visitor.cookies, timeout=DEADLINE_SECONDS)
+
+    assert read_as("Zoë 100%").ok
+    for name in ("admin", ""):
+        refusal = read_as(name)
+        assert (refusal.status_code, refusal.json().get("error")) == (401, "other login")
+
+
+def test_a_token_with_too_many_groups_is_refused_with_advice(visit: Visit, provider: RealProvider) -> None:
+    """The server would answer with a bare status of HTTP/2."""
+    groups = [f"CN=Department {number:04},OU=Groups,DC=example,DC=com" for number in range(300)]
+    provider.set_account("veteran", account("veteran", "admins", *groups))
+    visitor = visit()
+    visitor.log_in("veteran")
+    assert "fewer groups" in visitor.get("api/login").json()["problem"]
+    pasted = visitor.post("api/login", token=provider.tokens("veteran")["id_token"])
+    assert "fewer groups" in pasted.json()["message"]
+    provider.set_account("veteran", account("veteran", "admins", *groups[:200]))
+    visitor.log_in("veteran")
+    assert visitor.get(ACCESS).ok
 
 
 def test_each_tab_returns_to_its_page(visit: Visit) -> None:

@@ -39,7 +39,8 @@ def explain(error: grpc.RpcError, address: str) -> str:
 def _advice(code: grpc.StatusCode, details: str) -> str:
     """Returns advice on a rejection, or an empty text."""
     if code is grpc.StatusCode.UNAUTHENTICATED and "Token" in details:
-        return ": log in with `lh login`, or set LHC_OAUTH_CLIENT_SECRET and the settings that belong to it"
+        advice = ": log in with `lh login`, or set LHC_OAUTH_CLIENT_SECRET and the settings that belong to it"
+        return f"{advice}; lh sends tokens only over TLS" if "Token is empty" in details else advice
     if code is grpc.StatusCode.PERMISSION_DENIED:
         if details == "Tenant not allowed":
             return ": the server has no tenant with the name in LHC_TENANT_ID"

@@ -39,6 +39,8 @@ _CREATION_TIME_SECONDS = 600.0
 # Lets all rows of a page share one request.
 _WORKERS_SECONDS = 1.0
 _TENANT_LENGTH_MAX = 250
+# The server accepts 16 KiB of headers, and the others of a call take more than 512 bytes.
+_TOKEN_LENGTH_MAX = (16 << 10) - 512
 # The times of 100,000 steps take some 3 MB.
 _RECORDINGS_CACHED = 10
 # Ids of a workflow are built in the same way for a long time.
@@ -169,6 +171,15 @@ class ServerClient:
         self._channel.close()
 
     def _metadata(self) -> tuple[tuple[str, str], ...]:
-        """Returns the tenant and the token of the user."""
+        """Returns the tenant and the token of the user. Raises RequestError."""
         tenant = ("tenantid", self.tenant)
-        return (tenant,) if self._token is None else (tenant, ("authorization", f"Bearer {self._token()}"))
+        if self._token is None:
+            return (tenant,)
+        token = self._token()
+        if len(token) > _TOKEN_LENGTH_MAX:
+            problem = (
+                f"Your token has {len(token):,} characters, and the server accepts {_TOKEN_LENGTH_MAX:,}. "
+                "Ask your administrator to let the provider put fewer groups into it."
+            )
+            raise RequestError(401, "UNAUTHENTICATED", problem)
+        return (tenant, ("authorization", f"Bearer {token}"))

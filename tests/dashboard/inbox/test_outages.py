@@ -102,3 +102,25 @@ def test_an_answer_waits_for_the_next_login_of_its_user(team: Team) -> None:
     team.log_in(page, "ann")
     assert note_of(team, task) == "from Ann"
     assert team.office.call("GetUserTaskRun", task).user_id == team.user("ann")
+
+
+def test_a_tab_does_not_act_for_the_login_of_another_tab(team: Team) -> None:
+    """Ann's form is still open when Bob logs in. The answer waits for Ann, and the tab names the new login."""
+    task = team.add_task("Acme")
+    page = team.open(address=link_to(task))
+    page.get_by_label("Note", exact=True).wait_for()
+    page.route("**/api/view/**", lambda route: route.abort())
+    other = page.context.new_page()
+    other.goto(team.office.url)
+    other.get_by_role("button", name="Log out").click()
+    team.log_in(other, "bob")
+    other.close()
+    finish(page, "from Ann")
+    page.get_by_text(f"{team.user('bob')} has logged in in another tab").wait_for()
+    page.get_by_text("This device has 1 unsent answer.").wait_for()
+    page.unroute("**/api/view/**")
+    page.get_by_role("button", name="Continue with that login").click()
+    page.locator(".me").get_by_text(team.user("bob")).wait_for()
+    page.goto(f"{team.office.url}{link_to(task)}")
+    assert page.get_by_label("Note", exact=True).input_value() == ""
+    assert team.office.call("GetUserTaskRun", task).status != DONE

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hmac
 import json
+import re
 import secrets
 import time
 from collections import deque
@@ -12,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import astuple, dataclass, field, replace
 from typing import Any
+from urllib.parse import urlsplit
 
 from authlib.common.urls import add_params_to_uri
 
@@ -31,6 +33,9 @@ FINISHED_MAX = 1000
 _OPTIONAL_SCOPES = ("profile", "email", "groups", "offline_access")
 # Google has no scope for a refresh token, and issues one only after it has asked for consent.
 _PARAMETERS = {"https://accounts.google.com": {"access_type": "offline", "prompt": "consent"}}
+# Okta refuses a logout without `id_token_hint`. It can have any host name, so the path of its endpoint identifies it.
+# Other providers get no hint: the server accepts that token until it expires, and it stays in the browser's history.
+NEEDS_ID_TOKEN_PATH = re.compile(r"/oauth2/(?:[^/]+/)?v1/logout")
 
 
 def _secret() -> str:
@@ -117,7 +122,7 @@ class CodeFlow:
         """Returns new tokens. Raises CliError."""
         return self._provider().token(grant_type="refresh_token", refresh_token=refresh_token)
 
-    def logout_url(self, page_url: str) -> str | None:
+    def logout_url(self, page_url: str, id_token: str) -> str | None:
         """Returns the address that ends the session at the provider, if it has one. Raises RequestError."""
         if not self._settings.ends_session:
             return None
@@ -125,9 +130,11 @@ class CodeFlow:
             provider = self._provider()
             if "end_session_endpoint" not in provider.about:
                 return None
-            # Without `id_token_hint`: the server accepts that token, which would stay in the browser's history.
+            endpoint = provider.endpoint("end_session")
             parameters = {"client_id": provider.client_id, "post_logout_redirect_uri": page_url}
-            return str(add_params_to_uri(provider.endpoint("end_session"), parameters))
+            if id_token and NEEDS_ID_TOKEN_PATH.fullmatch(urlsplit(endpoint).path):
+                parameters["id_token_hint"] = id_token
+            return str(add_params_to_uri(endpoint, parameters))
 
     def _provider(self) -> IdentityProvider:
         settings = self._settings

@@ -23,11 +23,13 @@ from littlehorse.web.logins.code_flow import LOGIN_SECONDS, CodeFlow, PendingLog
 from littlehorse.web.logins.cookies import cookie, cookie_of
 from littlehorse.web.logins.sessions import Sessions
 from littlehorse.web.logins.user_token import UserToken
-from littlehorse.web.server_access import TOKEN, TOKEN_LENGTH_MAX
+from littlehorse.web.server_access import TOKEN
 from littlehorse.web.settings import ProviderSettings, WebSettings
 
 logger = logging.getLogger(__name__)
 
+# The name with which a page was loaded, percent-encoded. It is in quotes, because proxies drop empty headers.
+LOGIN_HEADER = "X-Littlehorse-Login"
 # With the rest of a pending login, it must fit into a cookie of 4 KB.
 PAGE_LENGTH_MAX = 2000
 PAGE_URL_LENGTH_MAX = 500
@@ -54,8 +56,17 @@ class LoginRoutes:
         self._anonymous = Viewer(ServerClient(self._server, channel=channel)) if is_open else None
 
     def viewer(self, request: Request) -> Viewer:
-        """Returns the viewer of the browser's session, or the anonymous one where that is allowed."""
+        """Returns the viewer of the browser's session, or the anonymous one where that is allowed.
+
+        All tabs share the session. A page that was loaded with another login is refused, because it would show the
+        input of one user to the next, and send it in that user's name.
+        """
         found = self._sessions.viewer(self._cookie(request)) or self._anonymous
+        expected = request.headers.get(LOGIN_HEADER)
+        if found is not None and expected is not None and unquote(expected.strip('"')) != found.name:
+            found = self._identify_again(self._cookie(request))
+            if found is not None:
+                raise RequestError(401, "other login", f"{found.name} has logged in in another tab of this browser.")
         if found is None:
             what = "Enter the code that `lh dashboard` shows." if self._server.code else "Log in first."
             raise RequestError(401, "UNAUTHENTICATED", what)
@@ -95,8 +106,9 @@ class LoginRoutes:
             problem = "The login took too long, or began in another browser. Try again."
             return _redirect("./", self._problem_cookie(problem, self._settings.url or "/"))
         try:
-            viewer = self._viewer_of_tokens(self._flow.finish(login, parameters), self._flow)
-            cookies = [cookie(self._cookie_name, self._create_session(request, viewer), login.page_url)]
+            tokens = self._flow.finish(login, parameters)
+            session = self._create_session(request, self._viewer_of_tokens(tokens, self._flow), tokens["id_token"])
+            cookies = [cookie(self._cookie_name, session, login.page_url)]
             cookies += [self._problem_cookie("", login.page_url)] if self._cookie(request, "-problem") else []
         except (RequestError, grpc.RpcError) as error:
             problem = str(error) if isinstance(error, RequestError) else f"The login has failed: {error.details()}"
@@ -108,10 +120,10 @@ class LoginRoutes:
     def log_out(self, request: Request, body: bytes) -> Response:
         """Ends the session of this browser. `address` in the response ends the session at the provider, too."""
         page_url = require_same_origin(_object(body).get("place"), request.headers["origin"])
-        self._sessions.end(self._cookie(request))
+        id_token = self._sessions.end(self._cookie(request))
         cookies, address = [cookie(self._cookie_name, "", page_url, seconds=0)], None
         try:
-            address = self._flow and self._flow.logout_url(page_url)
+            address = self._flow and self._flow.logout_url(page_url, id_token)
         except RequestError as error:
             problem = f"You are logged out here, but not at the provider. {error}"
             cookies.append(self._problem_cookie(problem, page_url))
@@ -124,13 +136,13 @@ class LoginRoutes:
         text = quote(problem[:PROBLEM_LENGTH_MAX], errors="replace")
         return cookie(f"{self._cookie_name}-problem", text, page_url, seconds=PROBLEM_SECONDS if problem else 0)
 
-    def _create_session(self, request: Request, viewer: Viewer) -> str:
+    def _create_session(self, request: Request, viewer: Viewer, id_token: str = "") -> str:
         self._sessions.end(self._cookie(request))
-        return self._sessions.create(viewer)
+        return self._sessions.create(viewer, id_token)
 
     def _viewer_of_pasted(self, text: Any) -> Viewer:
         token = text.strip() if isinstance(text, str) else ""
-        if len(token) > TOKEN_LENGTH_MAX or not TOKEN.fullmatch(token):
+        if not TOKEN.fullmatch(token):
             raise RequestError(400, "no token", "This is not a token: a token is one long word without spaces.")
         if not self._server.code:
             return self._viewer_of(lambda: token)
@@ -143,8 +155,8 @@ class LoginRoutes:
         token = UserToken(tokens, flow.renew)
         try:
             return self._viewer_of(token.token)
-        except grpc.RpcError as error:
-            if error.code() is not grpc.StatusCode.UNAUTHENTICATED:
+        except (RequestError, grpc.RpcError) as error:
+            if not _is_unauthenticated(error):
                 raise
         token.use_id_token()
         return self._viewer_of(token.token)

@@ -21,6 +21,8 @@ SESSIONS_PER_USER_MAX = 100
 @dataclass(slots=True)
 class _Session:
     viewer: Viewer
+    # That of the login, and never a renewed one: a logout may reveal it, so the sooner it expires the better.
+    id_token: str
     used: float = field(default_factory=time.monotonic)
 
 
@@ -42,7 +44,7 @@ class Sessions:
             self._sessions.move_to_end(session)
             return found.viewer
 
-    def create(self, viewer: Viewer) -> str:
+    def create(self, viewer: Viewer, id_token: str = "") -> str:
         """Creates a session; returns its id, a secret that only the browser and this process have."""
         session = secrets.token_urlsafe(32)
         with self._lock:
@@ -51,7 +53,7 @@ class Sessions:
                 del self._sessions[own[0]]
             elif len(self._sessions) >= SESSIONS_MAX:
                 self._sessions.popitem(last=False)
-            self._sessions[session] = _Session(viewer)
+            self._sessions[session] = _Session(viewer, id_token)
         return session
 
     def replace(self, session: str, viewer: Viewer) -> None:
@@ -60,10 +62,11 @@ class Sessions:
             if session in self._sessions:
                 self._sessions[session].viewer = viewer
 
-    def end(self, session: str) -> None:
-        """Ends a session, if it exists."""
+    def end(self, session: str) -> str:
+        """Ends a session, if it exists. Returns the ID token of its login; empty if there is none."""
         with self._lock:
-            self._sessions.pop(session, None)
+            ended = self._sessions.pop(session, None)
+        return "" if ended is None else ended.id_token
 
     def _remove_expired(self) -> None:
         limit = time.monotonic() - IDLE_SECONDS

@@ -29,6 +29,8 @@ export interface Connection {
   asOf: number;
   trouble: string;
   needsLogin?: boolean;
+  /** A sentence with the name of the login that has replaced the one of this page. */
+  otherLogin?: string;
 }
 
 /** The login of this browser, the available provider, and why the latest attempt to log in has failed. */
@@ -51,12 +53,18 @@ const RETRY_MS = 2000;
 // Statuses of the dashboard for errors of the connection, not of the request.
 const OUTAGES = [408, 503, 504];
 const TOO_LARGE = 413;
+const OTHER_LOGIN = "other login";
 const MAYBE_CHANGED = " It may have made the change nevertheless: check before you repeat it.";
 export const OFFLINE = "This device is offline.";
 
 /** Returns whether a request failed because of the connection, so that it can be repeated. */
 export function isConnectionError({ reason, status }: ApiError): boolean {
   return reason === "unreachable" || OUTAGES.includes(status);
+}
+
+/** Returns whether a request failed because the login of this page has ended. */
+export function isLoginError({ reason }: ApiError): boolean {
+  return reason === "UNAUTHENTICATED" || reason === OTHER_LOGIN;
 }
 
 function setConnection(next: Connection): void {
@@ -88,8 +96,9 @@ async function readContent<T>(reply: Response, advice = ""): Promise<T> {
   // The dashboard has status 502 only with a code of gRPC, or for the identity provider.
   const isOwn = typeof error === "string" && typeof message === "string" && !Object.keys(others).length && (reply.status !== 502 || /^([A-Z_]+|provider)$/.test(error));
   if (isOwn) {
-    if (error === "UNAUTHENTICATED") setConnection({ ...connection, needsLogin: true });
-    throw new ApiError(error, message, reply.status);
+    const refusal = new ApiError(error, message, reply.status);
+    if (isLoginError(refusal)) setConnection({ ...connection, needsLogin: true, otherLogin: error === OTHER_LOGIN ? message : "" });
+    throw refusal;
   }
   if (reply.status === TOO_LARGE) throw new ApiError("too large", "This is more than a proxy in front of the server accepts.", TOO_LARGE);
   if (reply.status >= 500) throw new ApiError("unreachable", `The server is not available at the moment (status ${reply.status}).${advice}`);
@@ -105,8 +114,11 @@ async function send(address: string, init: RequestInit): Promise<Response> {
     if (connection === known) setConnection({ ...connection, trouble: "The server does not answer." });
     known = connection;
   }, slowMs);
+  const headers = new Headers(init.headers);
+  // All tabs share the cookie, so another tab may have replaced the login of this page.
+  if (!login.isLoading) headers.set("X-Littlehorse-Login", `"${encodeURIComponent(login.name)}"`);
   try {
-    return await fetch(address, { cache: "no-store", credentials: "same-origin", signal: AbortSignal.timeout(TIMEOUT_MS), ...init });
+    return await fetch(address, { cache: "no-store", credentials: "same-origin", signal: AbortSignal.timeout(TIMEOUT_MS), ...init, headers });
   } catch (error) {
     if (!navigator.onLine) throw new ApiError("unreachable", OFFLINE);
     const advice = init.method === "POST" ? MAYBE_CHANGED : "";

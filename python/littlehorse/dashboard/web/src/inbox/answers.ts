@@ -2,7 +2,7 @@
 
 import { read } from "../address";
 import { lastingKey, replaceDraft, type Texts } from "../drafts";
-import { apiAddress, ApiError, currentLogin, isConnectionError, post, refreshViews, runId, useLogin } from "../server";
+import { apiAddress, ApiError, currentLogin, isConnectionError, isLoginError, post, refreshViews, runId, useLogin } from "../server";
 import { stored } from "../stored";
 import { zoneName } from "../text";
 import type { TaskId } from "./shapes";
@@ -105,7 +105,7 @@ export function unlessSlow<T>(request: Promise<T>, otherwise: T): Promise<T> {
 
 /** Returns whether an error says nothing about an answer: there is no connection, or the login has expired. */
 function isOutage(error: unknown): boolean {
-  return error instanceof ApiError && (isConnectionError(error) || error.reason === "UNAUTHENTICATED");
+  return error instanceof ApiError && (isConnectionError(error) || isLoginError(error));
 }
 
 /** Sends an answer, or queues it during an outage. Returns whether the server has accepted it. Throws its error. */

@@ -5,7 +5,7 @@ import { discardAnswers, sendQueue, useOwnAnswers, useWaitingCount } from "../in
 import { claimDrafts, discardDrafts } from "../drafts";
 import { Entry } from "../fields";
 import { Action } from "../parts";
-import { post, useLogin } from "../server";
+import { post, useConnection, useLogin } from "../server";
 import { count } from "../text";
 
 /** The URL of the folder of this page, which a proxy may have changed. */
@@ -13,6 +13,7 @@ const place = () => new URL(".", location.href).href;
 
 export function LoginPage() {
   const { provider: issuer, hasCode, problem } = useLogin();
+  const { otherLogin } = useConnection();
   const [token, enter] = useState("");
   const waiting = useWaitingCount();
   const provider = async () => {
@@ -28,6 +29,7 @@ export function LoginPage() {
       <h1>Log in</h1>
       <p class="soft">{hasCode ? "This page acts for the person who started it." : "This server requires a login. You will have your own rights here."}</p>
       {problem && <p class="trouble" role="alert"><bdi>{problem}</bdi></p>}
+      {otherLogin && <p class="notes" role="alert"><bdi>{otherLogin}</bdi> <button type="button" onClick={() => location.reload()}>Continue with that login</button></p>}
       {waiting > 0 && <p class="notes">This device has {count(waiting, "unsent answer")}. Log in again as the same person to send {waiting === 1 ? "it" : "them"}.</p>}
       {issuer && <Action isMain act={provider}>{`Log in at ${new URL(issuer).host}`}</Action>}
       <Entry field={{ name: "token", title: hasCode ? "The code in your terminal" : issuer ? "Or with a token" : "Your token", help: hasCode ? "“lh dashboard” printed it." : "One long word without spaces, like the token of a program.", type: "SECRET", isRequired: true }} value={token} enter={(text) => enter(text ?? "")} />
