@@ -25,7 +25,9 @@ impl Scenario<'_> {
                 continue;
             }
             let last = spans.iter().rfind(|span| matches!(span.subject, SpanSubject::Run { .. }));
-            let expected = wf_run.end_time.map(|end| (wf_run.status().as_str_name(), milliseconds(Some(&end))));
+            // A rescue that waits for a limit begins a further span, and may leave the run with its earlier end.
+            let end_ms = |end| milliseconds(Some(&end)).max(last.map_or(0, |span| span.start_ms));
+            let expected = wf_run.end_time.map(|end| (wf_run.status().as_str_name(), end_ms(end)));
             let is_same = expected.is_none() || last.map(|span| (span.status, span.end_ms)) == expected;
             require(is_same, "an ended run has its span", || format!("{id} {expected:?} {last:?}"))?;
             for node_run in run.visits.values().flatten().map(|visit| &visit.node_run) {
