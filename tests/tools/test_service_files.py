@@ -15,6 +15,7 @@ from littlehorse.server import app
 from littlehorse.server.monitoring import health_port
 from littlehorse.server.monitoring.metrics import METRICS
 from littlehorse.server.settings.config import SETTINGS, resolve_settings
+from littlehorse.server.settings.identity_settings import LISTENER_FILE
 
 yaml = pytest.importorskip("yaml", reason="manifests are YAML")
 
@@ -172,7 +173,8 @@ def test_variables_in_all_files_are_settings(folder: Path) -> None:
     """Including comments."""
     known = {name for setting in SETTINGS for name in (setting.variable, *setting.existing)}
     for path in filter(Path.is_file, folder.rglob("*")):
-        assert set(re.findall(r"\bLHS_[A-Z_]+\b", path.read_text())) <= known, path.name
+        names = set(re.findall(r"\bLHS_[A-Z_]+\b", path.read_text()))
+        assert {name for name in names if not LISTENER_FILE.fullmatch(name)} <= known, path.name
 
 
 def test_every_metric_of_the_alerts_exists(folder: Path) -> None:

@@ -173,12 +173,14 @@ spec:
               value: CERTIFICATES:MTLS,TOKENS:OAUTH
             - name: LHS_ADVERTISED_LISTENERS
               value: CERTIFICATES://$(NAME).{{ $domain }}:2023,TOKENS://$(NAME).{{ $domain }}:2024
-            {{- range list "CERTIFICATES" "TOKENS" }}
-            - name: LHS_LISTENER_{{ . }}_CERT
+            - name: LHS_LISTENER_CERTIFICATES_CERT
               value: /tls/tls.crt
-            - name: LHS_LISTENER_{{ . }}_KEY
+            - name: LHS_LISTENER_CERTIFICATES_KEY
               value: /tls/tls.key
-            {{- end }}
+            - name: LHS_LISTENER_TOKENS_CERT
+              value: /tls/tls.crt
+            - name: LHS_LISTENER_TOKENS_KEY
+              value: /tls/tls.key
             - name: LHS_OAUTH_ISSUER
               value: {{ quote $web.issuer }}
             - name: LHS_OAUTH_AUDIENCE

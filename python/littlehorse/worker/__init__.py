@@ -79,10 +79,10 @@ LATE_START_SECONDS: float = 0.5
 LEASE_MARGIN_SECONDS: float = 0.2
 """How long before its timeout an attempt is cancelled, so that it has stopped when the next one starts."""
 
-HEARTBEAT_TIMEOUT_SECONDS: float = 15
+SESSION_TIMEOUT_SECONDS: float = 15
 """Default heartbeat timeout of `Workers`, for functions that can be cancelled. A restart of the server takes less."""
 
-HEARTBEAT_MARGIN_SECONDS: float = 0.5
+SESSION_MARGIN_SECONDS: float = 0.5
 """How long before its heartbeat timeout an attempt is cancelled."""
 
 SESSION_HEARTBEAT_SECONDS: float = 0.5

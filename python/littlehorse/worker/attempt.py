@@ -88,7 +88,7 @@ class RunningAttempt:
 
     def on_heartbeat_confirmed(self, sent: float, timeout: float) -> None:
         """Lets the attempt continue for a heartbeat timeout from `sent`; 0 = it has none. May be called anywhere."""
-        end = sent + timeout - settings.HEARTBEAT_MARGIN_SECONDS if timeout else math.inf
+        end = sent + timeout - settings.SESSION_MARGIN_SECONDS if timeout else math.inf
         self.heartbeat_end = max(self.heartbeat_end, end) if self.needs_heartbeats else end
 
     @property

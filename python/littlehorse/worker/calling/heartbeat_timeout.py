@@ -31,4 +31,4 @@ def heartbeat_timeout_of(function: Callable[..., Any], is_in_process: bool, defa
         return declared
     if not (is_in_process or is_coroutine_function(function)):
         return 0
-    return settings.HEARTBEAT_TIMEOUT_SECONDS if default is None else default
+    return settings.SESSION_TIMEOUT_SECONDS if default is None else default

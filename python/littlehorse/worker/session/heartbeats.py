@@ -16,7 +16,7 @@ from littlehorse.worker.attempt_watch import AttemptWatch, Work
 from littlehorse.worker.session.worker_session import WorkerSession
 
 _CHECK_SECONDS = 0.1
-"""Interval of the checks. It is a part of HEARTBEAT_MARGIN_SECONDS."""
+"""Interval of the checks. It is a part of SESSION_MARGIN_SECONDS."""
 
 
 class Heartbeats:

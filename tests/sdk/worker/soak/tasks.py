@@ -20,7 +20,7 @@ STEP_SECONDS = 0.02
 OVERRUN_SECONDS = 8.0
 
 if margin := os.environ.get("SOAK_LEASE_MARGIN_SECONDS"):
-    littlehorse.worker.LEASE_MARGIN_SECONDS = littlehorse.worker.HEARTBEAT_MARGIN_SECONDS = float(margin)
+    littlehorse.worker.LEASE_MARGIN_SECONDS = littlehorse.worker.SESSION_MARGIN_SECONDS = float(margin)
 
 
 def steps(order: str) -> Iterator[None]:
