@@ -22,7 +22,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         return _run(_command_first(sys.argv[1:] if arguments is None else list(arguments)))
     except BrokenPipeError:
-        # The reader of standard output has closed it, as in `lh runs list | head`. That is no error.
+        # The reader of standard output has closed it, as in `lh runs list | head`. That is not an error.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
     except ImportError as error:

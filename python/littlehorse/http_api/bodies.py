@@ -14,7 +14,7 @@ DEPTH_MAX = 64
 """Maximum nesting of objects and arrays, as in the server (decision 008)."""
 
 INLINE_BYTES_MAX = 16 * 1024
-"""Maximum size of a body that is converted on the event loop. It takes some 20 ms if it is all small numbers."""
+"""Maximum size of a body that is converted on the event loop. It takes about 20 ms if it is all small numbers."""
 
 T = TypeVar("T")
 

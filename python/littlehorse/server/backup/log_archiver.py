@@ -382,7 +382,7 @@ class LogArchiver:
                 part.write()
 
     def _start_copy(self, part: Part, kind: str, shards: set[int], *, expires_log: bool = False) -> None:
-        """`expires_log`: the copy shall need no segment with earlier entries, which may be months old."""
+        """`expires_log`: the copy should need no segment with earlier entries, which may be months old."""
         part.delete_unlisted()
         extent = self._engine.retain_log(part.manifest.last)
         log_from = part.manifest.last if extent is None else extent[0]

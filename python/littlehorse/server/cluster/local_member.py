@@ -172,7 +172,7 @@ class Membership:
         return MetricSamples(self._engine.metrics())
 
     def plan(self) -> dict[int, PlannedReplicas]:
-        """Returns the servers that shall store each run shard."""
+        """Returns the servers that should store each run shard."""
         return self.replicas.plan()
 
     def leads_metadata(self) -> bool:

@@ -12,7 +12,7 @@ from littlehorse.dashboard.pages import Viewer
 
 # An unused session ends after this time, so that a login lasts for a working day.
 IDLE_SECONDS = 12 * 3600.0
-# Each takes some 20 KB, and the definitions that its pages have shown.
+# Each takes about 20 KB, and the definitions that its pages have shown.
 SESSIONS_MAX = 10_000
 # So that one user cannot end the sessions of the others.
 SESSIONS_PER_USER_MAX = 100

@@ -35,7 +35,7 @@ class MemberState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class PlannedReplicas:
-    """The servers that shall store a shard."""
+    """The servers that should store a shard."""
 
     voters: frozenset[int]
     learners: frozenset[int] = frozenset()
@@ -47,7 +47,7 @@ class PlannedReplicas:
 
     @property
     def servers(self) -> frozenset[int]:
-        """All servers that shall store the shard."""
+        """All servers that should store the shard."""
         return self.voters | self.learners
 
 

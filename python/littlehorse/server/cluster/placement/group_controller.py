@@ -55,7 +55,7 @@ class GroupController:
 
         `resync_if_needed` is called in every round with whether this server lacks entries of the metadata that the
         others no longer retain. `zones` returns the zones by server; a zone can fail as a whole. `plan` returns the
-        servers that shall store each run shard. `needed` returns the leaving servers that still have replicas of run
+        servers that should store each run shard. `needed` returns the leaving servers that still have replicas of run
         shards, and need the metadata for as long.
         """
         self._engine = engine

@@ -98,7 +98,7 @@ class ReplicaKeeper:
         plan: Callable[[], Mapping[int, PlannedReplicas]],
         copies: Callable[[], int | None] = lambda: None,
     ) -> None:
-        """`copies` returns how many servers shall store a shard; None = all."""
+        """`copies` returns how many servers should store a shard; None = all."""
         self._copies = copies
         self._this = this
         self._stores = stores
@@ -229,7 +229,7 @@ class ReplicaKeeper:
             self._delete_if_departed(shard)
 
     def _is_due(self, planned: PlannedReplicas) -> bool:
-        """Returns whether this server shall get a shard. With more servers than copies, it waits for the plan that is
+        """Returns whether this server should get a shard. With more servers than copies, it waits for the plan that is
         about to be stored, which gives it only a share."""
         if not planned.has_all_members:
             return self._this in planned.servers

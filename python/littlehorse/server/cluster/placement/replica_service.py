@@ -144,7 +144,7 @@ class ReplicaService:
         self._servers, self._responding = members.known_servers, members.responding_servers
 
     def plan(self) -> dict[int, PlannedReplicas]:
-        """Returns the servers that shall store each run shard, as far as this server knows, which needs no leader."""
+        """Returns the servers that should store each run shard, as far as this server knows, which needs no leader."""
         # The members are read first: a server that was admitted after the plan was stored has no place in all shards.
         members = member_states(self._servers()) or {FIRST_SERVER: MemberState.MEMBER}
         return self._registry.known() or plan_for_all(range(len(self.run_stores)), members)
