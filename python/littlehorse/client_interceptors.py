@@ -16,8 +16,8 @@ import grpc.aio
 from google.rpc.error_details_pb2 import RetryInfo
 from google.rpc.status_pb2 import Status
 
+from littlehorse.connection.proxies import request_proxies
 from littlehorse.exceptions import OAuthException
-from littlehorse.proxies import request_proxies
 
 TENANT_ID_HEADER = "tenantid"
 STATUS_DETAILS_HEADER = "grpc-status-details-bin"

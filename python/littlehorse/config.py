@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING, Any, Literal, overload
 import grpc
 import grpc.aio
 
-from littlehorse import client_settings, proxies
-from littlehorse.channel_cache import ChannelCache
 from littlehorse.client_interceptors import (
     AsyncStreamStreamMetadataInterceptor,
     AsyncStreamUnaryMetadataInterceptor,
@@ -23,11 +21,13 @@ from littlehorse.client_interceptors import (
     OAuthCredentialsProvider,
     RetryInterceptor,
 )
-from littlehorse.connection_trouble import check_certificates
+from littlehorse.connection import client_settings, proxies
+from littlehorse.connection.channel_cache import ChannelCache
+from littlehorse.connection.loopback import is_loopback
+from littlehorse.connection.server_choice import AsyncFailureObserver, FailureObserver, first_available
+from littlehorse.connection.trouble import check_certificates
 from littlehorse.logs import Log
-from littlehorse.loopback import is_loopback
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server_choice import AsyncFailureObserver, FailureObserver, first_available
 from littlehorse.utils import read_binary as read_binary  # public name of this module in the published client
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from littlehorse.model import (
     PutExternalEventDefRequest,
     ScheduleWfRequest,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 from littlehorse.utils import to_variable_value
 from littlehorse.workflow import WorkflowThread
 from tests.cli.conftest import Result

@@ -17,7 +17,7 @@ from littlehorse.admin import admin_pb2 as admin
 from littlehorse.cli.main import main
 from littlehorse.lh_struct import lh_struct_def
 from littlehorse.model import ERROR, VariableValue, WfRun, WfRunId
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import WorkflowThread

@@ -19,7 +19,7 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 
 def test_columns_are_aligned_and_cells_are_one_line() -> None:

@@ -15,7 +15,7 @@ import pytest
 
 from littlehorse.client import AsyncClient, Client, NotFound, Unreachable
 from littlehorse.config import LHConfig
-from littlehorse.proxies import proxy_of
+from littlehorse.connection.proxies import proxy_of
 from littlehorse.testing import Server, until
 from tests.client.workflows import deploy
 from tests.support.driver import ServerProcess

@@ -6,7 +6,7 @@ import pytest
 
 from littlehorse.client.keys import LONGEST_KEPT, id_of_key, user_task_id_of
 from littlehorse.model import UserTaskRunId, WfRunId
-from littlehorse.run_ids import run_id_of
+from littlehorse.text.run_ids import run_id_of
 
 VALID = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")  # 03/E-101
 

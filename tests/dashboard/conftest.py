@@ -13,11 +13,11 @@ from urllib.parse import urlencode, urlsplit
 import pytest
 
 from littlehorse.dashboard import ServerTarget, pages
-from littlehorse.dashboard.listener import Dashboard, serve
 from littlehorse.dashboard.response_cache import CachedResponse, ResponseCache
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views import VIEWS
 from littlehorse.model import SearchWfRunRequest
+from littlehorse.web.in_process import Dashboard, serve
 from tests.dashboard.chromium import chromium
 from tests.dashboard.shop import open_shop
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess

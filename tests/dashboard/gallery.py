@@ -20,8 +20,8 @@ import grpc
 from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.admin.admin_pb2 import Limit
 from littlehorse.admin.client import AdminClient
-from littlehorse.dashboard.listener import serve
 from littlehorse.model import ERROR, PutUserTaskDefRequest, UserTaskField, VariableType
+from littlehorse.web.in_process import serve
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard import report, shop

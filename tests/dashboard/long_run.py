@@ -16,8 +16,8 @@ import grpc
 
 from bench.process import cpu_seconds
 from littlehorse import create_task_def, create_workflow_spec
-from littlehorse.dashboard.listener import serve
 from littlehorse.model import COMPLETED, WfRunId
+from littlehorse.web.in_process import serve
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard.chromium import chromium
 from tests.dashboard.conftest import client_of

@@ -11,8 +11,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from littlehorse import create_task_def, create_workflow_spec
-from littlehorse.dashboard.listener import serve
 from littlehorse.testing import clock
+from littlehorse.web.in_process import serve
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.conftest import ROOT
 from tests.dashboard import report, shop

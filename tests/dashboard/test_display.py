@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from littlehorse.dashboard.listener import serve
 from littlehorse.dashboard.views import VIEWS
 from littlehorse.model import DeleteWfRunRequest, WfRun
+from littlehorse.web.in_process import serve
 from littlehorse.workflow import WorkflowThread
 from tests.support.driver import Client, ServerProcess
 

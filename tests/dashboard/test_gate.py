@@ -6,9 +6,9 @@ import socket
 
 import pytest
 
-from littlehorse.dashboard.listener import Dashboard, serve
 from littlehorse.model import WfRunId
 from littlehorse.web.guard import BODY_BYTES_MAX
+from littlehorse.web.in_process import Dashboard, serve
 from tests.dashboard.conftest import Browser
 from tests.support.driver import Client
 

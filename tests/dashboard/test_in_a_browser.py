@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from littlehorse import create_workflow_spec
-from littlehorse.dashboard.listener import serve
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -29,6 +28,7 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.utils import to_variable_value
+from littlehorse.web.in_process import serve
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard.conftest import Browser

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from littlehorse.dashboard import ServerTarget
-from littlehorse.dashboard.listener import serve
 from littlehorse.web import http_listener, supervisor
+from littlehorse.web.in_process import serve
 from littlehorse.web.settings import WebSettings
 from littlehorse.web.supervisor import supervising
 from tests.dashboard.conftest import Browser

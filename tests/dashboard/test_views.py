@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from littlehorse.dashboard.listener import serve
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -17,8 +16,9 @@ from littlehorse.model import (
     SearchWfRunRequest,
     WfRunId,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 from littlehorse.utils import to_variable_value
+from littlehorse.web.in_process import serve
 from littlehorse.workflow import SpawnedThreads, WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.dashboard.shop import DECLINED, INSPECTION, post

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from littlehorse.client import RunFailed
+from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable import WorkflowDefinition
-from littlehorse.spec_extensions import class_name
 from tests.durable import atomic_programs, except_star_programs, waiting_programs
 from tests.durable.waiting_programs import NOTES
 from tests.durable.waiting_server import Site, site_with

@@ -1,4 +1,4 @@
-"""Builds WfSpecs with the names of `littlehorse.spec_extensions`, without the compiler of Python workflows."""
+"""Builds WfSpecs with the names of `spec_extensions`, without the compiler of Python workflows."""
 
 import asyncio
 import contextlib
@@ -8,8 +8,8 @@ from typing import Any
 from littlehorse import create_workflow_spec
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
+from littlehorse.definitions.spec_extensions import RAISE, cancel_by, store_in, use_python_rules
 from littlehorse.model import FailureHandlerDef, PutWfSpecRequest, WfRun, WfRunId
-from littlehorse.spec_extensions import RAISE, cancel_by, store_in, use_python_rules
 from littlehorse.worker import Workers
 from littlehorse.workflow import WfRunVariable, Workflow, WorkflowThread
 

@@ -8,7 +8,8 @@ import pytest
 
 from littlehorse.client import RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.limit import Limit
+from littlehorse.definitions.limit import Limit
+from littlehorse.definitions.spec_extensions import NOW, class_names
 from littlehorse.model import (
     ListTaskRunsRequest,
     ListUserTaskRunRequest,
@@ -16,7 +17,6 @@ from littlehorse.model import (
     TaskStatus,
     UserTaskRunStatus,
 )
-from littlehorse.spec_extensions import NOW, class_names
 from littlehorse.testing import Server
 from littlehorse.worker.task_registration import register_task_def
 from littlehorse.workflow import SpawnedThreads, WorkflowThread

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from littlehorse.client import MaskedValue, RunFailed
+from littlehorse.definitions.spec_extensions import AT_ONCE, EXCLUSIVE, INDEX_VARIABLE
 from littlehorse.model import FailureHandlerDef
-from littlehorse.spec_extensions import AT_ONCE, EXCLUSIVE, INDEX_VARIABLE
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.extensions.building import SECONDS, PythonWorkflow, deployed, record_of
 

@@ -12,9 +12,9 @@ import pytest
 from littlehorse.admin.client import rpc_on
 from littlehorse.client import RunFailed
 from littlehorse.config import LHConfig
+from littlehorse.definitions.spec_extensions import RAISE, class_name, class_names, new_failure
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import ListNodeRunsRequest, ListVariablesRequest, RescueThreadRunRequest, WfRunId
-from littlehorse.spec_extensions import RAISE, class_name, class_names, new_failure
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import WorkerContext, Workers
 from littlehorse.worker.calling.exception_details import describe

@@ -9,7 +9,7 @@ import pytest
 from littlehorse import create_workflow_spec
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.workflow_source import get_source
+from littlehorse.definitions.workflow_source import get_source
 from tests.cluster.servers import cluster
 from tests.extensions.building import PythonWorkflow
 from tests.extensions.test_computations import add_up

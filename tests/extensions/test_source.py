@@ -8,9 +8,9 @@ import pytest
 from littlehorse import create_workflow_spec
 from littlehorse.admin.admin_pb2 import WfSpecSource
 from littlehorse.config import LHConfig
+from littlehorse.definitions.workflow_source import get_source, put_source
 from littlehorse.model import DeleteWfSpecRequest, GetLatestWfSpecRequest, WfSpecId
 from littlehorse.workflow import Workflow
-from littlehorse.workflow_source import get_source, put_source
 from tests.support.driver import ServerProcess
 
 FIRST = WfSpecId(name="nap")

@@ -10,8 +10,8 @@ import pytest
 
 from littlehorse.config import LHConfig
 from littlehorse.dashboard import ServerTarget
-from littlehorse.dashboard.listener import serve_with
 from littlehorse.durable.deployment import Deployment
+from littlehorse.web.in_process import serve_with
 from littlehorse.web.settings import WebSettings
 from tests.http_api.workflows import deploy_all, holiday, invoice, parcel
 from tests.security.conftest import no_client_settings as no_client_settings

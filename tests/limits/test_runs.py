@@ -12,7 +12,7 @@ from littlehorse import create_workflow_spec
 from littlehorse.admin.admin_pb2 import ListSchedulesRequest, ReadChangesRequest
 from littlehorse.admin.client import AdminClient
 from littlehorse.client import Client, Conflict, InvalidRequest, Limit, RunFailed
-from littlehorse.limit import WhenFull
+from littlehorse.definitions.limit import WhenFull
 from littlehorse.model import (
     HALTED,
     RUNNING,

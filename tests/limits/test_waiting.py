@@ -7,7 +7,7 @@ import pytest
 from littlehorse import create_workflow_spec
 from littlehorse.client import Client, Limit
 from littlehorse.model import STARTING, TaskStatus
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.cli.conftest import lh
 from tests.limits.conftest import charge

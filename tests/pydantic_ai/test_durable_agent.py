@@ -27,10 +27,10 @@ from pydantic_ai.models.test import TestModel
 
 from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient, AsyncUserTask, Progress
-from littlehorse.dashboard.listener import serve
 from littlehorse.model import ExponentialBackoffRetryPolicy
 from littlehorse.pydantic_ai import DurableAgent, StepOptions, worker_context
 from littlehorse.testing import Server, async_until
+from littlehorse.web.in_process import serve
 from littlehorse.worker import Workers
 from tests.dashboard.conftest import Browser
 from tests.pydantic_ai.scripted_model import ScriptedModel

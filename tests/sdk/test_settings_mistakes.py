@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse import client_settings
-from littlehorse.client_settings import NAMES, ClientSettings, read_settings_file
+from littlehorse.connection import client_settings
+from littlehorse.connection.client_settings import NAMES, ClientSettings, read_settings_file
 from tests.support.driver import LH
 
 

@@ -36,7 +36,6 @@ from littlehorse.model import (
     WorkflowEventDef,
     WorkflowEventDefId,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.server.definitions import Definitions, Kind
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.check_pb2 import CheckedWfSpec
@@ -46,6 +45,7 @@ from littlehorse.server.rpc.table import TABLE, ColdRpcs
 from littlehorse.server.search.run_index import Index
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import FORMAT, TIME
+from littlehorse.text.run_ids import run_name
 
 Response = TypeVar("Response", bound=Message)
 

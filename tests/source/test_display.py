@@ -18,14 +18,14 @@ from littlehorse.admin.admin_pb2 import CountWfRunsRequest
 from littlehorse.admin.client import rpc_on
 from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.dashboard.listener import Dashboard, serve
+from littlehorse.definitions.spec_extensions import TASK_FRAMES
 from littlehorse.durable import deploy, task, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import GetLatestWfSpecRequest
-from littlehorse.spec_extensions import TASK_FRAMES
 from littlehorse.story.program import Frame
 from littlehorse.story.tracebacks import with_frames
 from littlehorse.testing import Server
+from littlehorse.web.in_process import Dashboard, serve
 from tests.dashboard.chromium import chromium
 from tests.dashboard.conftest import Browser, wait_until_loaded
 from tests.source import shop

@@ -15,12 +15,12 @@ import pytest
 
 from littlehorse.admin.client import rpc_on
 from littlehorse.cli.main import main
-from littlehorse.dashboard.listener import serve
 from littlehorse.model import WfRunId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.server.server import Server
 from littlehorse.server.settings.config import from_arguments
 from littlehorse.server.traces import exporter
+from littlehorse.web.in_process import serve
 from tests.dashboard.conftest import Browser
 from tests.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, eventually

@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 import pytest
 
 from littlehorse.dashboard import ServerTarget
-from littlehorse.dashboard.listener import Dashboard, serve_with
 from littlehorse.web import guard, http_listener
+from littlehorse.web.in_process import Dashboard, serve_with
 from littlehorse.web.settings import WebSettings
 from tests.dashboard.conftest import Browser
 from tests.security.certificates import Authority

@@ -17,8 +17,8 @@ import requests
 from littlehorse.cli.access.identity_provider import IdentityProvider, Refused
 from littlehorse.cli.errors import CliError
 from littlehorse.dashboard import ServerTarget
-from littlehorse.dashboard.listener import serve_with
 from littlehorse.model import PutTenantRequest, ServerACLs
+from littlehorse.web.in_process import serve_with
 from littlehorse.web.logins import code_flow, sessions, user_token
 from littlehorse.web.settings import ProviderSettings, WebSettings
 from tests.security.callers import Callers, acls

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from littlehorse.dashboard import ServerTarget
-from littlehorse.dashboard.listener import serve_with
 from littlehorse.web import server_access
+from littlehorse.web.in_process import serve_with
 from littlehorse.web.settings import WebSettings
 from tests.dashboard.conftest import Browser
 from tests.security.openid import OpenIdProvider

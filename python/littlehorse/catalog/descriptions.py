@@ -21,7 +21,7 @@ from littlehorse.model import (
     WfRun,
     WfSpec,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 from littlehorse.utils import TYPE_TO_VARIABLE_TYPE_MAP
 
 

@@ -26,7 +26,7 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 StructDefs = Mapping[tuple[str, int], StructDef]
 """StructDefs by name and version."""

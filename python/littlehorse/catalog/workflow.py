@@ -10,13 +10,13 @@ from typing import Any
 from littlehorse.catalog.schemas import StructDefs, from_json, schema_of, to_json
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.converter.json_schema import Schema
+from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.model import (
     ThreadVarDef,
     VariableValue,
     WfRunVariableAccessLevel,
     WfSpec,
 )
-from littlehorse.spec_extensions import PYTHON_RULES
 
 _EARLIER_AGENT_VARIABLES = {"answer", "open-calls", "next-calls", "finished-calls"}
 """The inner variables of a durable agent that an earlier release has registered."""

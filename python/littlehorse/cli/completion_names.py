@@ -8,9 +8,9 @@ import grpc
 
 from littlehorse.cli.access.connection import Connection, ConnectionSettings
 from littlehorse.cli.errors import CliError
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.model import SearchTaskDefRequest, SearchWfRunRequest, SearchWfSpecRequest
-from littlehorse.run_ids import run_name
-from littlehorse.spec_extensions import COMPUTING_TASK
+from littlehorse.text.run_ids import run_name
 
 _CALL_SECONDS = 2.0
 """A person waits at the prompt."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import grpc
 
 from littlehorse.cli.input.acls import missing_right
-from littlehorse.connection_trouble import explained, is_connection_failure
+from littlehorse.connection.trouble import explained, is_connection_failure
 
 
 class CliError(Exception):

@@ -13,7 +13,7 @@ from littlehorse.cli.access.connection import Connection, ConnectionSettings
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.display.terminal import Screen, one_line
 from littlehorse.cli.errors import CliError, explain
-from littlehorse.typed_text import quoted
+from littlehorse.text.typed_text import quoted
 
 # Commands that need no server.
 WITHOUT_SERVER = ("context", "dev", "login", "logout")

@@ -28,7 +28,7 @@ from littlehorse.model import (
     SearchWorkflowMigrationPlanRequest,
     WorkflowEventDefId,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,7 @@ from littlehorse.model import (
     SearchWfSpecRequest,
     WfSpecId,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 _NAMED_MAX = 3
 """Number of runs or schedules that a line names. One more is searched, to find out whether there are others."""

@@ -21,10 +21,10 @@ from littlehorse.client.errors import (
 )
 from littlehorse.client_interceptors import retry_delay_seconds, without_retries
 from littlehorse.config import LHConfig
+from littlehorse.connection.server_choice import can_try_another
+from littlehorse.connection.trace_context import call_options
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.server_choice import can_try_another
 from littlehorse.story.run_data import Call
-from littlehorse.trace_context import call_options
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub

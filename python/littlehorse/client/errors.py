@@ -20,8 +20,8 @@ from typing import Any
 
 import grpc
 
-from littlehorse.connection_trouble import explained, is_connection_failure
-from littlehorse.spec_extensions import class_name
+from littlehorse.connection.trouble import explained, is_connection_failure
+from littlehorse.definitions.spec_extensions import class_name
 
 
 class ClientError(Exception):

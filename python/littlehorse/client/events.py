@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
 
 from littlehorse.model import CorrelatedEvent, ExternalEvent
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 if TYPE_CHECKING:
     # Callers may declare the result as bool, which Python does not allow as a base class.

@@ -10,10 +10,10 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from littlehorse.admin.admin_pb2 import ExceptionDetails
 from littlehorse.client.errors import RunFailed
 from littlehorse.client.values import read
-from littlehorse.run_ids import run_name
-from littlehorse.spec_extensions import TASK_FRAMES
+from littlehorse.definitions.spec_extensions import TASK_FRAMES
 from littlehorse.story import Story, wait_reasons
 from littlehorse.story.final_failure import final_failure
+from littlehorse.text.run_ids import run_name
 
 _REASONS_MAX = 5
 """Maximum number of reasons in a message. A run may wait in thousands of threads."""

@@ -14,6 +14,7 @@ from typing import Any
 
 import grpc
 
+from littlehorse.definitions.workflow_release import set_release
 from littlehorse.durable.options import DEFAULT_BACKOFF, Backoff, check_attempts
 from littlehorse.model import (
     GetLatestWfSpecRequest,
@@ -31,7 +32,6 @@ from littlehorse.worker.task_registration import TaskDefDiffers
 from littlehorse.workflow.thread import WorkflowThread
 from littlehorse.workflow.variables import WfRunVariable
 from littlehorse.workflow.workflow import Workflow
-from littlehorse.workflow_release import set_release
 
 DELAY = "delay-seconds"
 """Name of the variable with the delay before the task. No parameter of a Python function can have this name."""

@@ -10,7 +10,7 @@ import re
 import uuid
 
 from littlehorse.model.object_id_pb2 import UserTaskRunId
-from littlehorse.run_ids import run_id_of
+from littlehorse.text.run_ids import run_id_of
 
 Key = str | int | uuid.UUID
 """What identifies a run, an event or a schedule. An integer or a UUID is the same key as its text."""

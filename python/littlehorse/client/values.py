@@ -9,9 +9,9 @@ from typing import Any
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.client.errors import InvalidRequest
+from littlehorse.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
-from littlehorse.type_hints import from_typed_value, to_typed_value
 from littlehorse.utils import with_escaped_json
 
 _ANY_TYPE = TypeDefinition()

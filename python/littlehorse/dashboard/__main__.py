@@ -12,8 +12,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from littlehorse.dashboard.address import ServerTarget
-from littlehorse.dashboard.listener import serve_with
 from littlehorse.web.arguments import add_web_arguments, web_settings_of
+from littlehorse.web.in_process import serve_with
 
 
 def main(arguments: Sequence[str]) -> int:

@@ -42,8 +42,8 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.run_ids import is_run_name, run_id_of
 from littlehorse.story.declared_variables import declared_variables
+from littlehorse.text.run_ids import is_run_name, run_id_of
 
 _VARIABLES_MAX = 1000
 # The field that contains the content of an event.

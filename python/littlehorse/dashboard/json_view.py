@@ -12,7 +12,7 @@ from typing import Any
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.model import VariableValue, WfRunId, WfSpecId
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 # In characters. Lists show the beginning of a text, details as much as a person can read.
 LIST_TEXT_MAX = 300

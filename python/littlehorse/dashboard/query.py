@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from littlehorse.dashboard.response import RequestError
 from littlehorse.model import WfRunId
-from littlehorse.run_ids import is_run_name, run_id_of
+from littlehorse.text.run_ids import is_run_name, run_id_of
 
 _TEXT_MAX = 2000
 

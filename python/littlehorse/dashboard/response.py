@@ -8,7 +8,7 @@ from typing import Any
 
 import grpc
 
-from littlehorse.connection_trouble import is_connection_failure
+from littlehorse.connection.trouble import is_connection_failure
 
 # HTTP status for each status of the server. All others become 502, because the browser did not cause them.
 _STATUS = {

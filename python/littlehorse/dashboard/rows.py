@@ -24,11 +24,11 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.story import RunData, Story, WaitReason, describe_run, fetch_current_steps, wait_reasons
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.model import ChildRun
 from littlehorse.story.root_failure import root_failure
+from littlehorse.text.run_ids import run_name
 
 # Maximum number of values in the title of a run.
 _ABOUT_MAX = 4

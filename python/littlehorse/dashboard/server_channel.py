@@ -8,10 +8,10 @@ from typing import Any
 import grpc
 
 from littlehorse.admin.client import AdminClient
+from littlehorse.connection.proxies import channel_options
 from littlehorse.dashboard.address import ServerTarget
 from littlehorse.dashboard.response import RequestError
 from littlehorse.model import LittleHorseStub
-from littlehorse.proxies import channel_options
 
 REPLY_BYTES_MAX = 64 << 20
 

@@ -21,6 +21,8 @@ from typing import (
     overload,
 )
 
+from littlehorse.definitions.limit import Limit
+from littlehorse.definitions.workflow_release import checked_release
 from littlehorse.durable.direct import with_direct_context
 from littlehorse.durable.options import (
     RESULT,
@@ -41,7 +43,6 @@ from littlehorse.durable.values.direct_calls import (
     check_workflow_result,
 )
 from littlehorse.durable.values.passing import Passage, is_checked
-from littlehorse.limit import Limit
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
@@ -56,7 +57,6 @@ from littlehorse.worker.task_definition import (
     require_name,
     resolved_signature,
 )
-from littlehorse.workflow_release import checked_release
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler import CompiledWorkflow

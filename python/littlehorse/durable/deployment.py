@@ -11,11 +11,12 @@ from google.protobuf.message import Message
 from littlehorse.admin.client import rpc_on
 from littlehorse.config import LHConfig
 from littlehorse.converter import UnsupportedAnnotation
+from littlehorse.definitions.limit import Limit
+from littlehorse.definitions.workflow_release import set_release
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.values.unions import require_distinct_members
 from littlehorse.exceptions import TaskSchemaMismatchException
-from littlehorse.limit import Limit
 from littlehorse.model import (
     ExternalEventDefId,
     PutExternalEventDefRequest,
@@ -28,7 +29,6 @@ from littlehorse.model import (
 )
 from littlehorse.worker.task import check_declaration
 from littlehorse.workflow import Workflow, create_task_def, create_workflow_spec
-from littlehorse.workflow_release import set_release
 
 AnyTask = TaskDefinition[..., Any]
 AnyDefinition = AnyTask | WorkflowDefinition[..., Any]

@@ -28,7 +28,7 @@ from littlehorse.http_api.interfaces import (
 from littlehorse.http_api.readers import Reader, reader_of
 from littlehorse.http_api.responses import JSON, Problem
 from littlehorse.model import WfRunId
-from littlehorse.run_ids import run_id_of
+from littlehorse.text.run_ids import run_id_of
 
 TENANT_HEADER = "Tenant-Id"
 KEY_HEADER = "Idempotency-Key"

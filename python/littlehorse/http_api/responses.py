@@ -13,7 +13,7 @@ from starlette.responses import Response
 
 from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, NotFound
 from littlehorse.client_interceptors import retry_delay_seconds
-from littlehorse.connection_trouble import is_connection_failure
+from littlehorse.connection.trouble import is_connection_failure
 
 JSON = "application/json"
 PROBLEM = "application/problem+json"

@@ -20,7 +20,7 @@ from littlehorse.http_api.operation import Call, Operation
 from littlehorse.http_api.readers import reader_of
 from littlehorse.http_api.responses import json_response
 from littlehorse.model import UserTaskRunId, VariableValue
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 _LISTS = {
     "open": SearchInboxRequest.OPEN,

@@ -20,7 +20,7 @@ from starlette.middleware.cors import CORSMiddleware
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from littlehorse.loopback import is_loopback
+from littlehorse.connection.loopback import is_loopback
 from littlehorse.mcp_server.server import WorkflowServer
 
 PATH = "/mcp"

@@ -35,7 +35,7 @@ from littlehorse.converter.json_schema import Schema
 from littlehorse.mcp_server.catalog import KEY
 from littlehorse.mcp_server.run_state import describe, wait_for_end
 from littlehorse.model import CompleteUserTaskRunRequest, SearchWfRunRequest, VariableMatch, WfRunId
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 RESULTS_MAX = 100
 """Maximum number of results of a search."""

@@ -28,7 +28,7 @@ from littlehorse.model import (
     TaskRunId,
     VariableValue,
 )
-from littlehorse.run_ids import run_id_of, run_name
+from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.utils import sendable
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response

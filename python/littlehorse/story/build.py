@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 
+from littlehorse.definitions.spec_extensions import RAISED_AT
 from littlehorse.model import (
     LHStatus,
     NodeRun,
@@ -15,7 +16,6 @@ from littlehorse.model import (
     ThreadType,
     Variable,
 )
-from littlehorse.spec_extensions import RAISED_AT
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.function_steps import as_call
 from littlehorse.story.generated_names import is_generated, is_internal, is_job_workflow, without_edges

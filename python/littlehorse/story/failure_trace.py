@@ -6,8 +6,8 @@ import json
 
 import grpc
 
+from littlehorse.definitions.spec_extensions import TASK_FRAMES
 from littlehorse.model import ERROR, EXCEPTION
-from littlehorse.spec_extensions import TASK_FRAMES
 from littlehorse.story.build import describe_run
 from littlehorse.story.final_failure import FAILED, failure_path, problem_of
 from littlehorse.story.model import ChildRun, Problem, Step, Story, Task

@@ -7,8 +7,8 @@ from copy import copy
 from dataclasses import replace
 from typing import Any
 
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.model import TaskRun, VariableValue, VarNameAndVal
-from littlehorse.spec_extensions import COMPUTING_TASK
 from littlehorse.story.generated_names import queue_title
 from littlehorse.story.model import NamedValue, Task
 from littlehorse.story.python_values import readable

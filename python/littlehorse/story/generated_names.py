@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import re
 
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES
 from littlehorse.model import NodeRun, ThreadVarDef, WfSpec
-from littlehorse.spec_extensions import COMPUTING_TASK, PYTHON_RULES
 
 _INTERNAL_SUFFIX = "-INTERNAL"
 _NODE = re.compile(r"(?<![\w-])\d+-([\w.-]+?)-[A-Z][A-Z_]+(?![\w-])")

@@ -6,8 +6,8 @@ import json
 from datetime import timedelta, timezone
 from typing import Any
 
+from littlehorse.definitions.spec_extensions import EXCEPTION_TAG, TASK_TAG, TYPE_TAG
 from littlehorse.model import VariableValue
-from littlehorse.spec_extensions import EXCEPTION_TAG, TASK_TAG, TYPE_TAG
 from littlehorse.story.model import Problem
 from littlehorse.utils import to_variable_value
 

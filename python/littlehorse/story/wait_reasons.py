@@ -8,7 +8,6 @@ from typing import Literal
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.run_ids import run_name
 from littlehorse.story.final_failure import FAILED, failure_path, final_failure, problem_of
 from littlehorse.story.model import (
     AwaitedEvent,
@@ -24,6 +23,7 @@ from littlehorse.story.model import (
     UserTask,
 )
 from littlehorse.story.tracebacks import reason_of
+from littlehorse.text.run_ids import run_name
 
 Kind = Literal[
     "no worker", "queue", "worker", "retry", "event", "person", "sleep", "run", "threads", "condition", "task to end",

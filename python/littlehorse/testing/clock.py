@@ -10,7 +10,7 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.proxies import channel_options
+from littlehorse.connection.proxies import channel_options
 
 _SERVICE = "/littlehorse.testing.Clock/"
 

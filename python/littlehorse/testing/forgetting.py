@@ -10,8 +10,8 @@ import grpc
 from littlehorse import model
 from littlehorse.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.admin.client import AdminClient
+from littlehorse.connection.proxies import channel_options
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.proxies import channel_options
 from littlehorse.workflow import Workflow
 
 _CONCURRENT_CALLS = 100

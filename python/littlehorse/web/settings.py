@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from littlehorse.connection.loopback import is_loopback
 from littlehorse.dashboard.address import DEFAULT_ADDRESS, ServerTarget
-from littlehorse.loopback import is_loopback
 
 # A proxy may or may not remove its path from requests. With these first parts, the two cases would look alike.
 _OWN_PATHS = ("api", "login", "v1")
@@ -35,7 +35,7 @@ class ProviderSettings:
     @classmethod
     def of_client_settings(cls) -> ProviderSettings | None:
         """Returns the provider of `lh login`, if there is one. Its registration may allow no more than a login."""
-        from littlehorse.client_settings import ClientSettings
+        from littlehorse.connection.client_settings import ClientSettings
 
         names = ("LHC_OAUTH_SERVER_URL", "LHC_OAUTH_CLIENT_ID", "LHC_OAUTH_CLIENT_SECRET")
         issuer, client_id, secret = map(ClientSettings().get, names)

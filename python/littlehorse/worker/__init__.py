@@ -5,7 +5,7 @@ The constants below are read each time they are used, so programs and tests may 
 
 from typing import TYPE_CHECKING
 
-from littlehorse.reexport import imported_name
+from littlehorse.compat.reexport import imported_name
 
 HEARTBEAT_INTERVAL_SECONDS: float = 60
 """Time between two registrations of a worker."""

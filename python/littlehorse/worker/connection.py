@@ -15,7 +15,7 @@ import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
-from littlehorse.connection_trouble import explained
+from littlehorse.connection.trouble import explained
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, ReportTaskRun, ScheduledTask
 from littlehorse.model.task_run_pb2 import TaskRun

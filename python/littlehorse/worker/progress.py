@@ -17,10 +17,10 @@ import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
+from littlehorse.converter.type_hints import to_typed_value
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import TypeDefinition
-from littlehorse.type_hints import to_typed_value
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 
 if TYPE_CHECKING:

@@ -9,6 +9,7 @@ from inspect import Parameter, Signature
 from types import NoneType
 from typing import Any
 
+from littlehorse.converter.type_hints import type_definition, value_writer
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
@@ -16,7 +17,6 @@ from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
-from littlehorse.type_hints import type_definition, value_writer
 from littlehorse.utils import to_type, unwrap_annotation
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.hooks import Hook

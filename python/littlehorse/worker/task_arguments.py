@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
+from littlehorse.converter.type_hints import value_reader
 from littlehorse.exceptions import SerdeException
 from littlehorse.logs import Log
 from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
@@ -17,7 +18,6 @@ from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.task_run_pb2 import VarNameAndVal
-from littlehorse.type_hints import value_reader
 from littlehorse.utils import extract_value
 from littlehorse.worker.reports import new_report, set_error
 from littlehorse.worker.task_definition import input_name

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Protocol
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
+from littlehorse.connection.proxies import proxy_of
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, ReportTaskRun
-from littlehorse.proxies import proxy_of
 from littlehorse.worker.grpc_transport import GrpcTransport
 from littlehorse.worker.slots import Slots
 

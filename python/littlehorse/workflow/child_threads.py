@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, cast
 
+from littlehorse.definitions.spec_extensions import FAILURE_VARIABLE, RAISE
 from littlehorse.model.common_enums_pb2 import LHErrorType, VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableMutationType
 from littlehorse.model.wf_spec_pb2 import (
@@ -15,7 +16,6 @@ from littlehorse.model.wf_spec_pb2 import (
     WaitForThreadsNode,
     WaitForThreadsStrategy,
 )
-from littlehorse.spec_extensions import FAILURE_VARIABLE, RAISE
 from littlehorse.workflow.events import InterruptHandler
 from littlehorse.workflow.expressions import to_variable_assignment
 from littlehorse.workflow.failure_handlers import ANY_ERROR_NAME, add_handler, error_handler, exception_handler

@@ -17,6 +17,9 @@ from google.protobuf.message import Message
 
 from littlehorse import lh_struct
 from littlehorse.config import LHConfig
+from littlehorse.definitions.spec_extensions import PYTHON_RULES
+from littlehorse.definitions.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
+from littlehorse.definitions.workflow_source import put_source
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.external_event_pb2 import CorrelatedEventConfig
 from littlehorse.model.object_id_pb2 import WfSpecId
@@ -28,14 +31,11 @@ from littlehorse.model.service_pb2 import (
 )
 from littlehorse.model.type_definition_pb2 import ReturnType, TypeDefinition
 from littlehorse.model.wf_spec_pb2 import WfSpec
-from littlehorse.spec_extensions import PYTHON_RULES
 from littlehorse.worker.task_registration import register_task_def
 from littlehorse.workflow.checks.contract_traps import adapt_containers, traps
 from littlehorse.workflow.checks.unmasked_copies import GetDefinition, unmasked_copies
 from littlehorse.workflow.expressions import to_json
 from littlehorse.workflow.workflow import Workflow
-from littlehorse.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
-from littlehorse.workflow_source import put_source
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseStub

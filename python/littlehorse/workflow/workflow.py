@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from littlehorse.admin.admin_pb2 import WfSpecSource
+from littlehorse.definitions.workflow_release import RELEASE_SETTING, checked_release, set_release
 from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
 from littlehorse.model.service_pb2 import AllowedUpdateType, PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import ThreadSpec, WfSpec, WorkflowRetentionPolicy
@@ -20,7 +21,6 @@ from littlehorse.workflow.literals import require_text, track_descriptions
 from littlehorse.workflow.repeatability import require_equal
 from littlehorse.workflow.thread import WorkflowThread
 from littlehorse.workflow.thread_graph import ThreadInitializer
-from littlehorse.workflow_release import RELEASE_SETTING, checked_release, set_release
 
 _log = logging.getLogger(__name__)
 

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from littlehorse.dashboard.listener import serve
 from littlehorse.model import PutUserTaskDefRequest, RunWfRequest, UserTaskField, UserTaskRunId, VariableType, WfRunId
 from littlehorse.utils import to_variable_value
+from littlehorse.web.in_process import serve
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.security.callers import ADMIN, Callers, acls
 from tests.security.provider import Provider

@@ -5,8 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from littlehorse.definitions.spec_extensions import EXCLUSIVE
 from littlehorse.durable.compiler import CompiledWorkflow, compile_workflow
-from littlehorse.spec_extensions import EXCLUSIVE
 from tests.durable.compiler.sources import HEADER, main_with, module_of
 
 

@@ -8,8 +8,8 @@ import pytest
 
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.config import LHConfig
+from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable import WorkflowDefinition, deploy
-from littlehorse.spec_extensions import class_name
 from littlehorse.testing import Server
 from littlehorse.worker import Workers
 from tests.durable.compiler import control_flow, values

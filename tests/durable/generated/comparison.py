@@ -20,9 +20,9 @@ from typing import Any
 
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.config import LHConfig
+from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable import CompileError
 from littlehorse.durable.deployment import Deployment
-from littlehorse.spec_extensions import class_name
 from littlehorse.worker import Workers
 from tests.durable.generated.concurrency import RACING
 from tests.durable.generated.library import CALLS

@@ -6,6 +6,7 @@ from typing import Any, TypedDict
 
 import pytest
 
+from littlehorse.converter.type_hints import from_typed_value, to_typed_value, type_definition
 from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import lh_struct_def, serialize_to_struct
 from littlehorse.model import (
@@ -20,7 +21,6 @@ from littlehorse.model import (
     TypeDefinition,
     VariableValue,
 )
-from littlehorse.type_hints import from_typed_value, to_typed_value, type_definition
 from littlehorse.workflow import Workflow, WorkflowThread
 
 

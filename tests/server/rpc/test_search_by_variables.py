@@ -26,12 +26,12 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.server.data_services import Call
 from littlehorse.server.rpc.identity import store_first_objects
 from littlehorse.server.search import wf_run_search
 from littlehorse.server.search.wf_run_search import newest_first
 from littlehorse.shard.scan import Position, decode_position
+from littlehorse.text.run_ids import run_name
 from tests.server.fakes import TENANT, FakeServer
 
 SPEC = "ship"

@@ -21,9 +21,9 @@ from littlehorse.model import (
     WfRunIdList,
     WfSpec,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.search import store_views
+from littlehorse.text.run_ids import run_name
 from tests.server.fakes import FakeServer
 
 

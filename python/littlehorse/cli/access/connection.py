@@ -15,16 +15,16 @@ from typing import Any
 import grpc
 from google.protobuf.message import Message
 
-from littlehorse import proxies
 from littlehorse.admin.client import AdminClient, is_admin_rpc
 from littlehorse.cli.access.sources import Contexts, Sources
 from littlehorse.cli.access.stored_login import LoginCredentials, LoginStore
 from littlehorse.cli.errors import CliError
 from littlehorse.client_interceptors import OAuthCredentialsProvider, retry_delay_seconds
-from littlehorse.client_settings import ClientSettings
-from littlehorse.connection_trouble import check_certificates
+from littlehorse.connection import proxies
+from littlehorse.connection.client_settings import ClientSettings
+from littlehorse.connection.server_choice import first_available
+from littlehorse.connection.trouble import check_certificates
 from littlehorse.model import LittleHorseStub, StructDef, StructDefId
-from littlehorse.server_choice import first_available
 
 # Applies to responses only: a list or search may return many objects.
 REPLY_BYTES_MAX = 64 << 20

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 from littlehorse.cli.display.terminal import one_line
 from littlehorse.cli.errors import CliError
-from littlehorse.proxies import request_proxies
+from littlehorse.connection.proxies import request_proxies
 
 # For each request.
 TIMEOUT_SECONDS = 20.0

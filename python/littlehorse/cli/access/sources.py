@@ -16,8 +16,8 @@ from pathlib import Path
 
 from littlehorse.cli.access import private_file
 from littlehorse.cli.errors import CliError
-from littlehorse.client_settings import API_HOST, API_PORT, ClientSettings
-from littlehorse.properties_file import read_properties
+from littlehorse.connection.client_settings import API_HOST, API_PORT, ClientSettings
+from littlehorse.text.properties_file import read_properties
 
 # The published command line reads the same file (08/K-1, section 7).
 CONFIG_FILE = Path(".config", "littlehorse.config")

@@ -14,7 +14,7 @@ from typing import Any
 from littlehorse.cli.access import private_file
 from littlehorse.cli.errors import CliError
 from littlehorse.client_interceptors import TOKEN_REFRESH_MARGIN, AccessToken, OAuthCredentialsProvider
-from littlehorse.client_settings import ClientSettings
+from littlehorse.connection.client_settings import ClientSettings
 
 CALLBACK_PORT = "LHC_OAUTH_CALLBACK_PORT"
 DEFAULT_CALLBACK_PORT = 25242

@@ -14,7 +14,7 @@ from littlehorse.cli.access.connection import ConnectionSettings, read_certifica
 from littlehorse.cli.access.sources import Contexts
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
-from littlehorse.client_settings import (
+from littlehorse.connection.client_settings import (
     API_HOST,
     API_PORT,
     API_PROTOCOL,
@@ -22,7 +22,7 @@ from littlehorse.client_settings import (
     TLS_PROTOCOL,
     read_settings_file,
 )
-from littlehorse.typed_text import trimmed
+from littlehorse.text.typed_text import trimmed
 
 # Flags of `lh context add` -> the setting and its description.
 _FILES = {

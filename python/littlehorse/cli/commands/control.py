@@ -29,12 +29,12 @@ from littlehorse.model import (
     WfRunId,
     WfRunIdList,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.story import describe_run, fetch_current_steps
 from littlehorse.story.rescue_target import rescue_target
 from littlehorse.story.run_data import find_run
 from littlehorse.story.stops import cancellation_of
 from littlehorse.story.wait_reasons import tasks_with_workers
+from littlehorse.text.run_ids import run_name
 
 # Maximum number of child runs that `lh cancel` examines for tasks that workers still have. Each takes some calls.
 EXAMINED_CHILDREN_MAX = 50

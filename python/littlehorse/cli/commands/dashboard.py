@@ -17,8 +17,8 @@ from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.errors import CliError
 from littlehorse.dashboard import ServerTarget
-from littlehorse.dashboard.listener import serve_with
 from littlehorse.web.arguments import add_web_arguments, web_settings_of
+from littlehorse.web.in_process import serve_with
 from littlehorse.web.settings import WebSettings
 
 # Without letters and digits that are easily confused.

@@ -81,7 +81,7 @@ def deploy_module(connection: Connection, source: str, module: ModuleType, only:
     """Registers TaskDefs first, then WfSpecs, then limits. Unchanged definitions get no new version."""
     from littlehorse import create_task_def, create_workflow_spec
     from littlehorse.cli.access.command_config import CommandConfig
-    from littlehorse.limit import Limit
+    from littlehorse.definitions.limit import Limit
     from littlehorse.worker.task_definition import put_task_def_request
 
     logging.getLogger("littlehorse.workflow").setLevel(logging.WARNING)  # mistakes that are no errors

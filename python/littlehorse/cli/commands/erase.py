@@ -40,7 +40,7 @@ from littlehorse.model import (
     WfSpecIdList,
     WorkflowEventList,
 )
-from littlehorse.run_ids import run_id_of, run_name
+from littlehorse.text.run_ids import run_id_of, run_name
 
 # Runs that one call erases. Each call reads the whole change feed.
 RUNS_AT_ONCE = 5_000

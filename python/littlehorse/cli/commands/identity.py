@@ -14,7 +14,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.acls import ACTIONS, EVERYTHING, RESOURCES, describe, inbox_acl
 from littlehorse.cli.lookup import find
 from littlehorse.cli.parser import whole_number
-from littlehorse.connection_trouble import common_name
+from littlehorse.connection.trouble import common_name
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
     ALL_ACTIONS,

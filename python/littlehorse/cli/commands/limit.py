@@ -22,8 +22,8 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.parser import whole_number
-from littlehorse.limit import Limit as LimitDefinition
-from littlehorse.limit import WhenFull, has_numbers, starts_text, when_full
+from littlehorse.definitions.limit import Limit as LimitDefinition
+from littlehorse.definitions.limit import WhenFull, has_numbers, starts_text, when_full
 
 
 def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:

@@ -20,7 +20,7 @@ from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.own_version import own_version
 from littlehorse.config import LHConfig
-from littlehorse.properties_file import decode_text
+from littlehorse.text.properties_file import decode_text
 
 DEFAULT_ADDRESS = "127.0.0.1:8090"
 TOKEN_LENGTH_MIN = 16

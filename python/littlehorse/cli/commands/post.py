@@ -27,7 +27,7 @@ from littlehorse.model import (
     VariableValue,
     WfRun,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:

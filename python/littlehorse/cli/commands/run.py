@@ -37,9 +37,9 @@ from littlehorse.model import (
     WorkflowEvent,
     WorkflowEventDefId,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.story.run_data import fetch_program
-from littlehorse.typed_text import trimmed
+from littlehorse.text.run_ids import run_name
+from littlehorse.text.typed_text import trimmed
 
 FINISHED = (COMPLETED, ERROR, EXCEPTION)
 # Delay between two status requests: short at first, since most runs are short, then growing to the maximum.

@@ -41,7 +41,7 @@ from littlehorse.model import (
     WfRun,
     WfSpec,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 # Number of objects of a page that are fetched in parallel.
 CALLS_AT_ONCE = 16

@@ -15,9 +15,9 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.timestamps import time_text
 from littlehorse.dashboard.json_view import value_text
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, STARTING, VariableValue
-from littlehorse.run_ids import run_name
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.generated_names import is_generated
+from littlehorse.text.run_ids import run_name
 
 if TYPE_CHECKING:
     from littlehorse.server.backup.archive_diff import RunChange, RunState

@@ -31,13 +31,13 @@ from littlehorse.model import (
     WfSpecId,
     WorkflowEvent,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.function_steps import task_run_as_call
 from littlehorse.story.generated_names import is_generated, is_internal, is_python, named_variables, without_edges
 from littlehorse.story.program import Program, thread_title, variable_title
 from littlehorse.story.python_values import readable
 from littlehorse.story.step_order import nodes_in_order
+from littlehorse.text.run_ids import run_name
 
 _RESULT_LENGTH_MAX = 2000
 """A result may have megabytes. JSON output has all of it."""

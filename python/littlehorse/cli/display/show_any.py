@@ -13,7 +13,7 @@ from littlehorse.cli.display.output import FieldList, Table, to_json
 from littlehorse.cli.input.composites import type_text
 from littlehorse.cli.input.values import time_text, value_text
 from littlehorse.model import TypeDefinition, VariableValue, WfRunId
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 
 def message_blocks(message: Message) -> list[Table | FieldList]:

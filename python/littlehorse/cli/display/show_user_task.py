@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from littlehorse.cli.display.output import FieldList, Table
 from littlehorse.cli.input.values import time_text, value_text
 from littlehorse.model import UserTaskRun, UserTaskRunStatus
-from littlehorse.run_ids import run_name
 from littlehorse.story.model import LogEntry, Owner
 from littlehorse.story.step_details import log_entry
+from littlehorse.text.run_ids import run_name
 
 
 def user_task_runs(runs: Iterable[UserTaskRun]) -> Table:

@@ -12,7 +12,6 @@ from littlehorse.cli.display.terminal import faint, one_line, problem, status, v
 from littlehorse.cli.display.tree import Branch
 from littlehorse.cli.input.values import time_text, value_text
 from littlehorse.model import VariableValue
-from littlehorse.run_ids import run_name
 from littlehorse.story.generated_names import is_internal
 from littlehorse.story.model import (
     Attempt,
@@ -27,6 +26,7 @@ from littlehorse.story.model import (
     ThrownEvent,
     UserTask,
 )
+from littlehorse.text.run_ids import run_name
 
 # Longer values are truncated in the tree. JSON contains everything.
 VALUE_LENGTH_MAX = 500

@@ -20,7 +20,7 @@ from littlehorse.model import (
     VariableType,
     VariableValue,
 )
-from littlehorse.typed_text import quoted
+from littlehorse.text.typed_text import quoted
 
 StructDefs = Callable[[StructDefId], StructDef]
 """Returns a StructDef by its id."""

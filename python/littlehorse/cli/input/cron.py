@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 
 from littlehorse.cli.errors import CliError
-from littlehorse.typed_text import plain, quoted
+from littlehorse.text.typed_text import plain, quoted
 
 EXAMPLE = "'0 9 * * MON-FRI'"
 

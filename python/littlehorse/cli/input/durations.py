@@ -8,7 +8,7 @@ import re
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.input.values import seconds_between, time_text
-from littlehorse.typed_text import plain, quoted
+from littlehorse.text.typed_text import plain, quoted
 
 _UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
 _PART = re.compile(r"(\d{1,9}) ?(seconds?|secs?|s|minutes?|mins?|m|hours?|hrs?|h|days?|d|weeks?|w)\b ?")

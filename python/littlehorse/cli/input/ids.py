@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from littlehorse.cli.errors import CliError
 from littlehorse.model import PrincipalId, QuotaId, TenantId, UserTaskRunId, WfRunId
-from littlehorse.run_ids import is_run_name, run_id_of
-from littlehorse.typed_text import trimmed
+from littlehorse.text.run_ids import is_run_name, run_id_of
+from littlehorse.text.typed_text import trimmed
 
 
 def parse_wf_run_id(text: str) -> WfRunId:

@@ -8,7 +8,7 @@ from collections import Counter
 from decimal import Decimal
 from typing import Any
 
-from littlehorse.typed_text import quoted, trimmed
+from littlehorse.text.typed_text import quoted, trimmed
 
 _TYPOGRAPHIC_QUOTES = "“”„‟«»″＂"
 _STRAIGHT = str.maketrans(dict.fromkeys(_TYPOGRAPHIC_QUOTES, '"'))

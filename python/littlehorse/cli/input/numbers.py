@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from decimal import Decimal, InvalidOperation
 
-from littlehorse.typed_text import plain
+from littlehorse.text.typed_text import plain
 
 INT_MAX = (1 << 63) - 1
 

@@ -18,7 +18,7 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.typed_text import plain, quoted
+from littlehorse.text.typed_text import plain, quoted
 
 EXAMPLES = "2026-12-20, '2026-12-20 14:30', 2026-12-20T14:30:00+01:00 or 1797777000 (seconds since 1970)"
 

@@ -16,9 +16,9 @@ from littlehorse.cli.input.json_text import json_of, read_json
 from littlehorse.cli.input.numbers import read_double, read_int
 from littlehorse.cli.input.timestamps import parse_time, time_text
 from littlehorse.model import ThreadVarDef, TypeDefinition, VariableType, VariableValue, WfSpec
-from littlehorse.run_ids import run_name
 from littlehorse.story.generated_names import named_variables
-from littlehorse.typed_text import plain, quoted, trimmed
+from littlehorse.text.run_ids import run_name
+from littlehorse.text.typed_text import plain, quoted, trimmed
 
 __all__ = [
     "find_variable",

@@ -33,8 +33,8 @@ from littlehorse.client.values import (
 from littlehorse.client.waiting import Status
 from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options, workflow_name
 from littlehorse.config import LHConfig
+from littlehorse.definitions.limit import Limit
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.limit import Limit
 from littlehorse.model import (
     CorrelatedEventId,
     ExternalEventDefId,
@@ -48,7 +48,7 @@ from littlehorse.model import (
     VariableMatch,
     WfRunId,
 )
-from littlehorse.run_ids import run_id_of
+from littlehorse.text.run_ids import run_id_of
 
 P = ParamSpec("P")
 R = TypeVar("R")

@@ -63,7 +63,6 @@ from littlehorse.model import (
     WorkflowEventId,
     WorkflowMigrationPlanId,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
 from littlehorse.story.corrections import latest_correction
 from littlehorse.story.declared_variables import declared_variables
@@ -72,6 +71,7 @@ from littlehorse.story.find_step import find_step
 from littlehorse.story.generated_names import is_python, with_titles
 from littlehorse.story.rescue_target import rescue_target
 from littlehorse.story.run_data import fetch_failed_steps
+from littlehorse.text.run_ids import run_name
 
 T = TypeVar("T")
 if TYPE_CHECKING:

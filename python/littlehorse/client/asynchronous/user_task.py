@@ -22,7 +22,7 @@ from littlehorse.model import (
     UserTaskRunId,
     UserTaskRunStatus,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance

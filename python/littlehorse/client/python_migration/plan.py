@@ -10,7 +10,7 @@ from functools import partial
 from littlehorse.client.python_migration.values import OUTPUT, Values, action_of, equal_values, failure_variables
 from littlehorse.client.python_migration.version import NodeKey, Version, started_thread
 from littlehorse.client.step_matcher import StepMatcher, purpose_of
-from littlehorse.spec_extensions import NOW
+from littlehorse.definitions.spec_extensions import NOW
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.generated_names import is_generated, is_internal
 

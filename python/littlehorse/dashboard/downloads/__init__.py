@@ -16,8 +16,8 @@ from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.response import Response
 from littlehorse.dashboard.run_pages import run_counts
 from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.run_ids import run_name
 from littlehorse.story import fetch_run_data
+from littlehorse.text.run_ids import run_name
 
 # Other characters may have a meaning in a shell, a file system or a header.
 _UNSAFE = re.compile(r"[^A-Za-z0-9_-]+")

@@ -18,8 +18,8 @@ from littlehorse.dashboard.run_pages import run_data_of
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views.runs import passes, request_of
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, SearchWfRunRequest, VariableValue
-from littlehorse.run_ids import run_name
 from littlehorse.story import describe_run
+from littlehorse.text.run_ids import run_name
 
 ROWS_MAX = 10_000
 SECONDS_MAX = 10.0

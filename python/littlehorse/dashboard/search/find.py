@@ -28,7 +28,7 @@ from littlehorse.model import (
     SearchTenantRequest,
     SearchUserTaskRunRequest,
 )
-from littlehorse.run_ids import is_run_name, run_id_of, run_name
+from littlehorse.text.run_ids import is_run_name, run_id_of, run_name
 
 # Values of further workflows are not searched after this time. The page names them.
 SECONDS_MAX = 8.0

@@ -19,7 +19,7 @@ from littlehorse.dashboard.run_pages import run_counts
 from littlehorse.dashboard.search.value_search import Hit, runs_with
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.model import SearchWfRunRequest, ThreadVarDef, Variable, VariableId, WfRun, WfSpecId
-from littlehorse.run_ids import run_id_of, run_name
+from littlehorse.text.run_ids import run_id_of, run_name
 
 # The latest runs whose ids and titles are compared.
 RECENT = 100

@@ -28,7 +28,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 _DEFINITIONS_MAX = 5000
 # Two rows show whether there are several runs.

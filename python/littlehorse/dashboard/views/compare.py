@@ -29,8 +29,8 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.story.generated_names import is_generated, is_python
+from littlehorse.text.run_ids import run_name
 
 _VARIABLES_MAX = 1000
 # Results are compared up to this number of tasks. Each costs four calls.

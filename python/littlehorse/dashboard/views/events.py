@@ -23,7 +23,7 @@ from littlehorse.model import (
     SearchNodeRunRequest,
     VariableDef,
 )
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 # Maximum number of definitions. Each costs one or two calls per request.
 _DEFINITIONS_MAX = 200

@@ -21,7 +21,7 @@ from littlehorse.dashboard.response import RequestError
 from littlehorse.dashboard.rows import title_value
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.model import ACLResource, Principal, UserTaskRun, UserTaskRunId, UserTaskRunStatus, VariableType
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 # Tasks per page: a few screens of a phone.
 TASKS_MAX = 25

@@ -14,7 +14,7 @@ from littlehorse.admin.admin_pb2 import (
 )
 from littlehorse.dashboard.gaps import note_gap
 from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.limit import has_numbers, starts_text
+from littlehorse.definitions.limit import has_numbers, starts_text
 
 # Maximum number of values per page, those with the longest queues.
 VALUES_MAX = 100

@@ -32,7 +32,6 @@ from littlehorse.model import (
     VariableDef,
     WfRun,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.story import RunData, describe_run, fetch_newest_steps, fetch_run_data
 from littlehorse.story.checkpoints import fetch_checkpoints
 from littlehorse.story.error_causes import node_title
@@ -42,6 +41,7 @@ from littlehorse.story.model import Step, Task, Thread
 from littlehorse.story.positions import positions
 from littlehorse.story.program import Program
 from littlehorse.story.run_data import count_steps, with_programs
+from littlehorse.text.run_ids import run_name
 
 # Of a run with more steps, the page has only the newest ones, except in the timeline.
 STEPS_MAX = 3000

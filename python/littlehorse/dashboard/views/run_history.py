@@ -9,11 +9,11 @@ from littlehorse.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_j
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.model import NodeRunId, WfRunId
-from littlehorse.run_ids import run_name
 from littlehorse.story.corrections import describe_tasks
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.generated_names import is_generated, is_internal
 from littlehorse.story.program import variable_title
+from littlehorse.text.run_ids import run_name
 
 
 def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:

@@ -18,9 +18,9 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.run_ids import run_id_of
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.generated_names import is_internal
+from littlehorse.text.run_ids import run_id_of
 
 # Failures within this number of days are counted.
 DAYS = 7

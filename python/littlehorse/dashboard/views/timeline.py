@@ -12,7 +12,7 @@ from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.timeline.lanes import Timeline, Window
 from littlehorse.dashboard.timeline.recording import Recording, fetch_recording
 from littlehorse.model import LHStatus, SearchWfRunRequest, WfRun
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 # Maximum number of child runs, the oldest ones. Each costs a call.
 CHILDREN_MAX = 20

@@ -6,11 +6,11 @@ import contextlib
 from pathlib import Path
 
 from littlehorse.admin.admin_pb2 import WfSpecSource
+from littlehorse.definitions.spec_extensions import use_python_rules
 from littlehorse.durable.compiler.expression import fill, untyped
 from littlehorse.durable.compiler.graph import Graph, Node, Thread
 from littlehorse.durable.compiler.parse.source import Source
 from littlehorse.model.service_pb2 import PutWfSpecRequest
-from littlehorse.spec_extensions import use_python_rules
 
 
 def _reachable(thread: Thread) -> list[Node]:

@@ -7,12 +7,12 @@ from typing import Any
 
 from littlehorse.converter import codec_for
 from littlehorse.converter.json_values import to_json_value
+from littlehorse.converter.type_hints import to_typed_value
 from littlehorse.durable.values.annotations import type_of
 from littlehorse.durable.values.encoding import Encoding
 from littlehorse.durable.values.passing import passed
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.type_definition_pb2 import TypeDefinition
-from littlehorse.type_hints import to_typed_value
 from littlehorse.utils import extract_value
 
 

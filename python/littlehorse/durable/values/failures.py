@@ -6,9 +6,9 @@ import re
 import sys
 from typing import Any
 
+from littlehorse.definitions.spec_extensions import new_failure
 from littlehorse.durable.values.losses import Unstorable
 from littlehorse.exceptions import LHTaskException
-from littlehorse.spec_extensions import new_failure
 from littlehorse.worker.calling.exception_details import public_attributes
 
 

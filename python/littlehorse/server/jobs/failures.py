@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from littlehorse.model import ERROR, EXCEPTION, NodeRun, ThreadRun, WfRun, WfRunId
-from littlehorse.run_ids import run_name
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.tracebacks import reason_of
+from littlehorse.text.run_ids import run_name
 
 # A WfRun and the current NodeRuns of its threads.
 RunWithNodes = tuple[WfRun, list[NodeRun]]

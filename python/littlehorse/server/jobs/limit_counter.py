@@ -13,7 +13,7 @@ from enum import Enum, auto
 from functools import partial
 
 from littlehorse.admin.admin_pb2 import Limit
-from littlehorse.limit import has_numbers
+from littlehorse.definitions.limit import has_numbers
 from littlehorse.model import HALTED, RUNNING, STARTING, TASK_RUNNING, TaskRunId, WfRunId
 from littlehorse.server.definitions import SCAN_CHUNK, Kind
 from littlehorse.server.internal.command_pb2 import Command, CountWork

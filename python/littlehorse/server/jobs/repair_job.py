@@ -21,11 +21,11 @@ from littlehorse.model import (
     WfRun,
     WfSpecId,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.server.definitions import StoredDefinition
 from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failure_of, is_stopped
 from littlehorse.server.jobs.migrations import result_of_migration
 from littlehorse.story.error_causes import has_cause, node_title
+from littlehorse.text.run_ids import run_name
 
 # Maximum number of results in the repair itself, all of which are written in each step. Beyond it, only the latest ones
 # stay there, and the others get an entry of their own.

@@ -7,8 +7,8 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from typing import Any
 
-from littlehorse.http_server import HttpServer
 from littlehorse.server.monitoring.health import TEXT_TYPE, Health
+from littlehorse.server.monitoring.http_server import HttpServer
 
 logger = logging.getLogger(__name__)
 

@@ -24,7 +24,6 @@ from littlehorse.model import (
     TaskStatus,
     WfSpec,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
@@ -38,6 +37,7 @@ from littlehorse.server.services import Services
 from littlehorse.story import RunData, describe_run, wait_reasons
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.generated_names import queue_title
+from littlehorse.text.run_ids import run_name
 
 DAY_MS = 24 * 60 * 60 * 1000
 # Failures within this time, as on the start page of the dashboard.

@@ -20,7 +20,7 @@ from littlehorse.admin.admin_pb2 import (
     ListLimitsRequest,
     ListLimitsResponse,
 )
-from littlehorse.limit import has_numbers
+from littlehorse.definitions.limit import has_numbers
 from littlehorse.model import (
     BOOL,
     DOUBLE,

@@ -21,7 +21,6 @@ from littlehorse.admin.admin_pb2 import (
     Repair,
 )
 from littlehorse.model import DeleteWfRunRequest, LHStatus, SearchWfRunRequest, WorkflowMigrationPlanId
-from littlehorse.run_ids import is_run_name
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
@@ -49,6 +48,7 @@ from littlehorse.server.search.wf_run_search import require_legal
 from littlehorse.server.services import Services
 from littlehorse.story.error_causes import cause_of
 from littlehorse.story.tracebacks import reason_of
+from littlehorse.text.run_ids import is_run_name
 
 # A higher rate would leave no time to notice a mistake.
 RATE_MAX = 100

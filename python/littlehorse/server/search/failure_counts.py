@@ -17,7 +17,6 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, NodeRun, WfRun, WfRunId
-from littlehorse.run_ids import run_name
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import RunCounts
 from littlehorse.server.search.run_index import Index, RunIndex, decode
@@ -26,6 +25,7 @@ from littlehorse.shard.scan import FORMAT, Position, TimeRange, View
 from littlehorse.story import RunData, describe_run
 from littlehorse.story.root_failure import root_failure
 from littlehorse.story.stops import cancellation_of
+from littlehorse.text.run_ids import run_name
 
 DAY_MS = 24 * 60 * 60 * 1000
 # How long a request examines failures, in seconds. The next requests continue.

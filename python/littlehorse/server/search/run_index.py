@@ -12,7 +12,6 @@ from enum import IntEnum
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.model import LHStatus, TaskRunId, WfRunId
-from littlehorse.run_ids import run_name
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.errors import invalid
@@ -31,6 +30,7 @@ from littlehorse.shard.scan import (
     merge,
     result_bytes,
 )
+from littlehorse.text.run_ids import run_name
 
 # Value of an index entry whose key has all information: that of a TaskRun (see rust/lh_machine/src/index.rs).
 EMPTY_VALUE = b"\x02"

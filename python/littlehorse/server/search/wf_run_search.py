@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
 from littlehorse.model import LHStatus, SearchWfRunRequest, VariableMatch, WfRunId, WfSpec
-from littlehorse.run_ids import run_name
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import invalid
@@ -19,6 +18,7 @@ from littlehorse.server.search.run_index import Index, RunIndex, decode, open_in
 from littlehorse.server.search.variable_filters import VariableFilters, entrypoint_variables, of_its_run
 from littlehorse.shard.intersect import Source, intersect
 from littlehorse.shard.scan import LAST, FoundEntry, Position, TimeRange, encode_position
+from littlehorse.text.run_ids import run_name
 
 # Maximum number of runs examined for a page of a list: some tenths of a second if each record has to be read.
 SCANNED_MAX = 5000

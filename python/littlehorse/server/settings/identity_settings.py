@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from littlehorse.loopback import is_loopback
+from littlehorse.connection.loopback import is_loopback
 from littlehorse.server.settings.setting import Setting, content_of, parse_switch, parse_url
 
 # Value of `LHS_LISTENERS` if a deployment sets only the maps that describe listeners (08/L-1).

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from littlehorse.loopback import is_loopback
+from littlehorse.connection.loopback import is_loopback
 from littlehorse.server.internal.engine_settings_pb2 import EngineSettings
 from littlehorse.server.settings.config import ServerConfig
 from littlehorse.server.settings.identity_settings import ALL_ADDRESSES, LISTENER_FILE, list_items

@@ -8,10 +8,10 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from littlehorse.properties_file import read_properties
 from littlehorse.server.settings import legacy_variables
 from littlehorse.server.settings.identity_settings import LISTENER_FILE
 from littlehorse.server.settings.setting import PREFIX, Setting
+from littlehorse.text.properties_file import read_properties
 
 
 class InvalidSetting(ValueError):

@@ -14,7 +14,7 @@ import requests
 from joserfc.errors import JoseError
 from joserfc.jwk import JWKRegistry, Key
 
-from littlehorse.proxies import request_proxies
+from littlehorse.connection.proxies import request_proxies
 from littlehorse.server.settings.identity_settings import is_trusted_url
 from littlehorse.server.tokens.claims import provider_unavailable
 

@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from littlehorse.client_interceptors import retry_delay_seconds
-from littlehorse.proxies import channel_options, request_proxies
+from littlehorse.connection.proxies import channel_options, request_proxies
 from littlehorse.server.traces.errors import ExportFailed
 from littlehorse.server.traces.variables import Collector
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from littlehorse.admin.admin_pb2 import ExceptionDetails, ReportExtension
+from littlehorse.definitions.spec_extensions import TASK_FRAMES, class_names, new_failure
 from littlehorse.exceptions import LHTaskException
-from littlehorse.spec_extensions import TASK_FRAMES, class_names, new_failure
 from littlehorse.utils import sendable
 from littlehorse.worker.reports import truncate_text
 

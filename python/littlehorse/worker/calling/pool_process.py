@@ -21,12 +21,12 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
+from littlehorse.connection.trace_context import continue_trace, task_headers
 from littlehorse.exceptions import LHTaskException
 from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import VariableValue
-from littlehorse.trace_context import continue_trace, task_headers
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
 from littlehorse.worker.calling.hooks import Hook, call_with_hooks

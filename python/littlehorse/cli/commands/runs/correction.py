@@ -23,11 +23,11 @@ from littlehorse.model import (
     VariableValue,
     WfRun,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.story.copies import open_copies
 from littlehorse.story.corrections import describe_tasks, latest_correction
 from littlehorse.story.declared_variables import declared_variables
 from littlehorse.story.find_step import find_step
+from littlehorse.text.run_ids import run_name
 
 # Maximum number of copies of a variable that are named. A run may have thousands of child runs.
 COPIES_MAX = 5

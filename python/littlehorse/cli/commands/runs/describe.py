@@ -23,12 +23,12 @@ from littlehorse.model import (
     VariableList,
     WorkflowEventList,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
 from littlehorse.story.checkpoints import fetch_checkpoints
 from littlehorse.story.corrections import describe_tasks
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.failure_trace import failure_traceback
+from littlehorse.text.run_ids import run_name
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:

@@ -25,7 +25,7 @@ from littlehorse.dashboard.server_channel import ServerChannel
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views import compare
 from littlehorse.model import LittleHorseStub
-from littlehorse.run_ids import run_name
+from littlehorse.text.run_ids import run_name
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -19,7 +19,7 @@ from pathlib import Path
 from littlehorse.cli import tied_process
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
-from littlehorse.client_settings import API_HOST, API_PORT
+from littlehorse.connection.client_settings import API_HOST, API_PORT
 
 DEFAULT_ADDRESS = "127.0.0.1:2023"
 _DASHBOARD = re.compile(r"The dashboard is at \S+")

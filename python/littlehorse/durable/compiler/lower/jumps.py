@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from littlehorse.definitions.spec_extensions import RAISE, RAISED_AT
 from littlehorse.durable.compiler.expression import Expr, call, literal
 from littlehorse.durable.compiler.lower import aliases
 from littlehorse.durable.compiler.lower.flow import NOT_ASSIGNED, Catch, Cleanup, Handling
@@ -9,7 +10,6 @@ from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.scopes import Variable
 from littlehorse.durable.values.failures import failure_of
 from littlehorse.model import wf_spec_pb2
-from littlehorse.spec_extensions import RAISE, RAISED_AT
 
 
 def unbind(code: Lowering, variable: Variable) -> None:

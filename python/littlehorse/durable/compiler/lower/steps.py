@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from littlehorse.definitions.spec_extensions import cancel_by, store_in
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, output, to_assignment, variable
 from littlehorse.durable.compiler.graph import Edge, Node
 from littlehorse.durable.compiler.lower import aliases
@@ -20,7 +21,6 @@ from littlehorse.durable.values.types import ANY, BOOL, Kind, Type, has_kind
 from littlehorse.model import wf_spec_pb2
 from littlehorse.model.common_wfspec_pb2 import TaskNode
 from littlehorse.model.object_id_pb2 import TaskDefId
-from littlehorse.spec_extensions import cancel_by, store_in
 
 _BUILT_IN_RETRIES = 20
 """Retries of a built-in step. It fails only if its worker does, for which Python has no exception."""

@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from littlehorse.definitions.spec_extensions import new_failure
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, output, variable
 from littlehorse.durable.compiler.graph import Thread
 from littlehorse.durable.compiler.lower import aliases
@@ -20,7 +21,6 @@ from littlehorse.durable.compiler.lower.value import NO_VALUE, Value
 from littlehorse.durable.compiler.waits.calls import DeferredCall
 from littlehorse.durable.values.types import BOOL, INT, JSON, list_of
 from littlehorse.model import wf_spec_pb2
-from littlehorse.spec_extensions import new_failure
 
 INPUT = "INPUT"
 """The variable of a branch that has the list of its stored arguments."""

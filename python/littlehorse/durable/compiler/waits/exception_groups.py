@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 from collections.abc import Callable
 
+from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, variable
 from littlehorse.durable.compiler.graph import Line
 from littlehorse.durable.compiler.lower import hooks, loops, variables
@@ -17,7 +18,6 @@ from littlehorse.durable.compiler.lower.value import Value, known
 from littlehorse.durable.compiler.waits.branches import new_variable, when
 from littlehorse.durable.values.failures import failure_of_class
 from littlehorse.durable.values.types import JSON, list_of
-from littlehorse.spec_extensions import class_name
 
 
 def group_of(message: Expr, errors: Expr) -> Expr:

@@ -6,11 +6,11 @@ that the branches of a large fan-out need not take turns for it.
 
 from __future__ import annotations
 
+from littlehorse.definitions.spec_extensions import EXCLUSIVE
 from littlehorse.durable.compiler.graph import Node, Thread
 from littlehorse.durable.compiler.lower import hooks
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.model import wf_spec_pb2
-from littlehorse.spec_extensions import EXCLUSIVE
 
 _STARTING = ("start_thread", "start_multiple_threads")
 _IMMEDIATE = (*_STARTING, "throw_event", "run_child_wf")

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import NamedTuple
 
+from littlehorse.definitions.spec_extensions import AT_ONCE
 from littlehorse.durable import primitives
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, output, variable
 from littlehorse.durable.compiler.lower import hooks, loops
@@ -40,7 +41,6 @@ from littlehorse.durable.compiler.waits.branches import (
 from littlehorse.durable.compiler.waits.calls import DeferredCall, callee_of, defer, is_async, named_arguments
 from littlehorse.durable.values.types import INT, JSON, STATIC, Kind, list_of
 from littlehorse.model import wf_spec_pb2
-from littlehorse.spec_extensions import AT_ONCE
 
 _AT_ONCE_MAX = 1024
 """Largest number of threads that the server runs at a time for one node (03/E-1005)."""

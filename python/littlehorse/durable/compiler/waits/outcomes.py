@@ -9,6 +9,7 @@ from __future__ import annotations
 import ast
 from collections.abc import Callable
 
+from littlehorse.definitions.spec_extensions import EXCEPTION_TAG
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal
 from littlehorse.durable.compiler.lower import exceptions, hooks, patterns, variables
 from littlehorse.durable.compiler.lower.conversion import storable
@@ -19,7 +20,6 @@ from littlehorse.durable.compiler.lower.scopes import Variable
 from littlehorse.durable.compiler.lower.value import Value
 from littlehorse.durable.compiler.waits.branches import when
 from littlehorse.durable.values.types import Kind, Type
-from littlehorse.spec_extensions import EXCEPTION_TAG
 
 
 def is_fatal(error: Expr) -> Expr:

@@ -6,6 +6,7 @@ import ast
 import asyncio
 from collections.abc import Callable
 
+from littlehorse.definitions.spec_extensions import TASK_TAG
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, variable
 from littlehorse.durable.compiler.lower import hooks
 from littlehorse.durable.compiler.lower.exceptions import catching, is_instance
@@ -31,7 +32,6 @@ from littlehorse.durable.compiler.waits.exception_groups import group_of
 from littlehorse.durable.compiler.waits.exclusion import exclusive
 from littlehorse.durable.values.types import STATIC, Kind, Type
 from littlehorse.model import wf_spec_pb2
-from littlehorse.spec_extensions import TASK_TAG
 
 _MESSAGE = "unhandled errors in a TaskGroup"
 

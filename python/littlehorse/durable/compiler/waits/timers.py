@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Callable
 from datetime import timedelta
 
+from littlehorse.definitions.spec_extensions import NOW
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, to_assignment, variable
 from littlehorse.durable.compiler.lower import hooks
 from littlehorse.durable.compiler.lower.exceptions import catching, is_instance
@@ -19,7 +20,6 @@ from littlehorse.durable.compiler.waits.branches import new_cancellation, uncanc
 from littlehorse.durable.compiler.waits.calls import defer, named_arguments
 from littlehorse.durable.values.types import INT, NUMBERS, Kind
 from littlehorse.model import wf_spec_pb2
-from littlehorse.spec_extensions import NOW
 
 _SECONDS_MAX = 10**10
 """Longer waits, such as infinite ones, are shortened to these three centuries, so that their end has a timestamp."""

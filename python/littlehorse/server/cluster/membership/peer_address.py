@@ -6,7 +6,7 @@ import socket
 from dataclasses import dataclass
 from pathlib import Path
 
-from littlehorse.loopback import is_loopback
+from littlehorse.connection.loopback import is_loopback
 from littlehorse.server.errors import StartError
 from littlehorse.server.internal.engine_settings_pb2 import EngineSettings
 from littlehorse.server.settings.config import ServerConfig

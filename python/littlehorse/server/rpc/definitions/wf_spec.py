@@ -6,6 +6,8 @@ from collections.abc import Iterator
 
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse.definitions.spec_extensions import has_extensions
+from littlehorse.definitions.workflow_release import release_of, set_release
 from littlehorse.model import (
     DeleteWfSpecRequest,
     GetLatestWfSpecRequest,
@@ -25,8 +27,6 @@ from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.paging import by_name, limit_of, start_of
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import Position, encode_position
-from littlehorse.spec_extensions import has_extensions
-from littlehorse.workflow_release import release_of, set_release
 
 EXTENSIONS_SINCE = 9
 """First machine version that knows the names of `spec_extensions` (`knows_extensions` in version.rs)."""

@@ -8,7 +8,6 @@ from collections import Counter
 
 from littlehorse.admin.admin_pb2 import CallerProfile, InboxGroup, InboxTask, SearchInboxRequest, SearchInboxResponse
 from littlehorse.model import ASSIGNED, DONE, UNASSIGNED, UserTaskRunId
-from littlehorse.run_ids import run_name
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.search.inbox import listing
@@ -18,6 +17,7 @@ from littlehorse.server.search.store_views import open_stores
 from littlehorse.server.search.tree_lookup import shards_of_tree
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import PAGE_BYTES_MAX, TIME_MS_MAX, FoundEntry, result_bytes
+from littlehorse.text.run_ids import run_name
 
 LIMIT_DEFAULT = 50
 LIMIT_MAX = 200

@@ -7,7 +7,6 @@ from collections import defaultdict
 
 from littlehorse.admin.admin_pb2 import EraseWfRunsRequest, EraseWfRunsResponse
 from littlehorse.model import DeleteWfRunRequest, OutputTopicRecord, WfRunId
-from littlehorse.run_ids import run_name
 from littlehorse.server.data_services import Call
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import Code, RpcError, invalid
@@ -20,6 +19,7 @@ from littlehorse.server.search.run_index import open_index
 from littlehorse.server.search.store_views import SEARCH_SECONDS
 from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.server.services import Services
+from littlehorse.text.run_ids import run_name
 
 # Runs that one call may erase. All changes that the server retains are read for each call.
 ERASED_MAX = 5_000

@@ -20,7 +20,6 @@ from littlehorse.model import (
     WfRunId,
     WorkflowEvent,
 )
-from littlehorse.run_ids import run_name
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import Changes, NodeRecord, RunRecord
@@ -32,6 +31,7 @@ from littlehorse.server.search.store_views import SEARCH_SECONDS
 from littlehorse.server.search.tree_lookup import count_shards_with_runs
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import View
+from littlehorse.text.run_ids import run_name
 
 # A page of the search ends after this time or this number of objects, at the end of a tree of runs.
 PAGE_SECONDS = 10.0

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 from littlehorse.logs import Log
-from littlehorse.typed_text import trimmed
+from littlehorse.text.typed_text import trimmed
 
 _BYTE_ORDER_MARKS = (  # UTF-32 first, because its little-endian mark begins with that of UTF-16
     (codecs.BOM_UTF8, "utf-8"),

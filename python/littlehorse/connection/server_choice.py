@@ -9,7 +9,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
-from littlehorse.proxies import proxy_of
+from littlehorse.connection.proxies import proxy_of
 
 CONNECT_SECONDS = 1.0
 """Time in which a server must accept a connection. Others are tried after it."""

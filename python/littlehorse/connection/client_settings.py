@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from littlehorse.logs import Log
-from littlehorse.properties_file import read_properties
-from littlehorse.typed_text import trimmed
+from littlehorse.text.properties_file import read_properties
+from littlehorse.text.typed_text import trimmed
 
 PREFIXES = ("LHC_", "LHW_")
 TLS_PROTOCOL = "TLS"

@@ -9,7 +9,7 @@ import os
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from littlehorse.loopback import is_loopback
+from littlehorse.connection.loopback import is_loopback
 
 PROXY_VARIABLES = ("grpc_proxy", "https_proxy", "http_proxy")
 """Environment variables with which gRPC configures a proxy, in order of precedence."""

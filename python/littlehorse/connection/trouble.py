@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse.proxies import proxy_of, without_password
+from littlehorse.connection.proxies import proxy_of, without_password
 
 _CLOSED = "Socket closed"
 # Part of gRPC's error message for a failed connection -> its meaning.

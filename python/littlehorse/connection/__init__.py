@@ -1,0 +1,10 @@
+"""How clients and workers reach a server. `littlehorse.config` assembles these parts.
+
+| Files | Job |
+|---|---|
+| `client_settings` | reads the LHC_ and LHW_ settings |
+| `server_choice`, `channel_cache` | select a server of the cluster, and keep the channels to it |
+| `proxies`, `loopback` | decide whether a connection goes through a proxy |
+| `trace_context` | passes the OpenTelemetry context along with calls and tasks |
+| `trouble` | explains why a connection failed |
+"""

@@ -1,0 +1,9 @@
+"""What this engine adds to the definitions of the contract. The SDK and the server both import these modules.
+
+| File | Adds |
+|---|---|
+| `limit` | limits of tasks and runs |
+| `spec_extensions` | the names by which a WfSpec requests the behaviour of a Python workflow |
+| `workflow_release` | the release of the program that registered a version |
+| `workflow_source` | the source from which a version was compiled |
+"""
