@@ -23,7 +23,7 @@ def test_the_example_can_be_followed(repository: Path, tmp_path: Path) -> None:
     reader = Reader(tmp_path)
     try:
         for block in blocks(example):
-            if "user-task complete" in block.text:
+            if "user-tasks complete" in block.text:
                 with client_of(reader) as client:
                     eventually(lambda client=client: list(client.user_tasks(group="office")), "the refund waits")
             reader.follow(block)
