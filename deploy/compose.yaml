@@ -13,7 +13,7 @@ services:
       LHS_REQUIRE_AUTHENTICATION: "on"
     volumes:
       - data:/data/lh
-      # docker compose -f deploy/compose.yaml exec littlehorse lh backup /backups/NAME
+      # docker compose -f deploy/compose.yaml exec littlehorse lh backups create /backups/NAME
       - backups:/backups
     # Also after a restart of the machine.
     restart: unless-stopped

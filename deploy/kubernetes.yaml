@@ -62,7 +62,7 @@ spec:
               value: /tls/ca.crt
             - name: LHS_DATA_DIR
               value: /data/lh
-            # For `kubectl exec littlehorse-0 -- lh backup /backups/NAME`: lh uses the certificate of the server.
+            # For `kubectl exec littlehorse-0 -- lh backups create /backups/NAME`: lh uses the certificate of the server.
             - name: LHC_API_HOST
               value: littlehorse
             - name: LHC_API_PROTOCOL

@@ -68,7 +68,7 @@ def main() -> int:
         deploy(order)
         has_completed = asyncio.run(process_orders())
         for run in ("order-1", "order-2"):
-            print(f"\n== lh describe wf-run {run}", flush=True)
+            print(f"\n== lh runs describe {run}", flush=True)
             subprocess.run([str(LH), "describe", "wf-run", run], check=True)
     finally:
         server.terminate()
@@ -80,11 +80,11 @@ def main() -> int:
    .venv/bin/lh server start --data-dir {data}
 Open http://127.0.0.1:8080/ in a browser: the dashboard shows both orders.
 In another terminal:
-   .venv/bin/lh search wf-run order
-   .venv/bin/lh rerun order-1 --from charge-card
-   .venv/bin/lh list task-runs order-2
-   .venv/bin/lh get variable order-2 0 receipt
-   .venv/bin/lh get wf-spec order
+   .venv/bin/lh runs search order
+   .venv/bin/lh runs rerun order-1 --from charge-card
+   .venv/bin/lh tasks list order-2
+   .venv/bin/lh variables get order-2 0 receipt
+   .venv/bin/lh workflows get order
 The process is in examples/quickstart/process.py: change it and type `make run` again.""")
     return 0
 

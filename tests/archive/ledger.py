@@ -209,7 +209,7 @@ class Servers(contextlib.ExitStack):
         return server
 
     def restore(self, backup: Path | str, name: str, count: int, *options: str) -> list[ServerProcess]:
-        """Fills and starts a cluster with `lh restore`. Each server gets the addresses of the earlier ones."""
+        """Fills and starts a cluster with `lh backups restore`. Each server gets the addresses of the earlier ones."""
         plan = self._folder / f"{name}.plan"
         rows = json.loads(run_lh("restore", backup, plan, "--servers", str(count), *options, "--output", "json"))[
             "servers"

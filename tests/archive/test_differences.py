@@ -1,4 +1,4 @@
-"""`lh diff --archive` says in words what has changed between two moments: definitions, schedules and runs."""
+"""`lh runs diff --archive` says in words what has changed between two moments: definitions, schedules and runs."""
 
 import json
 import time

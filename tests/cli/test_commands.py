@@ -147,8 +147,8 @@ def test_run_waits_for_the_end(canned: CannedServer, lh: Lh, status: int, exit_c
         ("run order --var size=1", "has no variable 'size'; it has: item, count, price, gift, tags"),
         ("run order --var count", "write --var count=VALUE"),
         ("run order --revision 1", "--revision needs --major"),
-        ("run order --parent _", "'_' is not a WfRun id"),
-        ("run order --parent ''", "'' is not a WfRun id"),
+        ("run order --parent _", "'_' is not a run id"),
+        ("run order --parent ''", "'' is not a run id"),
     ],
 )
 def test_run_refuses_what_it_cannot_read(canned: CannedServer, lh: Lh, command: str, message: str) -> None:
@@ -214,7 +214,7 @@ def test_a_search_for_a_misspelt_task_def(canned: CannedServer, lh: Lh) -> None:
     canned.replies = {"SearchTaskRun": TaskRunIdList(), "GetTaskDef": TaskDef()}
     assert lh("search task-run pack").out == "(none)\n"
     canned.replies["GetTaskDef"] = (grpc.StatusCode.NOT_FOUND, "")
-    assert lh("search task-run pakc").out == "(none)\n\nThere is no TaskDef pakc\n"
+    assert lh("search task-run pakc").out == "(none)\n\nThere is no task pakc\n"
 
 
 def test_get_accepts_ids_in_parts_or_joined(canned: CannedServer, lh: Lh) -> None:
@@ -386,7 +386,7 @@ def test_schedules(canned: CannedServer, lh: Lh) -> None:
         "DeleteScheduledWfRun": Empty(),
     }
     created = lh("schedule order '0 9 * * MON' --id s1 --var count=5 --parent r1")
-    assert "To end it: lh delete schedule s1" in created.out
+    assert "To end it: lh schedules delete s1" in created.out
     (request,) = canned.requests("ScheduleWf")
     assert (request.id, request.wf_spec_name, request.cron_expression) == ("s1", "order", "0 9 * * MON")
     assert (request.variables["count"], request.parent_wf_run_id) == (VariableValue(int=5), RUN_ID)
@@ -408,7 +408,7 @@ def test_schedules(canned: CannedServer, lh: Lh) -> None:
         ("search user-task-run --status open", "invalid choice"),
         ("search wf-run order --earliest soon", "neither an ISO time nor an age"),
         ("search wf-run order --bookmark ?", "not a bookmark"),
-        ("search wf-run --parent ''", "'' is not a WfRun id"),
+        ("search wf-run --parent ''", "'' is not a run id"),
         ("post event r1 paid --guid ''", "--guid is empty: give an id, or leave out --guid"),
         ("search variable order size 5", "give --type"),
         ("search wf-spec --name a --prefix b", "not allowed with"),

@@ -19,11 +19,11 @@ Lh = Callable[[str], Result]
 CASES = {
     "lh s": ["schedules", "server", "steps", "structs"],
     "lh runs re": ["rerun", "rescue", "resume"],
-    "lh runs list --status E": ["ERROR", "EXCEPTION"],
+    "lh runs list --status sto": ["stopped", "stopping"],
     "lh server ": ["start"],
     "lh get wf-s": ["wf-spec"],
     "lh search wf-run order --st": ["--status"],
-    "lh search wf-run order --status E": ["ERROR", "EXCEPTION"],
+    "lh tasks search charge --status t": ["timed-out"],
     "lh run order -o ": ["json", "table"],
     "lh run order --id ": [],
     "lh context ": ["add", "list", "remove", "use"],

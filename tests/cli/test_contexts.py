@@ -1,4 +1,4 @@
-"""`lh context`, and the precedence of settings from contexts, the environment and files."""
+"""`lh contexts`, and the precedence of settings from contexts, the environment and files."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_the_lifecycle_of_a_context(canned: CannedServer, lh: Lh, home: Path, po
 
     assert lh("context remove prod").exit_code == 0
     assert lh("context list").out.startswith("(none)")
-    assert "There is no context prod: `lh context add` creates one." in lh("whoami --context prod").err
+    assert "There is no context prod: `lh contexts add` creates one." in lh("whoami --context prod").err
 
 
 def test_a_named_context_ignores_the_environment(
@@ -144,7 +144,7 @@ def test_settings_of_a_file_become_a_context(lh: Lh, home: Path, tmp_path: Path)
         ("context add a --address localhost:http", "LHC_API_PORT is 'http': set it to a port number from 1 to 65535."),
         ("context add a --ca-cert missing.pem", "missing.pem, which cannot be read"),
         ("context add a --config-file missing", "missing cannot be read"),
-        ("context use a", "There is no context a: `lh context add` creates one."),
+        ("context use a", "There is no context a: `lh contexts add` creates one."),
         ("whoami --context a --config-file b", "not allowed with argument"),
     ],
 )
@@ -165,7 +165,7 @@ def test_a_broken_context_does_not_hide_the_others(lh: Lh, home: Path) -> None:
     assert rows[3].split()[:2] == ["good", "localhost:2023"]
     assert "cut.config does not name a server: add LHC_API_HOST." in lh("whoami --context cut").err
     (home / ".config/littlehorse.contexts/current").write_text("")
-    assert "current does not say which context is chosen: `lh context use` chooses one." in lh("whoami").err
+    assert "current does not say which context is chosen: `lh contexts use` chooses one." in lh("whoami").err
     assert lh("context use good").exit_code == 0
 
 

@@ -85,7 +85,7 @@ def test_a_file_is_deployed_with_its_tasks(accepting: CannedServer, lh: Lh, prog
     assert calls.index("PutTaskDef") < calls.index("PutWfSpec")
     rows = [line.split() for line in result.out.splitlines()[1:4]]
     assert rows == [["task-def", "charge-card"], ["wf-spec", "order", "0.3"], ["wf-spec", "refund", "0.3"]]
-    assert "lh run order" in result.out
+    assert "lh runs start order" in result.out
 
 
 def test_one_workflow_of_a_module(
@@ -103,7 +103,7 @@ def test_a_task_without_definition(accepting: CannedServer, lh: Lh, program: Pat
     accepting.replies["GetTaskDef"] = (grpc.StatusCode.NOT_FOUND, "none")
     result = lh(f"deploy {program}")
     assert result.exit_code == 1
-    assert "uses TaskDef 'ship'" in result.err
+    assert "uses task 'ship'" in result.err
     assert "add a function ship" in result.err
     assert not accepting.requests("PutWfSpec")
 
@@ -178,7 +178,7 @@ def test_a_task_function_that_cannot_be_registered(accepting: CannedServer, lh: 
     raising.write_text(dedent(RAISING).format(first="", seconds=1))
     result = lh(f"deploy {raising}:third")
     assert (result.exit_code, result.out) == (1, "")
-    assert result.err.startswith("lh: The function of TaskDef pack raised ValueError: ")
+    assert result.err.startswith("lh: The function of task pack raised ValueError: ")
     assert "complex" in result.err
     assert not accepting.calls
 

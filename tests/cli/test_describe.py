@@ -1,4 +1,4 @@
-"""`lh describe wf-run` against a server with canned replies."""
+"""`lh runs describe` against a server with canned replies."""
 
 from __future__ import annotations
 

@@ -117,7 +117,7 @@ def test_invalid_rights_are_reported(canned: CannedServer, lh: Lh, command: str,
     ],
 )
 def test_a_missing_right_is_named(canned: CannedServer, lh: Lh, refusal: str, advice: str) -> None:
-    """In the format that `lh put principal` accepts."""
+    """In the format that `lh principals put` accepts."""
     canned.replies["Whoami"] = (grpc.StatusCode.PERMISSION_DENIED, refusal)
     result = lh("whoami")
     assert (result.exit_code, result.err.count("\n")) == (1, 1)

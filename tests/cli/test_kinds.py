@@ -132,7 +132,7 @@ def test_ids_with_versions_and_slashes(canned: CannedServer, lh: Lh) -> None:
     lh("get struct-def car 1")
     assert [id.version for id in canned.requests("GetStructDef")] == [2, 1]
     canned.replies = {"SearchStructDef": StructDefIdList()}
-    assert lh("get struct-def bus").err == "lh: There is no StructDef 'bus'.\n"
+    assert lh("get struct-def bus").err == "lh: There is no struct 'bus'.\n"
     lh("get user-task-def form/3")
     assert canned.requests("GetUserTaskDef") == [UserTaskDefId(name="form", version=3)]
     lh("get correlated-event 2026/001 paid")
@@ -167,8 +167,8 @@ def test_any_object_is_shown_as_fields_and_tables(canned: CannedServer, lh: Lh) 
         ("get wfRun r1", "Did you mean wf-run?"),
         ("serach wf-run", "Did you mean search?"),
         ("search wf-run --limit many", "'many' is not a whole number like 5"),
-        ("search wf-run --status RUNING", "Did you mean RUNNING?"),
-        ("get", "one step of a WfRun"),
+        ("search wf-run --status RUNING", "Did you mean running?"),
+        ("get", "one step of a run"),
         ("user-task", "add a comment"),
     ],
 )

@@ -98,16 +98,16 @@ def test_an_event_resumes_a_waiting_run(client: Client, real_lh: Lh) -> None:
     check_refused(real_lh(f"post event {run.id.id} {event} 1 --type STR"), "declares INT, not STR")
     check_refused(real_lh(f"post event {run.id.id} nothing 1"), "NOT_FOUND")
     # A run with this id may be started later (05/E-19).
-    assert "There is no WfRun later. The event waits" in done(real_lh(f"post event later {event} 7"))
+    assert "There is no run later. The event waits" in done(real_lh(f"post event later {event} 7"))
     check_refused(real_lh(f"post event {run.id.id} {event} 1 --node 1"), "--node needs --thread", exit_code=2)
     check_refused(real_lh(f"post event {run.id.id} {event} --type INT"), "--type needs a VALUE", exit_code=2)
     assert client.stub.GetWfRun(run.id).status == LHStatus.RUNNING
 
     taken = done(real_lh(f"post event {run.id.id} {event} 42 --guid once"))
     assert "42" in taken
-    assert taken.endswith(f"\n\nNext: lh describe wf-run {run.id.id}\n")
+    assert taken.endswith(f"\n\nNext: lh runs describe {run.id.id}\n")
     client.wait(run)
-    assert "has ended as COMPLETED, so no step will take the event." in done(
+    assert "has ended (COMPLETED), so no step will take the event." in done(
         real_lh(f"post event {run.id.id} {event} 43")
     )
     assert client.variable(run, "answer").int == 42
@@ -142,7 +142,7 @@ def test_run_awaits_an_event_that_the_run_throws(client: Client, real_lh: Lh) ->
     assert thrown["content"] == {"str": "eve"}
     check_refused(
         real_lh(f"run {wf_spec} --id throws-3 --var name=nobody --await {event}"),
-        "ended as COMPLETED and did not throw ",
+        "has ended (COMPLETED) without the event ",
     )
     check_refused(real_lh(f"run {wf_spec} --var name=bob --await nothing"), "nothing")
 
@@ -170,7 +170,7 @@ def test_a_run_is_stopped_resumed_and_deleted(client: Client, real_lh: Lh) -> No
     """03/E-701: a stopped run keeps an event until it is resumed. A finished run can be deleted, but not stopped."""
     run = client.start(waits_for(client, TypeDefinition(primitive_type=VariableType.INT)))
     name = run.id.id
-    assert f"Next: lh resume {name}" in done(real_lh(f"stop {name}"))
+    assert f"Next: lh runs resume {name}" in done(real_lh(f"stop {name}"))
     assert "HALTED" in done(real_lh(f"get wf-run {name}"))
     assert "─ halted: stopped from outside" in done(real_lh(f"describe wf-run {name}"))
     done(real_lh(f"post event {name} {client.name('answer')} 1"))
@@ -180,7 +180,7 @@ def test_a_run_is_stopped_resumed_and_deleted(client: Client, real_lh: Lh) -> No
     assert "It had ended already. Next: " in done(real_lh(f"resume {name}"))
     stopped = done(real_lh(f"stop {name}"))
     assert "COMPLETED" in stopped
-    assert stopped.endswith(f"\n\nIt had ended already. Next: lh describe wf-run {name}\n")
+    assert stopped.endswith(f"\n\nIt had ended already. Next: lh runs describe {name}\n")
     assert done(real_lh(f"delete wf-run {name}")) == f"Deleted {name}\n"
     check_refused(real_lh(f"get wf-run {name}"), "NOT_FOUND")
     for command in ("stop", "resume", "cancel", "rescue"):
@@ -195,7 +195,9 @@ def test_a_run_is_corrected_and_cancelled(client: Client, real_lh: Lh) -> None:
     )
     name = run.id.id
     assert f"task {task} is withdrawn until the run is resumed" in done(real_lh(f"stop {name}"))
-    assert f"Attempt 0 of {task} gets the new item\nNext: lh resume" in done(real_lh(f"set variable {name} item tea"))
+    assert f"Attempt 0 of {task} gets the new item\nNext: lh runs resume" in done(
+        real_lh(f"set variable {name} item tea")
+    )
     assert "TASK_PENDING  (withdrawn)" in done(real_lh(f"describe wf-run {name}"))
     done(real_lh(f"resume {name}"))
     assert client.take(task).variables[0].value.str == "tea"
@@ -348,7 +350,7 @@ def test_a_variable_is_corrected(client: Client, real_lh: Lh) -> None:
     run = client.run(client.deploy("pays", entrypoint), LHStatus.ERROR, amount=-5)
     check_refused(real_lh(f"set variable {run.id.id} amount five"), "'five' is not a value of type INT")
     check_refused(real_lh(f"set variable {run.id.id} total 5"), "has no variable 'total'; it has: amount")
-    assert f"Next: lh rescue {run.id.id}" in done(real_lh(f"set variable {run.id.id} amount 5"))
+    assert f"Next: lh runs rescue {run.id.id}" in done(real_lh(f"set variable {run.id.id} amount 5"))
     done(real_lh(f"rescue {run.id.id}"))
     client.wait(run)
     text = done(real_lh(f"describe wf-run {run.id.id}"))

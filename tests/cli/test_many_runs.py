@@ -1,4 +1,4 @@
-"""`lh repair` and `lh bulk`: operations on many runs, with a real server and a real worker."""
+"""`lh repairs` and `lh bulk-jobs`: operations on many runs, with a real server and a real worker."""
 
 from __future__ import annotations
 
@@ -71,10 +71,10 @@ def test_one_run_is_rescued_then_the_others(real_lh: Lh, client: Client) -> None
     assert "same error again" in output
     assert "no answer about customer 0" in output
     id = repair_id(output)
-    assert f"lh repair try {id}" in output
+    assert f"lh repairs try {id}" in output
     bank.declines.clear()
     output = done(real_lh(f"repair try {id}"))
-    assert f"lh repair continue {id}" in output
+    assert f"lh repairs continue {id}" in output
     assert sorted(bank.statuses()) == sorted([COMPLETED, ERROR, ERROR, ERROR])
     done(real_lh(f"repair continue {id} --rate 100"))
     eventually(lambda: "DONE" in done(real_lh(f"repair show {id}")), "the repair is done")
@@ -91,8 +91,8 @@ def test_filters_leave_out_other_runs(real_lh: Lh, client: Client) -> None:
     bank = Bank(client, 3)
     bank.declines.clear()
     for flags in ("--cause 'the disk is full'", "--node ship", "--failure TIMEOUT", "--latest 1d", "--var customer=9"):
-        assert "There was no such WfRun." in done(real_lh(f"repair rescue {bank.workflow} {flags}"))
-    assert "There is no WfSpec no-such either." in done(real_lh("repair rescue no-such"))
+        assert "No run matched." in done(real_lh(f"repair rescue {bank.workflow} {flags}"))
+    assert "There is no workflow no-such." in done(real_lh("repair rescue no-such"))
     output = done(real_lh(f"repair rescue {bank.workflow} --var customer=1 --node {client.name('pay')}"))
     assert "DONE" in output
     repair = json.loads(done(real_lh(f"repair show {repair_id(output)} --output json")))
@@ -155,7 +155,7 @@ def test_a_bulk_job_deletes_finished_runs(real_lh: Lh, client: Client) -> None:
     assert json.loads(done(real_lh(f"bulk show {name} --output json")))["id"] == {"id": name}
     done(real_lh(f"bulk forget {name}"))
     check_refused(real_lh(f"bulk show {name}"), "Couldn't find specified BulkJob")
-    assert "There is no WfSpec nonsense" in done(real_lh("bulk delete nonsense --status ERROR --latest 0s"))
+    assert "There is no workflow nonsense" in done(real_lh("bulk delete nonsense --status ERROR --latest 0s"))
 
 
 def test_wrong_command_lines_are_refused(real_lh: Lh) -> None:

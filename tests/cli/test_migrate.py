@@ -1,4 +1,4 @@
-"""`lh migrate`: moves running WfRuns to another version, with a real server."""
+"""`lh runs migrate`: moves running WfRuns to another version, with a real server."""
 
 from __future__ import annotations
 
@@ -52,9 +52,9 @@ def test_one_run_moves_first_then_the_others(real_lh: Lh, tmp_path: Path, monkey
     deploy(real_lh, tmp_path, "two", "thread.sleep(1000)", "thread.sleep(1500)", "thread.sleep(2000)")
     planned = real_lh("migrate parcel --from 0.0 --plan-only")
     assert "2-sleep-SLEEP  3-sleep-SLEEP" in planned.out
-    assert "2-sleep-SLEEP (WfRuns that are past it do not execute it)" in planned.out
+    assert "2-sleep-SLEEP (runs that are past it do not execute it)" in planned.out
     left_out = real_lh("migrate parcel --from 0.0 --plan-only --step 1-sleep-SLEEP=")
-    assert "1-sleep-SLEEP  (WfRuns move when they reach the next step)" in left_out.out
+    assert "1-sleep-SLEEP  (runs move when they reach the next step)" in left_out.out
     assert "No thread has these steps in both versions: x=y" in real_lh("migrate parcel --from 0.0 --step x=y").err
     tried = real_lh("migrate parcel --from 0.0 --step 1-sleep-SLEEP=1-sleep-SLEEP --step 2-sleep-SLEEP=3-sleep-SLEEP")
     assert "WAITING FOR YOU" in tried.out, tried

@@ -1,4 +1,4 @@
-"""`lh work` and `lh run-task`: workers and single tasks, with a real server."""
+"""`lh work` and `lh tasks start`: workers and single tasks, with a real server."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def test_mistakes_name_the_cause(real_lh: Lh, program: Path, tmp_path: Path) -> 
     assert "has no task pay; it has charge-card, ship" in real_lh(f"work {program} --only pay").err
     assert "'many' is not a number from 1" in real_lh(f"work {program} --concurrency many").err
     (tmp_path / "no_tasks.py").write_text("")
-    assert "has no tasks: write TASKS =" in real_lh(f"work {tmp_path / 'no_tasks.py'}").err
+    assert "has no tasks: decorate the functions" in real_lh(f"work {tmp_path / 'no_tasks.py'}").err
     assert "NOT_FOUND" in real_lh("run-task no-such-task").err
     assert "give more than 0" in real_lh("run-task charge-card --timeout 0s").err
 
@@ -90,10 +90,10 @@ def test_a_task_def_that_work_needs_is_not_deleted(real_lh: Lh) -> None:
     with LHConfig() as config:
         create_task_def(needed, "needed", config)
         real_lh("run-task needed --id queued-job")
-        assert "open tasks, in the WfRuns: queued-job" in refusal()
+        assert "open tasks, in the runs: queued-job" in refusal()
         real_lh("delete wf-run queued-job")
         real_lh("run-task needed --id delayed-job --delay 1h --retries 1")
-        assert "open WfRuns of task-needed: delayed-job" in refusal()
+        assert "open runs of task-needed: delayed-job" in refusal()
         real_lh("delete wf-run delayed-job")
         real_lh("schedule task-needed '0 0 1 1 *' --id yearly-job")
         assert "(schedules of task-needed: yearly-job)" in refusal()

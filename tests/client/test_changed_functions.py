@@ -132,7 +132,7 @@ def test_jobs_of_a_deleted_task_def_keep_their_types() -> None:
         client.run_task("render", "a")
         config.stub().DeleteTaskDef(DeleteTaskDefRequest(id=TaskDefId(name="render")))
         create_task_def(numbered, "render", config)
-        with pytest.raises(InvalidRequest, match="lh delete wf-spec task-render VERSION"):
+        with pytest.raises(InvalidRequest, match="lh workflows delete task-render VERSION"):
             client.run_task("render", 1, retries=1)
         config.stub().DeleteWfSpec(DeleteWfSpecRequest(id=WfSpecId(name="task-render")))
         assert client.run_task("render", 1, retries=1).is_new

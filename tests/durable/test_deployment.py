@@ -131,5 +131,5 @@ def test_lh_deploy_shows_the_refused_line(
     config.close()
     assert main(["deploy", f"{accepted}:welcome"]) == 0
     printed = capsys.readouterr().out
-    assert "lh run welcome" in printed
+    assert "lh runs start welcome" in printed
     assert "python-step" not in printed

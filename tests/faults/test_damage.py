@@ -157,7 +157,7 @@ def test_a_copy_of_a_running_server_is_detected(tmp_path: Path) -> None:
     second = server_on(copy)
     with pytest.raises(AssertionError, match="ended with 78"):
         second.start()
-    assert "`lh backup`" in second.log()
+    assert "`lh backups create`" in second.log()
     assert server.terminate() == 0
     script.close()
 

@@ -79,7 +79,7 @@ def changes(client: Client, *required: str) -> str:
 
 
 def show_schedule(server: ServerProcess, schedule: str) -> str:
-    """Returns the output of `lh get schedule` (07/SC-3)."""
+    """Returns the output of `lh schedules get` (07/SC-3)."""
     host, _, port = server.address.rpartition(":")
     environment = os.environ | {"LHC_API_HOST": host, "LHC_API_PORT": port}
     command = [server.command()[0], "get", "schedule", schedule]

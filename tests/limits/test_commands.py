@@ -1,4 +1,4 @@
-"""`lh put limit`, `lh get limit`, `lh delete limit`, and limits beside a workflow."""
+"""`lh limits put`, `lh limits get`, `lh limits delete`, and limits beside a workflow."""
 
 from __future__ import annotations
 

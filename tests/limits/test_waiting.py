@@ -1,4 +1,4 @@
-"""What waits for a limit says so: in the client, in `lh describe` and in `lh list limits`."""
+"""What waits for a limit says so: in the client, in `lh runs describe` and in `lh limits list`."""
 
 from __future__ import annotations
 

@@ -88,7 +88,7 @@ class Environment:
         checked(command, self.folder, self.variables)
 
     def order(self, run_id: str) -> str:
-        """Runs the workflow of `cafe.py`, which needs a worker; returns what `lh describe` prints afterwards."""
+        """Runs the workflow of `cafe.py`, which needs a worker; returns what `lh runs describe` prints afterwards."""
         self.run("lh", "run", "order", "--id", run_id, "--var", "drink=tea", "--wait")
         return self.run("lh", "describe", "wf-run", run_id)
 

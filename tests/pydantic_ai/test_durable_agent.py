@@ -381,7 +381,7 @@ def test_packages_of_providers_are_imported_in_a_thread(monkeypatch: pytest.Monk
 
 
 def test_people_see_each_step(capsys: pytest.CaptureFixture[str], lh_server: Server) -> None:
-    """In `lh describe` and in the dashboard, with the log of a tool and the error of a failed attempt."""
+    """In `lh runs describe` and in the dashboard, with the log of a tool and the error of a failed attempt."""
 
     async def refund(amount: float) -> str:
         worker_context().log("asking the bank")

@@ -225,7 +225,7 @@ def test_a_refused_task_def_says_what_differs() -> None:
                 "Input 3 is missing there and 'note' (STR) here",
                 "The result is masked STR there and nothing here",
                 "as 'charge-2'",
-                "lh delete task-def charge",
+                "lh task-defs delete charge",
             ):
                 assert part in refusal.details()
         else:  # deleted in the meantime

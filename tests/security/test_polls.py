@@ -48,7 +48,7 @@ def callers(provider: Provider, tmp_path_factory: pytest.TempPathFactory) -> Ite
 
 def test_readers_take_no_tasks(callers: Callers) -> None:
     """08/A-8: a poll takes a task from its worker and shows masked inputs, so the right to read is not enough. It is
-    enough for everything that `lh describe` shows."""
+    enough for everything that `lh runs describe` shows."""
     callers.put(ADMIN, "auditor", acls(("ACL_ALL_RESOURCES", "READ")))
     deploy_task(callers, "count")
     run = start(callers, "count")

@@ -60,7 +60,7 @@ def generated_names() -> re.Pattern[str]:
 
 
 def marked(text: str) -> dict[int, str]:
-    """Returns the marks of the source that `lh describe` prints, by line."""
+    """Returns the marks of the source that `lh runs describe` prints, by line."""
     return {int(line): mark for line, mark in re.findall(r"^> +(\d+) .* <- (.*)$", text, re.MULTILINE)}
 
 

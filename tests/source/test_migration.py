@@ -147,7 +147,7 @@ def test_a_run_whose_temporary_value_has_another_meaning_is_listed(version: Vers
     version(loop("xyz", "await charge(1)"), loop("ab", WAIT, "await reserve(item)"))
     result = lh(f"migrate {old.name} --from 0.0")
     assert result.exit_code == 1
-    assert "WfRuns do not move here: the statement, loop or call around it has changed" in result.out
+    assert "runs do not move here: the statement, loop or call around it has changed" in result.out
     assert "no step of the plan follows go, so it ends on version 0.0" in result.out
     assert finish(run) == ["a", "b"]
 

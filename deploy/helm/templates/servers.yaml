@@ -276,7 +276,7 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /data/lh
-            # For `lh backup`, which one of the servers writes.
+            # For `lh backups create`, which one of the servers writes.
             - name: backups
               mountPath: /backups
             # Scratch space for checking copies of the data.

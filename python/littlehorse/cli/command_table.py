@@ -176,6 +176,6 @@ def _shared_flags() -> tuple[Parser, Parser]:
         help="file with LHC_ settings (default: ~/.config/littlehorse.config)",
     )
     source.add_argument(
-        "--context", metavar="NAME", help="use only the settings of this context, which `lh context add` created"
+        "--context", metavar="NAME", help="use only the settings of this context, which `lh contexts add` created"
     )
     return form, output

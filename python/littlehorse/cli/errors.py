@@ -45,5 +45,5 @@ def _advice(code: grpc.StatusCode, details: str) -> str:
         if details == "Tenant not allowed":
             return ": the server has no tenant with the name in LHC_TENANT_ID"
         if right := missing_right(details):
-            return f": an admin can give you {right} with `lh put principal`"
+            return f": an admin can give you {right} with `lh principals put`"
     return ""

@@ -1,4 +1,4 @@
-"""Defines the kinds of objects that `lh get` fetches with one call."""
+"""Defines the kinds of objects that the verb `get` fetches with one call."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def _checkpoint(run: str, guid: str, number: str) -> CheckpointId:
 
 KINDS = {
     "external-event": Kind(
-        "an event that was sent to a WfRun",
+        "an event that was sent to a run",
         "RUN/EVENT/GUID",
         "GetExternalEvent",
         _external_event,
@@ -81,23 +81,23 @@ KINDS = {
         "an event that a run threw", "RUN/EVENT/NUMBER", "GetWorkflowEvent", _workflow_event, show.workflow_event
     ),
     "archived-thread": Kind(
-        "a thread that was moved out of its WfRun",
+        "a thread that was moved out of its run",
         "RUN/THREAD",
         "GetInactiveThreadRun",
         lambda run, thread: InactiveThreadRunId(wf_run_id=parse_wf_run_id(run), thread_run_number=id_number(thread)),
     ),
     "checkpoint": Kind("data that a task saved while it ran", "RUN/GUID/NUMBER", "GetCheckpoint", _checkpoint),
     "workers": Kind(
-        "the workers of a TaskDef, and when each last called the server",
+        "the workers of a task, and when each last called the server",
         "TASK",
         "GetTaskWorkerGroup",
         lambda name: TaskDefId(name=name),
     ),
     "external-event-def": Kind(
-        "an ExternalEventDef with its type", "NAME", "GetExternalEventDef", lambda name: ExternalEventDefId(name=name)
+        "an event type", "NAME", "GetExternalEventDef", lambda name: ExternalEventDefId(name=name)
     ),
     "workflow-event-def": Kind(
-        "a WorkflowEventDef with its type", "NAME", "GetWorkflowEventDef", lambda name: WorkflowEventDefId(name=name)
+        "a type of emitted events", "NAME", "GetWorkflowEventDef", lambda name: WorkflowEventDefId(name=name)
     ),
     "tenant": Kind("a tenant", "TENANT", "GetTenant", lambda name: TenantId(id=name)),
     "principal": Kind(
@@ -106,7 +106,7 @@ KINDS = {
     "quota": Kind("the quota of a tenant, or of a caller in it", "TENANT[/PRINCIPAL]", "GetQuota", parse_quota_id),
     "bulk-job": Kind("a bulk job", "JOB", "GetBulkJob", lambda name: GetBulkJobRequest(id=BulkJobId(id=name))),
     "migration-plan": Kind(
-        "a plan that moves WfRuns to another version",
+        "a plan that moves runs to another version",
         "NAME",
         "GetWorkflowMigrationPlan",
         lambda name: WorkflowMigrationPlanId(name=name),
@@ -158,5 +158,5 @@ def _latest_struct_def(connection: Connection, name: str) -> int:
             break
         request.bookmark = page.bookmark
     if not versions:
-        raise CliError(f"There is no StructDef {name!r}.")
+        raise CliError(f"There is no struct {name!r}.")
     return max(versions)

@@ -9,9 +9,11 @@ import os
 import sys
 from collections.abc import Sequence
 
+from littlehorse.cli import grammar
 from littlehorse.cli.command_table import build_parser
 from littlehorse.cli.commands import completion, server
 from littlehorse.cli.data_files import doctor
+from littlehorse.cli.display.spelling import spelled
 
 # Flags with a value that all commands for a server share.
 SHARED_FLAGS = ("--context", "--config-file", "--configFile", "--output", "-o")
@@ -52,7 +54,19 @@ def _run(given: list[str]) -> int:
         return 0
     from littlehorse.cli.execution import execute
 
-    return execute(parsed)
+    with spelled(is_current=_is_current_spelling(given)):
+        return execute(parsed)
+
+
+def _is_current_spelling(given: list[str]) -> bool:
+    """Returns whether the output has the dashboard's words.
+
+    A command that has always had its present name, such as `lh deploy`, keeps the contract's words for programs.
+    """
+    for words, verb in grammar.commands():
+        if given[: len(words.split())] == words.split():
+            return words != verb.declared_as or words == "work" or sys.stdout.isatty()
+    return False
 
 
 def _command_first(given: list[str]) -> list[str]:

@@ -9,9 +9,11 @@ from typing import Any, NoReturn
 
 from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.grammar.suggestions import suggest
+from littlehorse.cli.input.statuses import typed_status
 
 # Placeholders of subcommands. If one is missing, the help is printed, because it lists the possible values.
 CHOSEN_NAMES = ("COMMAND", "KIND", "ACTION", "SHELL")
+_OF_STATUS = ("argument --status:", "argument STATUS:")
 _INVALID_CHOICE = re.compile(r"invalid choice: '(?P<given>.{0,200})' \(choose from ")
 
 
@@ -53,7 +55,12 @@ class Parser(argparse.ArgumentParser):
         if found is None:
             return message
         is_first_word = " " not in self.prog
-        near = suggest(found["given"], re.findall(r"[\w-]+", message[found.end() :]), is_first_word=is_first_word)
+        choices = [typed_status(choice) for choice in re.findall(r"[\w-]+", message[found.end() :])]
+        given = found["given"]
+        if message.startswith(_OF_STATUS):  # it has been converted to the form of the contract's names
+            given = given.removeprefix("TASK_").removeprefix("BULK_JOB_").lower()
+            message = f"{message[: found.start('given')]}{given}' (choose from {', '.join(choices)})"
+        near = suggest(given, choices, is_first_word=is_first_word)
         if is_first_word:  # there are too many to list
             message = f"{message[: found.end('given') + 1]} (`lh help` lists the commands)"
         return f"{message}. Did you mean {near}?" if near else message

@@ -1,4 +1,4 @@
-"""Defines the kinds of objects that `lh search` finds with filters that are fields of the request."""
+"""Defines the kinds of objects that the verb `search` finds with filters that are fields of the request."""
 
 from __future__ import annotations
 
@@ -7,11 +7,15 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from littlehorse.cli.input.statuses import run_status
+from littlehorse.cli.display.show import error_text
+from littlehorse.cli.input.durations import second_text
+from littlehorse.cli.input.statuses import bulk_job_status, run_status
+from littlehorse.cli.input.values import value_text
 from littlehorse.model import (
     BulkJobStatus,
     ExternalEventDefId,
     LHStatus,
+    NodeRun,
     PrincipalId,
     SearchBulkJobRequest,
     SearchCorrelatedEventRequest,
@@ -28,6 +32,7 @@ from littlehorse.model import (
     SearchWorkflowMigrationPlanRequest,
     WorkflowEventDefId,
 )
+from littlehorse.story.error_causes import node_title
 from littlehorse.text.run_ids import run_name
 
 
@@ -41,16 +46,17 @@ class Filter:
     read: Callable[[str], Any] = str
     choices: Sequence[str] | None = None
     is_required: bool = False
+    to_choice: Callable[[str], str] = str.lower
 
     def declare(self, parser: argparse._ActionsContainer) -> None:
-        """Adds the argument: a flag, or a positional argument if its name is in capitals."""
+        """Adds the argument: the names of a flag, or a positional argument if its name is in capitals."""
         options: dict[str, Any] = {"help": self.help, "choices": self.choices}
         if self.choices:
-            options["type"] = str.lower if self.choices[0].islower() else run_status
+            options["type"] = self.to_choice
         if self.argument.startswith("--"):
-            if not self.choices:
-                options["metavar"] = self.argument.removeprefix("--").upper()
-            parser.add_argument(self.argument, dest=self.field, required=self.is_required, **options)
+            if self.choices is not _YES_OR_NO:
+                options["metavar"] = self.argument.split()[0].removeprefix("--").upper()
+            parser.add_argument(*self.argument.split(), dest=self.field, required=self.is_required, **options)
         else:
             nargs = None if self.is_required else "?"
             parser.add_argument(self.field, metavar=self.argument, nargs=nargs, **options)
@@ -67,6 +73,10 @@ class Kind:
     columns: Sequence[str]
     row: Callable[[Any], list[str]]
     has_span: bool = False
+    is_reversible: bool = False
+    """Whether an index orders the results by time, so that the newest can be found without reading all."""
+    details: tuple[str, Sequence[str], Callable[[Any], list[str]]] | None = None
+    """The RPC that fetches a result, further columns, and their cells."""
 
     def request_of(self, arguments: argparse.Namespace, **page: Any) -> Any:
         """Returns the request with all filters that the command line sets."""
@@ -86,45 +96,63 @@ def _event(name: str) -> ExternalEventDefId:
     return ExternalEventDefId(name=name)
 
 
+def _step_cells(step: NodeRun) -> list[str]:
+    return [node_title(step.node_name), second_text(step.arrival_time), error_text(step.error_message)]
+
+
+def _event_cells(event: Any) -> list[str]:
+    return [second_text(event.created_at), value_text(event.content)]
+
+
 _PREFIX = Filter("PREFIX", "prefix", "only names that begin with this text")
 _NAME = Filter("--name", "name", "all versions of this name")
 _YES_OR_NO = ("yes", "no")
 
 KINDS = {
     "node-run": Kind(
-        "steps of WfRuns",
+        "steps of runs",
         "SearchNodeRun",
         SearchNodeRunRequest,
         [
-            Filter("STATUS", "status", "e.g. RUNNING, ERROR", choices=LHStatus.keys(), is_required=True),
+            Filter(
+                "STATUS",
+                "status",
+                "e.g. running or failed",
+                choices=LHStatus.keys(),
+                is_required=True,
+                to_choice=run_status,
+            ),
             Filter("--event", "external_event_def", "only steps that wait for this external event", read=_event),
         ],
         ["WF RUN", "THREAD", "POSITION"],
         lambda found: [run_name(found.wf_run_id), str(found.thread_run_number), str(found.position)],
         has_span=True,
+        details=("GetNodeRun", ["STEP", "ARRIVED", "ERROR"], _step_cells),
     ),
     "external-event": Kind(
-        "events that were sent to WfRuns",
+        "events that were sent to runs",
         "SearchExternalEvent",
         SearchExternalEventRequest,
         [
-            Filter("EVENT", "external_event_def_id", "name of the ExternalEventDef", read=_event, is_required=True),
+            Filter("EVENT", "external_event_def_id", "name of the event", read=_event, is_required=True),
             Filter("--claimed", "is_claimed", "whether a step has taken the event", read=_is_yes, choices=_YES_OR_NO),
         ],
         ["WF RUN", "EVENT", "GUID"],
         lambda found: [run_name(found.wf_run_id), found.external_event_def_id.name, found.guid],
         has_span=True,
+        is_reversible=True,
+        details=("GetExternalEvent", ["TIME", "CONTENT"], _event_cells),
     ),
     "correlated-event": Kind(
         "events that were sent with a key",
         "SearchCorrelatedEvent",
         SearchCorrelatedEventRequest,
         [
-            Filter("EVENT", "external_event_def_id", "name of the ExternalEventDef", read=_event, is_required=True),
+            Filter("EVENT", "external_event_def_id", "name of the event", read=_event, is_required=True),
             Filter(
                 "--reached",
                 "has_external_events",
-                "whether a WfRun has received the event",
+                "whether a run has received the event",
                 read=_is_yes,
                 choices=_YES_OR_NO,
             ),
@@ -132,16 +160,18 @@ KINDS = {
         ["EVENT", "KEY"],
         lambda found: [found.external_event_def_id.name, found.key],
         has_span=True,
+        is_reversible=True,
+        details=("GetCorrelatedEvent", ["TIME", "CONTENT"], _event_cells),
     ),
     "workflow-event": Kind(
-        "events that WfRuns threw",
+        "events that runs threw",
         "SearchWorkflowEvent",
         SearchWorkflowEventRequest,
         [
             Filter(
                 "EVENT",
                 "workflow_event_def_id",
-                "name of the WorkflowEventDef",
+                "name of the event",
                 read=lambda name: WorkflowEventDefId(name=name),
                 is_required=True,
             )
@@ -149,6 +179,8 @@ KINDS = {
         ["WF RUN", "EVENT", "NUMBER"],
         lambda found: [run_name(found.wf_run_id), found.workflow_event_def_id.name, str(found.number)],
         has_span=True,
+        is_reversible=True,
+        details=("GetWorkflowEvent", ["TIME", "CONTENT"], _event_cells),
     ),
     "external-event-def": Kind(
         "ExternalEventDefs",
@@ -167,7 +199,7 @@ KINDS = {
         lambda found: [found.name],
     ),
     "user-task-def": Kind(
-        "UserTaskDefs: forms",
+        "forms",
         "SearchUserTaskDef",
         SearchUserTaskDefRequest,
         [_PREFIX, _NAME],
@@ -210,15 +242,15 @@ KINDS = {
         "bulk jobs",
         "SearchBulkJob",
         SearchBulkJobRequest,
-        [Filter("--status", "status", "e.g. BULK_JOB_RUNNING", choices=BulkJobStatus.keys())],
+        [Filter("--status", "status", "e.g. running", choices=BulkJobStatus.keys(), to_choice=bulk_job_status)],
         ["BULK JOB"],
         lambda found: [found.id],
     ),
     "migration-plan": Kind(
-        "plans that move WfRuns to another version",
+        "plans that move runs to another version",
         "SearchWorkflowMigrationPlan",
         SearchWorkflowMigrationPlanRequest,
-        [_PREFIX, Filter("--wf-spec", "wf_spec_name", "only plans of this WfSpec")],
+        [_PREFIX, Filter("--workflow --wf-spec", "wf_spec_name", "only plans of this workflow")],
         ["MIGRATION PLAN"],
         lambda found: [found.name],
     ),

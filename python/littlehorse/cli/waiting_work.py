@@ -35,9 +35,9 @@ def work_that_needs(connection: Connection, task_def: str) -> list[str]:
         for status in (TASK_SCHEDULED, TASK_PENDING, TASK_RUNNING)
     )
     tasks = (id for search in searches for id in connection.call("SearchTaskRun", search).results)
-    lines = [_line("open tasks, in the WfRuns", (run_name(id.wf_run_id) for id in tasks))]
+    lines = [_line("open tasks, in the runs", (run_name(id.wf_run_id) for id in tasks))]
     for name, versions in _users(connection, task_def).items():
-        lines.append(_line(f"open WfRuns of {name}", _open_runs(connection, name, versions)))
+        lines.append(_line(f"open runs of {name}", _open_runs(connection, name, versions)))
         lines.append(_line(f"schedules of {name}", _schedules(connection, name, versions)))
     return [line for line in lines if line]
 

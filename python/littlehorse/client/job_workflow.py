@@ -144,7 +144,7 @@ def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobW
                 raise TaskDefDiffers(
                     error,
                     f"Earlier jobs of {task_def.id.name} had inputs of other types ({error.details()}). Give the task "
-                    f"a new name, or delete each version of their workflow: lh delete wf-spec {name} VERSION",
+                    f"a new name, or delete each version of their workflow: lh workflows delete {name} VERSION",
                 ) from error
             if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
                 raise

@@ -133,7 +133,7 @@ def when_full(message: admin.Limit) -> WhenFull:
 def _task_def(task: str | Callable[..., Any] | None) -> str:
     if not callable(task):
         return task or ""
-    # Imported late, because `lh put limit` needs no worker.
+    # Imported late, because `lh limits put` needs no worker.
     from littlehorse.worker.task_definition import task_def_name
 
     return task_def_name(task)

@@ -121,7 +121,7 @@ def _explain(error: Any, call: Callable[[str, Any], Any], request: PutTaskDefReq
         f"{'; '.join(differences(registered, request)) or error.details()}. A TaskDef can only gain parameters at the "
         "end that have a default, which must be None for a masked one or a struct. Register the changed function under "
         f"a new name, such as '{name}-2', and keep a worker for the old one while runs need it. Or, if no run does, "
-        f"delete the old one first: lh delete task-def {name}"
+        f"delete the old one first: lh task-defs delete {name}"
     )
 
 

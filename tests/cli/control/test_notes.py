@@ -56,7 +56,7 @@ def child_of(client: Client, run: WfRun) -> str:
 def test_a_correction_names_the_copies_that_it_does_not_reach(client: Client, real_lh: Lh) -> None:
     """The rescue would pay the old amount."""
     run = client.run(deploy_refund(client, client.work("pay", pay)), LHStatus.ERROR, amount=-5)
-    hint = f"To correct it: lh set variable {child_of(client, run)} sum VALUE\n"
+    hint = f"To correct it: lh variables set {child_of(client, run)} sum VALUE\n"
     assert hint in done(real_lh(f"set variable {run.id.id} amount 5"))
     assert "To correct it" not in done(real_lh(f"set variable {run.id.id} note checked"))
 
@@ -71,9 +71,9 @@ def test_a_thread_keeps_its_copy_and_its_stop(client: Client, real_lh: Lh) -> No
         thread.wait_for_threads(SpawnedThreads.from_list(child))
 
     id = client.start(client.deploy("refund", refund), amount=1).id.id
-    assert f"lh set variable {id} sum VALUE --thread 1\n" in done(real_lh(f"set variable {id} amount 5"))
+    assert f"lh variables set {id} sum VALUE --thread 1\n" in done(real_lh(f"set variable {id} amount 5"))
     done(real_lh(f"stop {id} --thread 1"))
-    assert f"Thread 1 remains stopped. Next: lh resume {id} --thread 1" in done(real_lh(f"resume {id}"))
+    assert f"Thread 1 remains stopped. Next: lh runs resume {id} --thread 1" in done(real_lh(f"resume {id}"))
 
 
 def test_a_cancellation_names_the_running_tasks_of_child_runs(client: Client, real_lh: Lh) -> None:
@@ -88,7 +88,7 @@ def test_a_rerun_says_that_its_original_continues(client: Client, real_lh: Lh) -
     """03/E-755: both would pay."""
     task = client.register("pay", pay)
     id = client.start(deploy_payout(client, task), sum=5).id.id
-    assert f"To end it: lh cancel {id}\n" in done(real_lh(f"rerun {id} --from {task}"))
+    assert f"To end it: lh runs cancel {id}\n" in done(real_lh(f"rerun {id} --from {task}"))
     done(real_lh(f"cancel {id}"))
     assert "To end it" not in done(real_lh(f"rerun {id} --from {task}"))
 
@@ -135,6 +135,6 @@ def test_runs_that_wait_for_a_limit(client: Client, real_lh: Lh) -> None:
     check_refused(real_lh(f"rerun {first} --from {task}"), "the run has not begun any. Start a new run instead.")
     done(real_lh(f"cancel {failed}"))
     client.start(workflow, sum=1)
-    assert f"lh repair cancel {workflow} --status STARTING" in done(
+    assert f"lh repairs cancel {workflow} --status starting" in done(
         real_lh(f"repair cancel {workflow} --status RUNNING")
     )

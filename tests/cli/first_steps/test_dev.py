@@ -34,6 +34,13 @@ def shout(text: str) -> str:
 async def greet() -> str:
     return await shout("{word}")
 """
+WITHOUT_TASKS = """
+from littlehorse.durable import workflow
+
+@workflow
+async def idle() -> int:
+    return 1
+"""
 
 
 @dataclass
@@ -55,7 +62,7 @@ class Session:
 
 
 @contextmanager
-def developing(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Session]:
+def developing(folder: Path, monkeypatch: pytest.MonkeyPatch, greeting: str = "Working on") -> Iterator[Session]:
     """Starts it as a terminal would, beside settings of another server, and points `lh` to its server."""
     log, other = folder / "output", os.environ | {"LHC_API_PROTOCOL": "TLS", "LHC_TENANT_ID": "other"}
     with log.open("wb") as output:
@@ -66,7 +73,7 @@ def developing(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sessio
         session = Session(process, log)
         monkeypatch.setenv("LHC_API_HOST", "127.0.0.1")
         monkeypatch.setenv("LHC_API_PORT", str(session.port))
-        session.await_text("Working on")
+        session.await_text(greeting)
         yield session
     finally:
         with suppress(ProcessLookupError):  # it has ended, as it should
@@ -100,8 +107,13 @@ def test_changes_take_effect_and_runs_stay(lh: Lh, tmp_path: Path, monkeypatch: 
         assert session.process.wait(DEADLINE_SECONDS) == 0
         assert not is_listening(session.port)
         assert not re.search("Traceback|server: .*INFO", session.log.read_text())
-    with developing(tmp_path, monkeypatch) as session:
+    source.write_text(WITHOUT_TASKS)
+    with developing(tmp_path, monkeypatch, "needs no workers") as session:
         assert "HELLO!" in lh("runs describe first").out
+        assert lh("runs start idle --wait").exit_code == 0
+        assert "lh:" not in session.log.read_text()
+        source.write_text(SOURCE.format(word="hello", mark="!"))
+        session.await_text("Working on")
         session.process.kill()
         session.await_text("The workers have ended")
         eventually(lambda: not is_listening(session.port), "the server ends")
@@ -114,6 +126,14 @@ def test_a_server_that_cannot_start_says_why(tmp_path: Path) -> None:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
         done = subprocess.run([*COMMAND, f"--listen={address}"], cwd=tmp_path, capture_output=True, text=True)
     assert (done.returncode, "The server did not start" in done.stderr, address in done.stderr) == (1, True, True)
+
+
+def test_options_reach_the_server(tmp_path: Path) -> None:
+    """Here it refuses one."""
+    (tmp_path / "shop.py").touch()
+    command = [*COMMAND, "--listen=127.0.0.1:0", "--inbound-webhooks=hooks.toml"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60)
+    assert (done.returncode, "hooks.toml" in done.stderr) == (1, True)
 
 
 def test_the_address_of_the_dashboard_is_one_write(monkeypatch: pytest.MonkeyPatch) -> None:

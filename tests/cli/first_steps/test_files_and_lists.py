@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import re
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -96,7 +97,7 @@ def test_a_wf_spec_is_deployed_from_json(shop: Lh) -> None:
     assert "wf-spec  parcel  0.0" in shop("deploy same.json").out
     request = {name: spec[name] for name in ("threadSpecs", "entrypointThreadName")} | {"name": "copy"}
     Path("copy.json").write_text(json.dumps(request))
-    assert "Next: lh run copy --var" in shop("deploy ./copy.json").out
+    assert "Next: lh runs start copy --var" in shop("deploy ./copy.json").out
     assert shop("runs start copy --var item=tea --var grams=1 --var tags=[] --wait").exit_code == 0
     Path("wrong.json").write_text('{"name": "copy", "threads": {}}')
     assert 'wrong.json is not a WfSpec: Message type "littlehorse.PutWfSpecRequest" has no field named "threads"' in (
@@ -120,7 +121,7 @@ def test_runs_are_listed_newest_first(shop: Lh, monkeypatch: pytest.MonkeyPatch)
     assert (waiting["title"].split(" · ")[:2], "weigh" in waiting["wait"]) == (["tea", "500"], True)
     assert "too light" in failed["error"]
     _, row = shop("runs list parcel --status failed").out.splitlines()
-    assert all(text in row for text in ("b ", "ERROR", "parcel 0.0", failed["title"], failed["error"]))
+    assert all(text in row for text in ("b ", " failed ", "parcel 0.0", failed["title"], failed["error"]))
     *rows, _, note = shop("runs list --limit 2").out.splitlines()
     assert [line.split()[0] for line in rows] == ["RUN", "c", "b"]
     assert [line.split()[0] for line in shop(f"runs list {note.split()[-1]}").out.splitlines()] == ["RUN", "a"]
@@ -135,3 +136,30 @@ def test_the_list_names_a_limit_as_the_reason(shop: Lh, limited: str) -> None:
     waits = {run["id"]: run["wait"] for run in json.loads(shop("runs list -o json").out)["runs"]}
     assert "waits for its turn" in waits["second"]
     assert "waits for its turn" not in waits["first"]
+
+
+def test_the_spelling_chooses_words_and_order(shop: Lh) -> None:
+    """Scripts that parse an earlier spelling get the contract's words, the oldest first, and only ids in JSON."""
+    for id, grams in (("a", 500), ("b", -1), ("c", 600)):
+        shop(f"runs start parcel --id {id} --var item=tea --var grams={grams} --var tags=[]")
+    assert shop("runs stop a").out.split()[:7] == ["Run", "a", "Workflow", "parcel", "0.0", "Status", "stopped"]
+    assert shop("get wf-run a").out.split()[:7] == ["WfRun", "a", "WfSpec", "parcel", "0.0", "Status", "HALTED"]
+    assert not re.search("WfRun|WfSpec|ERROR|EXCEPTION|COMPLETED", shop("runs describe b").out)
+
+    heading, *rows = shop("runs search parcel").out.splitlines()
+    assert heading.split() == ["RUN", "STATUS", "STARTED", "WORKFLOW", "TOOK", "ERROR"]
+    assert [row.split()[0] for row in rows] == ["c", "b", "a"]
+    assert (rows[2].index("stopped"), "too light" in rows[1]) == (heading.index("STATUS"), True)
+    heading, *rows = shop("search wf-run parcel").out.splitlines()
+    assert heading.split() == ["WF", "RUN", "STATUS", "STARTED", "WF", "SPEC", "TOOK"]
+    assert [row.split()[0] for row in rows] == ["a", "b", "c"]
+    assert json.loads(shop("search wf-run parcel -o json").out) == {"results": [{"id": id} for id in "abc"]}
+
+    page = json.loads(shop("runs search parcel --limit 2 -o json").out)
+    assert [run["id"] for run in page["details"]] == page["results"] == [{"id": "c"}, {"id": "b"}]
+    page = json.loads(shop(f"runs search parcel --bookmark {page['bookmark']} -o json").out)
+    assert ([run["status"] for run in page["details"]], "bookmark" in page) == (["HALTED"], False)
+    (task,) = json.loads(shop("tasks search weigh --status in-the-queue --limit 1 -o json").out)["details"]
+    assert task["id"]["wfRunId"]["id"] == "c"
+    steps = [json.loads(shop(f"{words} c -o json").out)["results"] for words in ("steps list", "list node-runs")]
+    assert steps[0] == steps[1][::-1] != steps[1]

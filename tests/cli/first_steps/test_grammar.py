@@ -74,7 +74,7 @@ def test_each_help_has_a_description_and_an_example(lh: Lh) -> None:
         ("runs kill order-1", "cancel"),
         ("runs ls", "list"),
         ("schedules rm weekly", "delete"),
-        ("runs list --status falied", None),
+        ("runs list --status falied", "failed"),
         ("restage order-1", None),
     ],
 )

@@ -157,7 +157,7 @@ def test_a_union_that_always_loses_a_member_is_refused(field: str, tmp_path: Pat
     ],
 )
 async def test_an_error_names_the_place_and_the_cause(field: str, made: str, error: str, tmp_path: Path) -> None:
-    with pytest.raises(ValueError, match=f"^the result of make.*{error}.* had its effect, and `lh rescue` would"):
+    with pytest.raises(ValueError, match=f"^the result of make.*{error}.* had its effect, and `lh runs rescue` would"):
         await module_with(field, made, tmp_path).make()
 
 

@@ -1,4 +1,4 @@
-"""`lh backup` and `lh restore` with a real server and a bucket."""
+"""`lh backups create` and `lh backups restore` with a real server and a bucket."""
 
 import json
 import threading

@@ -242,7 +242,7 @@ def test_an_interrupted_copy_is_deleted(fixture: Fixture) -> None:
 
 
 def test_a_deleted_archive_begins_again(fixture: Fixture) -> None:
-    """A missing directory is a problem. Once `lh backup --follow` has created it again, it gets a new part."""
+    """A missing directory is a problem. Once `lh backups create --follow` has created it again, it gets a new part."""
     fixture.await_copies(1)
     shutil.rmtree(fixture.archive)
     fixture.archiver.step()

@@ -244,7 +244,7 @@ def test_open_repairs_are_bounded(server: FakeServer) -> None:
     """The server reads every active repair once a second."""
     fixture = RepairFixture(server, 0)
     repairs = [fixture.call(rpc.create, wf_spec="pay") for _ in range(100)]
-    with pytest.raises(RpcError, match="lh repair end"):
+    with pytest.raises(RpcError, match="lh repairs end"):
         fixture.call(rpc.create, wf_spec="pay")
     fixture.call(rpc.change, id=repairs[0]["id"], state="done")
     fixture.call(rpc.create, wf_spec="pay")

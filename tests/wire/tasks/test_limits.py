@@ -12,7 +12,7 @@ CUSTOMERS = ("ann", "bob")
 
 
 def put_limit(client: Client, name: str, *flags: str) -> None:
-    """Runs `lh put limit`, because the contract has no limits."""
+    """Runs `lh limits put`, because the contract has no limits."""
     host, _, port = client.address.rpartition(":")
     environment = os.environ | {"LHC_API_HOST": host, "LHC_API_PORT": port}
     subprocess.run([LH, "put", "limit", client.name(name), *flags], env=environment, check=True, timeout=60)

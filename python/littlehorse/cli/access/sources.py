@@ -2,7 +2,7 @@
 
 1. the context that `--context` names, and no other source
 2. the environment, setting by setting
-3. the file that `--config-file` names; or else the context that `lh context use` has chosen, unless the environment
+3. the file that `--config-file` names; or else the context that `lh contexts use` has chosen, unless the environment
    names a server; or else the file in the home directory
 """
 
@@ -93,7 +93,7 @@ class Contexts:
         file = self.file(name)
         if not os.path.exists(file):
             known = ", ".join(self.names())
-            hint = f"there are {known}" if known else "`lh context add` creates one"
+            hint = f"there are {known}" if known else "`lh contexts add` creates one"
             raise CliError(f"There is no context {name}: {hint}.")
         return file
 
@@ -106,7 +106,7 @@ class Contexts:
         file = self.folder / CURRENT
         if not os.path.exists(file):
             return None
-        advice = "`lh context use` chooses one"
+        advice = "`lh contexts use` chooses one"
         try:
             name = read_properties(file, (_CURRENT_KEY,)).get(_CURRENT_KEY)
         except (OSError, ValueError) as error:

@@ -1,4 +1,4 @@
-"""`lh backup` and `lh restore`: copy a server's data to a backup, and create a data directory from one."""
+"""`lh backups`: copies a server's data to a backup, lists backups, and creates a data directory from one."""
 
 from __future__ import annotations
 
@@ -23,19 +23,17 @@ BACKUP_SECONDS = 24 * 3600.0
 
 
 def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh backup`."""
+    """Declares the arguments of `lh backups create`."""
     parser.description = (
-        "Back up the data of the running server. The server writes the backup to DIR on its own machine and checks it. "
-        "Runs continue meanwhile. The backup contains everything that the server acknowledged before the command. "
-        "With --follow, all servers archive their logs in DIR continuously, so that `lh restore` can go back to any "
-        "moment. Without DIR, the command shows the archive and the backups."
+        "Back up the data of the running server. The server writes the backup to DIR on its own machine and checks "
+        "it. Runs continue meanwhile. The backup contains everything that the server acknowledged before the command. "
+        "With --follow, all servers archive their logs in DIR continuously, so that `lh backups restore` can go back "
+        "to any moment."
     )
     parser.add_argument(
         "directory", metavar="DIR", nargs="?", help="a directory that does not exist yet, or s3://BUCKET/PATH"
     )
-    parser.add_argument(
-        "--list", action="store_true", help="show the backups and moments in s3://BUCKET/PATH; needs no server"
-    )
+    parser.add_argument("--list", action="store_true", help="the same as `lh backups list`")
     parser.add_argument(
         "--follow",
         action=argparse.BooleanOptionalAction,
@@ -53,20 +51,34 @@ def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
+def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh backups list`."""
+    backups = kinds.add_parser("backups", parents=[output], help="backups, and the state of the archive")
+    backups.add_argument(
+        "directory",
+        metavar="s3://BUCKET/PATH",
+        nargs="?",
+        help="list the contents of this bucket, which needs no server (default: the backups that the server has made)",
+    )
+    backups.set_defaults(carry_out=list_backups)
+
+
 def add_restore_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh restore`."""
+    """Declares the arguments of `lh backups restore`."""
     parser.description = (
         "Create a data directory on this machine from a backup, and check it. This needs no running server and leaves "
         "the backup unchanged. Stop the old server first: otherwise both servers hand out the same tasks. To fill "
-        "several servers, each with its share only, first write a plan: lh restore BACKUP PLAN --servers N. "
-        "Then, on each machine: lh restore BACKUP DATA_DIR --plan PLAN --server NUMBER."
+        "several servers, each with its share only, first write a plan: lh backups restore BACKUP PLAN --servers N. "
+        "Then, on each machine: lh backups restore BACKUP DATA_DIR --plan PLAN --server NUMBER."
     )
-    parser.add_argument("backup", metavar="BACKUP", help="the directory that `lh backup` wrote, or s3://BUCKET/PATH")
+    parser.add_argument(
+        "backup", metavar="BACKUP", help="the directory that `lh backups create` wrote, or s3://BUCKET/PATH"
+    )
     parser.add_argument(
         "--until",
         type=latest,
         metavar="TIME",
-        help="the moment to go back to, for an archive of `lh backup --follow`: a time, or an age like 10m",
+        help="the moment to go back to, for an archive of `lh backups create --follow`: a time, or an age like 10m",
     )
     parser.add_argument(
         "data_dir",
@@ -77,17 +89,24 @@ def add_restore_arguments(parser: argparse.ArgumentParser) -> None:
     cluster_restore.add_arguments(parser)
 
 
+def list_backups(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Lists the backups in a bucket, or those that the server has recorded."""
+    if arguments.directory is None:
+        return archive.show(connection)
+    if not buckets.is_address(arguments.directory):
+        raise CliError("Only a bucket can be listed by its address: lh backups list s3://BUCKET/PATH", exit_code=2)
+    return buckets.show(arguments.directory)
+
+
 def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Has the running server write a backup, or copies the data directory of a stopped server."""
     is_bucket = buckets.is_address(arguments.directory)
-    if arguments.list:
-        if not is_bucket:
-            raise CliError("--list needs a bucket: lh backup s3://BUCKET/PATH --list", exit_code=2)
-        return buckets.show(arguments.directory)
-    if arguments.follow is not None or (arguments.directory is None and arguments.data_dir is None):
+    if arguments.list or (arguments.follow, arguments.directory, arguments.data_dir) == (None, None, None):
+        return list_backups(connection, arguments)
+    if arguments.follow is not None:
         return archive.follow(connection, arguments, is_bucket=is_bucket)
     if arguments.directory is None:
-        raise CliError("Where to? Write lh backup --data-dir DATA_DIR DIR.", exit_code=2)
+        raise CliError("Where to? Write lh backups create --data-dir DATA_DIR DIR.", exit_code=2)
     directory = arguments.directory if is_bucket else os.path.abspath(arguments.directory)
     kept_until_ms = 0 if arguments.keep is None else int((time.time() + arguments.keep) * 1000)
     if is_bucket and arguments.data_dir is not None:

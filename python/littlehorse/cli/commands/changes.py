@@ -1,4 +1,4 @@
-"""`lh changes` and `lh webhook`: the change feed of a tenant."""
+"""`lh changes` and `lh webhooks`: the change feed of a tenant."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh changes`."""
     parser.description = (
         "Print each change of a run, task, variable, event or definition as a line of JSON. The last line is the "
-        "position from which a later call can continue. The server records the changes of a tenant only after `lh put "
-        "tenant NAME --changes`."
+        "position from which a later call can continue. The server records the changes of a tenant only after `lh "
+        "tenants put NAME --changes`."
     )
     parser.add_argument(
         "--from",
@@ -42,7 +42,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def add_webhook_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh webhook`."""
+    """Declares the subcommands of `lh webhooks`."""
     actions = parser.add_subparsers(required=True, metavar="ACTION")
     put = actions.add_parser("put", parents=[output], help="send signed changes to a URL")
     put.add_argument("name", metavar="NAME", help="lower-case letters, digits and hyphens")

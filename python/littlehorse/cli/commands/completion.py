@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from littlehorse.cli.grammar import GROUPS
+from littlehorse.cli.input.statuses import typed_status
 
 SHELLS = ("bash", "zsh", "fish")
 _HOW_TO_LOAD = {
@@ -27,7 +28,7 @@ NAMES_COMMAND = "__names"
 
 @dataclass(slots=True)
 class CompletionContext:
-    """The possible continuations of a command such as `lh search wf-run`."""
+    """The possible continuations of a command such as `lh runs search`."""
 
     command: str
     words: dict[str, str] = field(default_factory=dict)
@@ -65,9 +66,9 @@ def _contexts(command: str, parser: argparse.ArgumentParser) -> Iterator[Complet
                 context.flags[flag] = "" if action.help in (None, argparse.SUPPRESS) else str(action.help)
                 if action.nargs != 0:
                     is_file = action.metavar in _TAKES_FILES
-                    context.values[flag] = None if is_file else [str(choice) for choice in action.choices or ()]
+                    context.values[flag] = None if is_file else _choices(action)
         elif action.choices:
-            context.words = dict.fromkeys((str(choice) for choice in action.choices), "")
+            context.words = dict.fromkeys(_choices(action), "")
         context.takes_files |= not action.option_strings and action.metavar in _TAKES_FILES
     first = next((action.metavar for action in parser._actions if not action.option_strings), None)
     context.names = f"lh {NAMES_COMMAND} {first}" if first in _TAKES_NAMES else ""
@@ -79,6 +80,10 @@ def _contexts(command: str, parser: argparse.ArgumentParser) -> Iterator[Complet
             yield CompletionContext(f"{command} {name}", takes_files=True)
         else:
             yield from _contexts(f"{command} {name}", parser_below)
+
+
+def _choices(action: argparse.Action) -> list[str]:
+    return [typed_status(str(choice)) for choice in action.choices or ()]
 
 
 def _values(contexts: list[CompletionContext]) -> dict[tuple[str, ...] | None, list[str]]:

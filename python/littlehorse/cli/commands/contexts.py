@@ -1,4 +1,4 @@
-"""`lh context`: stores the settings of several servers by name."""
+"""`lh contexts`: stores the settings of several servers by name."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from littlehorse.connection.client_settings import (
 )
 from littlehorse.text.typed_text import trimmed
 
-# Flags of `lh context add` -> the setting and its description.
+# Flags of `lh contexts add` -> the setting and its description.
 _FILES = {
     "ca-cert": ("LHC_CA_CERT", "certificate of the authority that signed the server's certificate"),
     "client-cert": ("LHC_CLIENT_CERT", "your client certificate"),
@@ -41,7 +41,7 @@ _ADDRESS = re.compile(r"(?P<host>\[[^\]]+\]|(?:https?://)?[^:/]+|[0-9a-f:]+)(?::
 
 
 def add_arguments(parser: argparse.ArgumentParser, form: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh context`."""
+    """Declares the subcommands of `lh contexts`."""
     parser.description = (
         "A context is a named file of LHC_ settings. Commands without --context use the chosen context, unless the "
         "environment names a server. `lh whoami` shows which settings are in use."
@@ -62,12 +62,12 @@ def add_arguments(parser: argparse.ArgumentParser, form: argparse.ArgumentParser
     adding.set_defaults(carry_out=add)
     using = actions.add_parser("use", parents=[form], help="choose the context that commands use from now on")
     using.add_argument(
-        "name", metavar="NAME", nargs="?", help="a name from `lh context list`; without it, no context is chosen"
+        "name", metavar="NAME", nargs="?", help="a name from `lh contexts list`; without it, no context is chosen"
     )
     using.set_defaults(carry_out=use)
     actions.add_parser("list", parents=[form], help="list all contexts").set_defaults(carry_out=show_all)
     removing = actions.add_parser("remove", parents=[form], help="delete a context and its login")
-    removing.add_argument("name", metavar="NAME", help="a name from `lh context list`")
+    removing.add_argument("name", metavar="NAME", help="a name from `lh contexts list`")
     removing.set_defaults(carry_out=remove)
 
 
@@ -90,7 +90,7 @@ def add(arguments: argparse.Namespace) -> CommandResult:
     except CliError as error:
         private_file.delete(draft)
         raise CliError(str(error).replace(f" in {draft}", "")) from error
-    next_step = f"lh context use {arguments.name}, or --context {arguments.name} with a single command"
+    next_step = f"lh contexts use {arguments.name}, or --context {arguments.name} with a single command"
     return CommandResult(Struct(), [], f"Saved in {file}\nNext: {next_step}")
 
 
@@ -121,7 +121,7 @@ def show_all(_arguments: argparse.Namespace) -> CommandResult:
             facts = [str(error), "", ""]
         table.rows.append(["*" if name == current else "", name, *facts])
         reply.update({name: {"address": facts[0], "tenant": facts[2], "file": file, "isChosen": name == current}})
-    note = f"The contexts are in {contexts.folder}" if table.rows else "Next: lh context add NAME --address HOST:PORT"
+    note = f"The contexts are in {contexts.folder}" if table.rows else "Next: lh contexts add NAME --address HOST:PORT"
     return CommandResult(reply, [table], note)
 
 

@@ -1,4 +1,4 @@
-"""`lh stop`, `resume`, `cancel`, `rescue` and `delete`: control WfRuns, and delete runs, schedules and definitions."""
+"""Stops, resumes, cancels and rescues runs, and deletes runs, schedules and definitions."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import definitions, limit, schedule
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.spelling import word
 from littlehorse.cli.display.wait_reasons import current_reasons, obstacle
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
@@ -36,7 +37,7 @@ from littlehorse.story.stops import cancellation_of
 from littlehorse.story.wait_reasons import tasks_with_workers
 from littlehorse.text.run_ids import run_name
 
-# Maximum number of child runs that `lh cancel` examines for tasks that workers still have. Each takes some calls.
+# Maximum number of child runs that `lh runs cancel` examines for tasks that workers still have. Each takes some calls.
 EXAMINED_CHILDREN_MAX = 50
 
 
@@ -47,19 +48,19 @@ def add_thread_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def add_cancel_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh cancel`."""
+    """Declares the arguments of `lh runs cancel`."""
     parser.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
     parser.add_argument("--reason", default="", metavar="TEXT", help="why; the history of the run keeps it")
     parser.add_argument("--force", action="store_true", help="do not run the `finally` blocks of a Python workflow")
 
 
 def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh rescue`."""
+    """Declares the arguments of `lh runs rescue`."""
     add_thread_arguments(parser)
     parser.add_argument(
         "--skip",
         action="store_true",
-        help="continue after the failed node of this thread instead of running it again, even if it waits for a child",
+        help="continue after the failed step of this thread instead of running it again, even if it waits for a child",
     )
 
 
@@ -93,12 +94,12 @@ def stop(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     # A thread with a task in progress is HALTING until that task has ended.
     reason = current_reasons(connection, reply) if arguments.output != "json" else ""
     if _status(reply, arguments.thread) in (HALTED, HALTING):
-        note = f"Next: lh resume {arguments.wf_run}{_thread_text(arguments)}"
+        note = f"Next: lh runs resume {arguments.wf_run}{_thread_text(arguments)}"
         children = SearchWfRunRequest(parent_wf_run_id=wf_run_id, limit=1)
         if if_permitted(lambda: connection.call("SearchWfRun", children).results, otherwise=[]):
-            note = f"Its child runs are not stopped; `lh search wf-run --parent {arguments.wf_run}` lists them\n{note}"
+            note = f"Its child runs are not stopped; `lh runs search --parent {arguments.wf_run}` lists them\n{note}"
     else:
-        note = f"It had ended already. Next: lh describe wf-run {arguments.wf_run}"
+        note = f"It had ended already. Next: lh runs describe {arguments.wf_run}"
     return CommandResult(reply, show.wf_run(reply, reason), note)
 
 
@@ -108,9 +109,9 @@ def resume(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     before: WfRun = connection.call("GetWfRun", wf_run_id)
     connection.call("ResumeWfRun", ResumeWfRunRequest(wf_run_id=wf_run_id, thread_run_number=arguments.thread))
     reply: WfRun = connection.call("GetWfRun", wf_run_id)
-    note = f"Next: lh describe wf-run {arguments.wf_run}"
+    note = f"Next: lh runs describe {arguments.wf_run}"
     if others := _stopped_threads(reply):
-        note = f"Thread {others[0]} remains stopped. Next: lh resume {arguments.wf_run} --thread {others[0]}"
+        note = f"Thread {others[0]} remains stopped. Next: lh runs resume {arguments.wf_run} --thread {others[0]}"
     elif arguments.thread not in _stopped_threads(before):
         has_ended = _status(before, arguments.thread) in (COMPLETED, ERROR, EXCEPTION)
         note = f"{'It had ended already' if has_ended else 'Nobody had stopped it'}. {note}"
@@ -128,7 +129,7 @@ def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         wf_run_id=parse_wf_run_id(arguments.wf_run), reason=arguments.reason, force=arguments.force
     )
     reply: WfRun = connection.call_admin("CancelWfRun", request)
-    notes = [f"Next: lh describe wf-run {arguments.wf_run}"]
+    notes = [f"Next: lh runs describe {arguments.wf_run}"]
     if reply.status != EXCEPTION:
         notes[:0] = ["It ends after its `finally` blocks. With --force, it ends at once."]
     if arguments.output != "json":
@@ -161,7 +162,7 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     `--skip` skips the step of the given thread.
     """
     wf_run_id, thread = parse_wf_run_id(arguments.wf_run), arguments.thread
-    note = f"Next: lh describe wf-run {arguments.wf_run}"
+    note = f"Next: lh runs describe {arguments.wf_run}"
     if thread == 0:
         given = wf_run_id, thread
         origin = if_permitted(lambda: rescue_target(connection.call, wf_run_id), otherwise=given)
@@ -191,7 +192,7 @@ def delete_wf_run(connection: Connection, arguments: argparse.Namespace) -> Comm
         if existed:
             deleted.results.append(wf_run_id)
         name = run_name(wf_run_id)
-        lines.append(f"Deleted {name}" if existed else f"There was no WfRun {name}")
+        lines.append(f"Deleted {name}" if existed else f"There was no {word('run', 'WfRun')} {name}")
     return CommandResult(deleted, [], "\n".join(lines))
 
 
@@ -200,7 +201,7 @@ def delete_schedule(connection: Connection, arguments: argparse.Namespace) -> Co
     id = ScheduledWfRunId(id=arguments.id)
     existed = if_permitted(lambda: find(connection, "GetScheduledWfRun", id) is not None, otherwise=True)
     reply = schedule.delete(connection, arguments).message
-    deleted = f"Deleted schedule {arguments.id}. The WfRuns that it started continue."
+    deleted = f"Deleted schedule {arguments.id}. The runs that it started continue."
     return CommandResult(reply, [], deleted if existed else f"There was no schedule {arguments.id}")
 
 

@@ -1,4 +1,4 @@
-"""`lh delete` for definitions, quotas and principals."""
+"""Deletes definitions, quotas and principals."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.spelling import word
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.ids import parse_quota_id
 from littlehorse.cli.input.values import id_number, id_parts
@@ -38,6 +39,7 @@ class Kind:
     """A kind of definition: its id, and the request that deletes it. `name` is part of the RPC's name."""
 
     name: str
+    noun: str
     form: str
     to_id: Callable[..., Any]
     request: Callable[..., Any]
@@ -47,34 +49,44 @@ def _wf_spec_id(name: str, version: str) -> WfSpecId:
     major, dot, revision = version.partition(".")
     if not dot:
         raise CliError(
-            f"{version!r} is not a version of a WfSpec: write major version and revision, e.g. 0.1.", exit_code=2
+            f"{version!r} is not a version of a workflow: write major version and revision, e.g. 0.1.", exit_code=2
         )
     return WfSpecId(name=name, major_version=id_number(major), revision=id_number(revision))
 
 
 KINDS = {
-    "task-def": Kind("TaskDef", "NAME", lambda name: TaskDefId(name=name), DeleteTaskDefRequest),
-    "wf-spec": Kind("WfSpec", "NAME/VERSION", _wf_spec_id, DeleteWfSpecRequest),
+    "task-def": Kind("TaskDef", "task", "NAME", lambda name: TaskDefId(name=name), DeleteTaskDefRequest),
+    "wf-spec": Kind("WfSpec", "workflow", "NAME/VERSION", _wf_spec_id, DeleteWfSpecRequest),
     "user-task-def": Kind(
         "UserTaskDef",
+        "form",
         "NAME/VERSION",
         lambda name, version: UserTaskDefId(name=name, version=id_number(version)),
         DeleteUserTaskDefRequest,
     ),
     "struct-def": Kind(
         "StructDef",
+        "struct",
         "NAME/VERSION",
         lambda name, version: StructDefId(name=name, version=id_number(version)),
         DeleteStructDefRequest,
     ),
     "external-event-def": Kind(
-        "ExternalEventDef", "NAME", lambda name: ExternalEventDefId(name=name), DeleteExternalEventDefRequest
+        "ExternalEventDef",
+        "event type",
+        "NAME",
+        lambda name: ExternalEventDefId(name=name),
+        DeleteExternalEventDefRequest,
     ),
     "workflow-event-def": Kind(
-        "WorkflowEventDef", "NAME", lambda name: WorkflowEventDefId(name=name), DeleteWorkflowEventDefRequest
+        "WorkflowEventDef",
+        "event type",
+        "NAME",
+        lambda name: WorkflowEventDefId(name=name),
+        DeleteWorkflowEventDefRequest,
     ),
-    "quota": Kind("Quota", "TENANT[/PRINCIPAL]", parse_quota_id, DeleteQuotaRequest),
-    "principal": Kind("Principal", "PRINCIPAL", lambda id: PrincipalId(id=id), DeletePrincipalRequest),
+    "quota": Kind("Quota", "quota", "TENANT[/PRINCIPAL]", parse_quota_id, DeleteQuotaRequest),
+    "principal": Kind("Principal", "principal", "PRINCIPAL", lambda id: PrincipalId(id=id), DeletePrincipalRequest),
 }
 
 
@@ -84,7 +96,7 @@ def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     parts = id_parts(arguments.id, kind.form)
     remark = _check_task_def(connection, parts[0]) if arguments.kind == "task-def" and not arguments.force else ""
     reply = connection.call(f"Delete{kind.name}", kind.request(id=kind.to_id(*parts)))
-    return CommandResult(reply, [], f"Deleted {kind.name} {'/'.join(parts)}{remark}")
+    return CommandResult(reply, [], f"Deleted {word(kind.noun, kind.name)} {'/'.join(parts)}{remark}")
 
 
 def _check_task_def(connection: Connection, name: str) -> str:
@@ -94,7 +106,7 @@ def _check_task_def(connection: Connection, name: str) -> str:
         return ". Whether work still needs it was not checked, because you may not search for that."
     if work:
         raise CliError(
-            f"TaskDef {name} was not deleted, because work still needs it ({'; '.join(work)}). Let that work finish, "
-            f"or end it. To delete the TaskDef anyway: lh delete task-def {name} --force"
+            f"The task {name} was not deleted, because work still needs it ({'; '.join(work)}). Let that work finish, "
+            f"or end it. To delete the task anyway: lh task-defs delete {name} --force"
         )
     return ""

@@ -20,6 +20,7 @@ from google.protobuf import json_format
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import required_inputs
 from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.display.spelling import word
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input import json_file
 from littlehorse.cli.lookup import find
@@ -70,15 +71,20 @@ def _deploy_json(connection: Connection, path: str) -> CommandResult:
 
 
 def _row(spec: WfSpec) -> list[str]:
-    return ["wf-spec", spec.id.name, f"{spec.id.major_version}.{spec.id.revision}"]
+    return [word("workflow", "wf-spec"), spec.id.name, f"{spec.id.major_version}.{spec.id.revision}"]
 
 
 def _next_step(spec: WfSpec) -> str:
-    return f"Next: lh run {spec.id.name} {required_inputs(spec)}".rstrip()
+    return f"Next: lh runs start {spec.id.name} {required_inputs(spec)}".rstrip()
 
 
-def deploy_module(connection: Connection, source: str, module: ModuleType, only: str = "") -> CommandResult:
-    """Registers TaskDefs first, then WfSpecs, then limits. Unchanged definitions get no new version."""
+def deploy_module(
+    connection: Connection, source: str, module: ModuleType, only: str = "", *, has_workers: bool = False
+) -> CommandResult:
+    """Registers TaskDefs first, then WfSpecs, then limits. Unchanged definitions get no new version.
+
+    `has_workers` says that the caller starts the workers, so the output does not suggest it.
+    """
     from littlehorse import create_task_def, create_workflow_spec
     from littlehorse.cli.access.command_config import CommandConfig
     from littlehorse.definitions.limit import Limit
@@ -104,19 +110,21 @@ def deploy_module(connection: Connection, source: str, module: ModuleType, only:
 
     with _refusals(source, module):
         decorated.register(config)
-    table.rows += [["task-def", name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external]
+    table.rows += [
+        [word("task", "task-def"), name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external
+    ]
     next_steps += reversed([report(workflow.name) for workflow in decorated.workflows])  # parents first
     table.rows += [["limit", limit.name, ""] for limit in decorated.limits]
     for workflow, request in requests:
         for name in sorted(static_task_defs(request)):
             function = task_function(module, name)
             if function is not None:
-                with with_user_location(f"The function of TaskDef {name}", module.__file__):
+                with with_user_location(f"The function of task {name}", module.__file__):
                     create_task_def(function, name, config)
-                table.rows.append(["task-def", name, ""])
+                table.rows.append([word("task", "task-def"), name, ""])
             elif find(connection, "GetTaskDef", TaskDefId(name=name)) is None:
                 raise CliError(
-                    f"Workflow {request.name} uses TaskDef {name!r}, which is neither registered nor defined in "
+                    f"Workflow {request.name} uses task {name!r}, which is neither registered nor defined in "
                     f"{source}: add a function {name.replace('-', '_')}."
                 )
         create_workflow_spec(workflow, config)
@@ -126,7 +134,8 @@ def deploy_module(connection: Connection, source: str, module: ModuleType, only:
             continue  # a decorator has completed it
         connection.call_admin("PutLimit", limit.to_message())
         table.rows.append(["limit", limit.name, ""])
-    return CommandResult(registered, [table], next_steps[0] if next_steps else f"Next: lh work {source}")
+    next_steps.append("Next: lh tasks start TASK" if has_workers else f"Next: lh work {source}")
+    return CommandResult(registered, [table], next_steps[0])
 
 
 def _definitions(source: str, module: ModuleType, name: str) -> tuple[list[Any], Deployment]:

@@ -81,14 +81,14 @@ def erase(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         if number == 0:
             left.correlated_events.extend(_correlated_by(connection, variable, value))
             if unknown := set(arguments.run) - set(map(run_name, left.wf_runs)):
-                raise CliError(f"There is no WfRun {', '.join(sorted(unknown))}. Nothing was deleted.")
+                raise CliError(f"There is no run {', '.join(sorted(unknown))}. Nothing was deleted.")
         _describe(connection, left, found)
         if arguments.dry_run or not (left.wf_runs or left.schedules or left.correlated_events or left.records):
             break
         found.changes += _delete(connection, request, left)
     else:
         raise CliError(
-            f"Deleted {len(found.runs)} WfRuns, but data with this value is still there after {ROUNDS_MAX} searches. "
+            f"Deleted {len(found.runs)} runs, but data with this value is still there after {ROUNDS_MAX} searches. "
             "Stop what creates it, or finish the upgrade of the cluster, and repeat the command."
         )
     webhooks: ListWebhooksResponse = connection.call_admin("ListWebhooks", ListWebhooksRequest())

@@ -1,4 +1,4 @@
-"""`lh get`: shows one object by its id."""
+"""The verb `get`: shows one object by its id."""
 
 from __future__ import annotations
 
@@ -29,19 +29,19 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         parser.set_defaults(carry_out=_GETTERS[name])
         return parser
 
-    kind("wf-run", "RUN", "a WfRun with its threads")
-    kind("node-run", "RUN/THREAD/POSITION", "one step of a WfRun")
-    kind("task-run", "RUN/GUID", "a TaskRun with its inputs and attempts")
-    kind("user-task-run", "RUN/GUID", "a UserTaskRun with its results and audit log")
+    kind("wf-run", "RUN", "a run with its threads")
+    kind("node-run", "RUN/THREAD/POSITION", "one step of a run")
+    kind("task-run", "RUN/GUID", "a task with its inputs and attempts")
+    kind("user-task-run", "RUN/GUID", "a user task with its results and audit log")
     kind("variable", "RUN/THREAD/NAME", "the current value of a variable")
-    wf_spec = kind("wf-spec", "NAME", "a WfSpec with its variables and nodes")
+    wf_spec = kind("wf-spec", "NAME", "a workflow with its variables and steps")
     wf_spec.add_argument("--major", type=whole_number, help="major version (default: the latest)")
     wf_spec.add_argument("--revision", type=whole_number, help="revision, with --major")
-    kind("task-def", "NAME", "a TaskDef with its inputs")
+    kind("task-def", "NAME", "a task with its inputs")
     for name, form, text, get in (
         ("correlated-event", "KEY/EVENT", "an event that was sent with a key", get_kinds.correlated_event),
-        ("user-task-def", "NAME[/VERSION]", "a UserTaskDef: a form with its fields", get_kinds.user_task_def),
-        ("struct-def", "NAME[/VERSION]", "a StructDef with its fields", get_kinds.struct_def),
+        ("user-task-def", "NAME[/VERSION]", "a form with its fields", get_kinds.user_task_def),
+        ("struct-def", "NAME[/VERSION]", "a struct with its fields", get_kinds.struct_def),
         *((name, row.form, row.text, row.get) for name, row in get_kinds.KINDS.items()),
     ):
         simple = kinds.add_parser(name, parents=[output], help=text)

@@ -1,4 +1,4 @@
-"""`lh whoami` and `lh put`: show the caller's rights, and store tenants, quotas and principals."""
+"""Shows the caller's rights, and stores tenants, quotas and principals."""
 
 from __future__ import annotations
 

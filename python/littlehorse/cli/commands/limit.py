@@ -1,4 +1,4 @@
-"""`lh put limit`, `lh get limit` and `lh delete limit`: how many tasks or runs there are at a time, and their order."""
+"""`lh limits`: how many tasks or runs there are at a time, and their order."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from littlehorse.admin.admin_pb2 import (
 )
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.display.spelling import is_current
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.parser import whole_number
 from littlehorse.definitions.limit import Limit as LimitDefinition
@@ -27,7 +28,7 @@ from littlehorse.definitions.limit import WhenFull, has_numbers, starts_text, wh
 
 
 def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh put limit`."""
+    """Declares the arguments of `lh limits put`."""
     limit = kinds.add_parser(
         "limit",
         parents=[output],
@@ -35,7 +36,7 @@ def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
     )
     limit.add_argument("name", metavar="NAME", help="lower-case letters, digits and hyphens")
     subject = limit.add_mutually_exclusive_group(required=True)
-    subject.add_argument("--task", default="", metavar="TASK", help="limit the tasks of this TaskDef")
+    subject.add_argument("--task", default="", metavar="TASK", help="limit the tasks of this task")
     subject.add_argument("--workflow", default="", metavar="WORKFLOW", help="limit the runs of this workflow")
     limit.add_argument(
         "--by", metavar="INPUT", help="input (or variable) each of whose values has the following numbers for itself"
@@ -68,14 +69,14 @@ def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
 
 
 def declare_get(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh get limit`."""
+    """Declares the arguments of `lh limits get`."""
     limit = kinds.add_parser("limit", parents=[output], help="a limit, or all of them")
     limit.add_argument("name", nargs="?", metavar="NAME", help="name of the limit (default: all)")
     limit.set_defaults(carry_out=get)
 
 
 def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh list limits`."""
+    """Declares the arguments of `lh limits list`."""
     limits = kinds.add_parser("limits", parents=[output], help="what runs and what waits, by limit or by its values")
     limits.add_argument(
         "name", nargs="?", default="", metavar="NAME", help="name of a limit, to see each of its values"
@@ -87,7 +88,7 @@ def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], out
 
 
 def declare_delete(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh delete limit`."""
+    """Declares the arguments of `lh limits delete`."""
     limit = kinds.add_parser("limit", parents=[output], help="a limit that no longer applies")
     limit.add_argument("name", metavar="NAME", help="name of the limit")
     limit.set_defaults(carry_out=delete)
@@ -141,6 +142,8 @@ def list_use(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     uses = {use.limit: use for use in found.uses}
     unused = [LimitUse(limit=limit.name) for limit in limits.limits if limit.name not in uses and has_numbers(limit)]
     rows = [[use.limit, str(use.running), str(use.starts), str(use.waiting)] for use in [*found.uses, *unused]]
+    if is_current():
+        found.uses.extend(unused)
     return CommandResult(found, [Table(["NAME", "RUNNING", "STARTED", "WAITING"], rows)], _counting(limits.limits))
 
 

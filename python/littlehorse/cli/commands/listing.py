@@ -1,4 +1,4 @@
-"""`lh list`: lists all parts of one kind that a WfRun has. Fetches all pages."""
+"""The verb `list`: lists all parts of one kind that a run has. Fetches all pages."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands import limit
+from littlehorse.cli.commands import backup, limit
 from littlehorse.cli.commands.runs import newest
 from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.display.spelling import newest_first
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import (
@@ -35,12 +36,12 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     """Declares the kinds of lists."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
     for name, text, carry_out in (
-        ("node-runs", "the steps of a WfRun", node_runs),
-        ("task-runs", "the TaskRuns of a WfRun", task_runs),
-        ("user-task-runs", "the UserTaskRuns of a WfRun", user_task_runs),
-        ("variables", "the variables of a WfRun", variables),
-        ("external-events", "the events that were sent to a WfRun", external_events),
-        ("workflow-events", "the events that a WfRun threw", workflow_events),
+        ("node-runs", "the steps of a run", node_runs),
+        ("task-runs", "the tasks of a run", task_runs),
+        ("user-task-runs", "the user tasks of a run", user_task_runs),
+        ("variables", "the variables of a run", variables),
+        ("external-events", "the events that were sent to a run", external_events),
+        ("workflow-events", "the events that a run threw", workflow_events),
     ):
         kind = kinds.add_parser(name, parents=[output], help=text)
         kind.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
@@ -51,13 +52,14 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     newest.add_arguments(runs)
     runs.set_defaults(carry_out=newest.newest_runs)
     limit.declare_list(kinds, output)
+    backup.declare_list(kinds, output)
 
 
 def node_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls ListNodeRuns."""
     wf_run_id = parse_wf_run_id(arguments.wf_run)
     request = ListNodeRunsRequest(wf_run_id=wf_run_id, thread_run_number=arguments.thread)
-    found = _all_of_run(connection, "ListNodeRuns", request, NodeRunList())
+    found = _by_time(_all_of_run(connection, "ListNodeRuns", request, NodeRunList()), "arrival_time")
     return CommandResult(found, [show.node_runs(found.results, _program(connection, found.results))])
 
 
@@ -75,21 +77,33 @@ def _program(connection: Connection, parts: Sequence[Any]) -> Program | None:
     return None if latest is None else fetch_program(connection.call, latest)
 
 
-def _parts(rpc: str, request: Any, found: Any, table: Callable[[Any], Table]) -> Callable[..., CommandResult]:
-    """Returns the command that lists one kind of parts of a WfRun."""
+def _parts(
+    rpc: str, request: Any, found: Any, table: Callable[[Any], Table], time: str
+) -> Callable[..., CommandResult]:
+    """Returns the command that lists one kind of parts of a WfRun; `time` is their field with a time."""
 
     def parts(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         filled_request = request(wf_run_id=parse_wf_run_id(arguments.wf_run))
-        reply = _all_of_run(connection, rpc, filled_request, found())
+        reply = _by_time(_all_of_run(connection, rpc, filled_request, found()), time)
         return CommandResult(reply, [table(reply.results)])
 
     return parts
 
 
-task_runs = _parts("ListTaskRuns", ListTaskRunsRequest, TaskRunList, show.task_runs)
-user_task_runs = _parts("ListUserTaskRuns", ListUserTaskRunRequest, UserTaskRunList, show_user_task.user_task_runs)
-external_events = _parts("ListExternalEvents", ListExternalEventsRequest, ExternalEventList, show.external_events)
-workflow_events = _parts("ListWorkflowEvents", ListWorkflowEventsRequest, WorkflowEventList, show.workflow_events)
+task_runs = _parts("ListTaskRuns", ListTaskRunsRequest, TaskRunList, show.task_runs, "scheduled_at")
+user_task_runs = _parts(
+    "ListUserTaskRuns", ListUserTaskRunRequest, UserTaskRunList, show_user_task.user_task_runs, "scheduled_time"
+)
+external_events = _parts(
+    "ListExternalEvents", ListExternalEventsRequest, ExternalEventList, show.external_events, "created_at"
+)
+workflow_events = _parts(
+    "ListWorkflowEvents", ListWorkflowEventsRequest, WorkflowEventList, show.workflow_events, "created_at"
+)
+
+
+def _by_time(found: Any, time: str) -> Any:
+    return type(found)(results=newest_first(found.results, lambda part: getattr(part, time).ToNanoseconds()))
 
 
 def _all_of_run(connection: Connection, rpc: str, request: Any, found: Any) -> Any:

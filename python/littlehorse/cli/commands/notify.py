@@ -1,4 +1,4 @@
-"""`lh notify`: the receivers of new problems, such as a new cause of failures."""
+"""`lh notifications`: the receivers of new problems, such as a new cause of failures."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ZONES = "/usr/share/zoneinfo/"
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh notify`."""
+    """Declares the subcommands of `lh notifications`."""
     parser.description = (
         "Send each new problem once, with a link to the page of the dashboard that shows it: a new cause of failures, "
         "a queue that no worker serves, an unusually long wait, a full disk or a silent server."
@@ -93,9 +93,9 @@ def put_channel(connection: Connection, arguments: argparse.Namespace) -> Comman
         signature=arguments.signature,
     )
     reply: NotificationChannel = connection.call_admin("PutNotificationChannel", request)
-    text = "The first message follows now. `lh notify list` shows whether it was accepted."
+    text = "The first message follows now. `lh notifications list` shows whether it was accepted."
     if reply.sent:
-        text = f"Changed notification channel {reply.name}. `lh notify test {reply.name}` sends a trial message."
+        text = f"Changed notification channel {reply.name}. `lh notifications test {reply.name}` sends a trial message."
     if reply.secret:
         text += f"\nThe server signs its messages {secret_text(reply.signature, reply.secret)}"
     return CommandResult(reply, [], text)

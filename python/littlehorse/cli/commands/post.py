@@ -1,4 +1,4 @@
-"""`lh post`: sends an event to one WfRun, or to all that wait for its key."""
+"""The verb `send`: sends an event to one run, or to all that wait for its key."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import argparse
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.spelling import status_word
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
@@ -55,8 +56,8 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
 
 
 def _add_content(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("event", metavar="EVENT", help="name of the ExternalEventDef")
-    parser.add_argument("value", nargs="?", metavar="VALUE", help="the content, as its ExternalEventDef declares it")
+    parser.add_argument("event", metavar="EVENT", help="name of the event")
+    parser.add_argument("value", nargs="?", metavar="VALUE", help="the content, in the type that the event declares")
     parser.add_argument(
         "--type",
         choices=VariableType.keys(),
@@ -91,14 +92,15 @@ def _event_state(connection: Connection, event: ExternalEvent) -> str:
     name = run_name(event.id.wf_run_id)
     run: WfRun | None = find(connection, "GetWfRun", event.id.wf_run_id)
     if run is None:
-        return f"There is no WfRun {name}. The event waits until a WfRun starts with this id."
-    next_step = f"Next: lh describe wf-run {name}"
+        return f"There is no run {name}. The event waits until a run starts with this id."
+    next_step = f"Next: lh runs describe {name}"
     current: ExternalEvent = connection.call("GetExternalEvent", event.id)
     if current.claimed:
         return next_step
     if run.status in (COMPLETED, ERROR, EXCEPTION):
-        return f"WfRun {name} has ended as {LHStatus.Name(run.status)}, so no step will take the event. {next_step}"
-    return f"WfRun {name} does not wait for this event now. The event stays until a step takes it. {next_step}"
+        status = status_word(LHStatus.Name(run.status))
+        return f"Run {name} has ended ({status}), so no step will take the event. {next_step}"
+    return f"Run {name} does not wait for this event now. The event stays until a step takes it. {next_step}"
 
 
 def post_correlated_event(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -109,7 +111,7 @@ def post_correlated_event(connection: Connection, arguments: argparse.Namespace)
         content=_content(connection, arguments),
     )
     reply: CorrelatedEvent = connection.call("PutCorrelatedEvent", request)
-    note = "" if reply.external_events else "No WfRun waits for this key now. The event stays until one does."
+    note = "" if reply.external_events else "No run waits for this key now. The event stays until one does."
     return CommandResult(reply, show.correlated_event(reply), note)
 
 
@@ -123,13 +125,13 @@ def _content(connection: Connection, arguments: argparse.Namespace) -> VariableV
     declared = TypeDefinition()
     if definition.HasField("type_information"):
         if not definition.type_information.HasField("return_type"):
-            raise CliError(f"ExternalEventDef {arguments.event} is declared without content: leave out VALUE.")
+            raise CliError(f"Event {arguments.event} is declared without content: leave out VALUE.")
         declared = definition.type_information.return_type
     elif arguments.type is None:
-        raise CliError(f"ExternalEventDef {arguments.event} declares no type: give the type of VALUE, e.g. --type STR.")
+        raise CliError(f"Event {arguments.event} declares no type: give the type of VALUE, e.g. --type STR.")
     if arguments.type is not None:
         if declared.HasField("primitive_type") and VariableType.Name(declared.primitive_type) != arguments.type:
             expected = VariableType.Name(declared.primitive_type)
-            raise CliError(f"ExternalEventDef {arguments.event} declares {expected}, not {arguments.type}.")
+            raise CliError(f"Event {arguments.event} declares {expected}, not {arguments.type}.")
         declared = TypeDefinition(primitive_type=arguments.type)
     return parse_value(arguments.value, declared, arguments.event, role="event", struct_defs=connection.struct_def)

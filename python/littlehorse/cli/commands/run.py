@@ -1,4 +1,4 @@
-"""`lh run`: starts a WfRun, and optionally waits for its end or an event."""
+"""`lh runs start`: starts a WfRun, and optionally waits for its end or an event."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from littlehorse.cli.access.command_config import CommandConfig
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.spelling import status_word, word
 from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.display.wait_reasons import current_reasons
 from littlehorse.cli.errors import CliError, explain
@@ -68,7 +69,7 @@ class RunProgress:
     def print_id(self) -> None:
         """Prints the id, once."""
         if not self._is_id_printed:
-            self._write(f"WfRun {self._name} has started")
+            self._write(f"{word('Run', 'WfRun')} {self._name} has started")
         self._is_id_printed = True
 
     def print_wait_reasons(self, connection: Connection, wf_run: WfRun) -> None:
@@ -76,7 +77,7 @@ class RunProgress:
         self.print_id()
         text = "" if self._is_silent else current_reasons(connection, wf_run)
         if text and text != self._wait_reasons:
-            self._write(f"{LHStatus.Name(wf_run.status)}: {text}")
+            self._write(f"{status_word(LHStatus.Name(wf_run.status))}: {text}")
         self._wait_reasons = text
 
     def follow(self, connection: Connection, wf_run: WfRun) -> None:
@@ -88,7 +89,7 @@ class RunProgress:
 
     def on_interrupt(self) -> None:
         """Prints a note that the run continues after Ctrl-C."""
-        self._write(f"lh no longer waits, but the WfRun continues. Next: lh describe wf-run {self._name}")
+        self._write(f"lh no longer waits, but the run continues. Next: lh runs describe {self._name}")
 
     def _write(self, text: str) -> None:
         if not self._is_silent:
@@ -96,7 +97,7 @@ class RunProgress:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh run`."""
+    """Declares the arguments of `lh runs start`."""
     parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     parser.add_argument("--id", help="id of the run; the server refuses an id that is already in use")
     add_input_arguments(parser)
@@ -149,7 +150,7 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         if error.code() is not grpc.StatusCode.INVALID_ARGUMENT or not missing:
             raise
         raise CliError(f"{explain(error, connection.settings.address)}: add {missing}") from error
-    note = f"Next: lh describe wf-run {run_name(wf_run.id)}"
+    note = f"Next: lh runs describe {run_name(wf_run.id)}"
     if not (arguments.awaited or arguments.wait or arguments.follow):
         return CommandResult(wf_run, show.wf_run(wf_run), note)
     progress = RunProgress(wf_run, arguments.output)
@@ -240,14 +241,14 @@ def _await_event(connection: Connection, wf_run: WfRun, names: list[str], progre
     while True:
         try:
             event: WorkflowEvent = connection.call("AwaitWorkflowEvent", request, seconds=AWAIT_SECONDS)
-            return CommandResult(event, show.workflow_event(event), f"Next: lh describe wf-run {run_name(wf_run.id)}")
+            return CommandResult(event, show.workflow_event(event), f"Next: lh runs describe {run_name(wf_run.id)}")
         except grpc.RpcError as error:
             if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
                 raise
         # After the end of the run, one more call is necessary: the event may have been thrown between the two calls.
         if has_ended:
-            status = LHStatus.Name(wf_run.status)
-            raise CliError(f"WfRun {run_name(wf_run.id)} ended as {status} and did not throw {' or '.join(names)}.")
+            status = status_word(LHStatus.Name(wf_run.status))
+            raise CliError(f"Run {run_name(wf_run.id)} has ended ({status}) without the event {' or '.join(names)}.")
         wf_run = connection.call("GetWfRun", wf_run.id)
         has_ended = wf_run.status in FINISHED
         if not has_ended:

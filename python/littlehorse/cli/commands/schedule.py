@@ -1,14 +1,14 @@
-"""`lh schedule`, and `schedule` as a kind of `lh get`, `search` and `delete`: starts WfRuns by cron expressions."""
+"""`lh schedules`: starts runs by cron expressions."""
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 import grpc
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
+from littlehorse.admin.admin_pb2 import ListSchedulesRequest, Schedule
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import add_input_arguments, declaring_inputs, read_inputs
 from littlehorse.cli.display import show
@@ -29,7 +29,7 @@ from littlehorse.model import (
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh schedule`."""
+    """Declares the arguments of `lh schedules create`."""
     parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     parser.add_argument("cron", nargs="+", metavar="CRON", help=f"minute, hour, day, month, weekday, e.g. {EXAMPLE}")
     parser.add_argument(
@@ -39,7 +39,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def add_search_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh search schedule`."""
+    """Declares the arguments of `lh schedules list`."""
     parser.description = "List schedules by the time of their next start."
     parser.add_argument(
         "wf_spec", nargs="?", default="", metavar="WORKFLOW", help="name of the workflow (default: all)"
@@ -68,7 +68,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
             raise CliError(f"{error.details()} A valid expression is {EXAMPLE}.") from error
         raise
     blocks = show.scheduled_wf_run(reply, _next_start(connection, reply))
-    return CommandResult(reply, blocks, f"To end it: lh delete schedule {reply.id.id}")
+    return CommandResult(reply, blocks, f"To end it: lh schedules delete {reply.id.id}")
 
 
 def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -80,26 +80,22 @@ def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
 
 def _next_start(connection: Connection, scheduled: ScheduledWfRun) -> str:
     """Returns when the schedule starts its next WfRun; empty if the server does not report it."""
-    rows = _schedules(connection, scheduled.wf_spec_id.name)
+    rows = map(_row, _schedules(connection, scheduled.wf_spec_id.name))
     return next((row[3] for row in rows if row[0] == scheduled.id.id), "")
 
 
-def _schedules(connection: Connection, wf_spec: str) -> list[list[str]]:
+def _schedules(connection: Connection, wf_spec: str) -> list[Schedule]:
     """Returns the schedules of a WfSpec with details that the contract lacks; empty if the server has no such RPC."""
     try:
-        return _rows(connection.call_admin("ListSchedules", ListSchedulesRequest(wf_spec=wf_spec, exact=True)))
+        return list(connection.call_admin("ListSchedules", ListSchedulesRequest(wf_spec=wf_spec, exact=True)).schedules)
     except grpc.RpcError as error:
         if error.code() not in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED):
             raise
         return []
 
 
-def _rows(listed: ListSchedulesResponse) -> list[list[str]]:
-    """Returns id, WfSpec, cron expression and next start of schedules."""
-    return [_row(row) for row in listed.schedules]
-
-
 def _row(row: Schedule) -> list[str]:
+    """Returns the id, workflow, cron expression and next start of a schedule."""
     schedule, next_start = row.schedule, Timestamp()
     next_start.FromMilliseconds(row.next_ms)
     moment = second_text(next_start) if row.next_ms else ""
@@ -113,7 +109,7 @@ def _refused_start(metadata: Mapping[str, str | bytes]) -> str:
         return ""
     minute = Timestamp()
     minute.FromMilliseconds(int(minute_ms))
-    return f"It could not start a WfRun at {time_text(minute)}: {reason.decode()}"
+    return f"It could not start a run at {time_text(minute)}: {reason.decode()}"
 
 
 def search(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -122,22 +118,23 @@ def search(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         if arguments.major is not None or arguments.revision is not None:
             raise CliError("--major and --revision need a WORKFLOW.", exit_code=2)
         listed = connection.call_admin("ListSchedules", ListSchedulesRequest(exact=True))
-        return CommandResult(listed, [_table(_rows(listed))])
+        return CommandResult(listed, [_table(listed.schedules)])
     request = SearchScheduledWfRunRequest(
         wf_spec_name=arguments.wf_spec, major_version=arguments.major, revision=arguments.revision
     )
     reply: ScheduledWfRunIdList = connection.call("SearchScheduledWfRun", request)
     found = {id.id for id in reply.results}
-    rows = [row for row in _schedules(connection, arguments.wf_spec) if row[0] in found]
-    return CommandResult(reply, [_table(rows) if rows else Table(["SCHEDULE"], [[id.id] for id in reply.results])])
+    rows = [row for row in _schedules(connection, arguments.wf_spec) if row.schedule.id.id in found]
+    table = _table(rows) if rows else Table(["SCHEDULE"], [[id.id] for id in reply.results])
+    return CommandResult(reply, [table], details=rows)
 
 
-def _table(rows: list[list[str]]) -> Table:
-    return Table(["SCHEDULE", "WF SPEC", "CRON", "NEXT START"], rows)
+def _table(schedules: Iterable[Schedule]) -> Table:
+    return Table(["SCHEDULE", "WF SPEC", "CRON", "NEXT START"], [_row(row) for row in schedules])
 
 
 def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls DeleteScheduledWfRun. It succeeds even if the schedule does not exist."""
     id = ScheduledWfRunId(id=arguments.id)
     reply = connection.call("DeleteScheduledWfRun", DeleteScheduledWfRunRequest(id=id))
-    return CommandResult(reply, [], f"Schedule {arguments.id} starts no more WfRuns; those that it started continue.")
+    return CommandResult(reply, [], f"Schedule {arguments.id} starts no more runs; those that it started continue.")

@@ -1,4 +1,4 @@
-"""`lh search`: finds ids of objects by their properties, one page at a time."""
+"""The verb `search`: finds objects by their properties, one page at a time."""
 
 from __future__ import annotations
 
@@ -17,10 +17,13 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import schedule
 from littlehorse.cli.commands.run import get_wf_spec
 from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_request
+from littlehorse.cli.commands.runs.reverse_search import newest_page
 from littlehorse.cli.display.output import CommandResult, Table
-from littlehorse.cli.display.show import wf_spec_id
+from littlehorse.cli.display.show import error_text, result_text, wf_spec_id
+from littlehorse.cli.display.spelling import is_current
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input.durations import between, second_text
+from littlehorse.cli.input.statuses import task_status
 from littlehorse.cli.input.values import parse_value
 from littlehorse.cli.lookup import find
 from littlehorse.cli.parser import whole_number
@@ -33,6 +36,7 @@ from littlehorse.model import (
     SearchWfRunRequest,
     SearchWfSpecRequest,
     TaskDefId,
+    TaskRun,
     TaskStatus,
     ThreadVarDef,
     TypeDefinition,
@@ -62,16 +66,26 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
 
     tasks = kinds.add_parser("task-run", parents=[output, page, span], help="TaskRuns")
     tasks.add_argument("task_def", metavar="TASK", help="name of the task")
-    tasks.add_argument("--status", choices=TaskStatus.keys(), type=_task_status, metavar="STATUS", help="e.g. FAILED")
+    tasks.add_argument(
+        "--status",
+        choices=TaskStatus.keys(),
+        type=task_status,
+        metavar="STATUS",
+        help="e.g. failed, running, done, timed-out or in-the-queue",
+    )
     tasks.set_defaults(carry_out=task_run)
 
     user_tasks = kinds.add_parser("user-task-run", parents=[output, page, span], help="user tasks: work for people")
     user_tasks.add_argument(
-        "--status", choices=UserTaskRunStatus.keys(), type=str.upper, metavar="STATUS", help="e.g. UNASSIGNED, DONE"
+        "--status",
+        choices=UserTaskRunStatus.keys(),
+        type=str.upper,
+        metavar="STATUS",
+        help="unassigned, assigned, done or cancelled",
     )
     user_tasks.add_argument("--user", help="id of the user to whom they are assigned")
     user_tasks.add_argument("--group", help="id of the group to which they are assigned")
-    user_tasks.add_argument("--def", dest="user_task_def", metavar="FORM", help="name of the form")
+    user_tasks.add_argument("--form", "--def", dest="user_task_def", metavar="FORM", help="name of the form")
     user_tasks.set_defaults(carry_out=user_task_run)
 
     variables = kinds.add_parser("variable", parents=[output, page], help="Variables by value")
@@ -87,7 +101,9 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     criterion = specs.add_mutually_exclusive_group()
     criterion.add_argument("--name", help="all versions of this name")
     criterion.add_argument("--prefix", help="only names that begin with this text")
-    criterion.add_argument("--task-def", help="only workflows that use this TaskDef")
+    criterion.add_argument(
+        "--task", "--task-def", dest="task_def", metavar="TASK", help="only workflows that use this task"
+    )
     specs.set_defaults(carry_out=wf_spec)
 
     definitions = kinds.add_parser("task-def", parents=[output, page], help="TaskDefs")
@@ -110,16 +126,31 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
 def _simple(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls a search RPC whose filters are fields of the request."""
     kind: search_kinds.Kind = arguments.kind
-    reply = connection.call(kind.rpc, kind.request_of(arguments, **_page(arguments)))
-    return _result(reply, Table(kind.columns, [kind.row(found) for found in reply.results]))
+    request = kind.request_of(arguments, **_page(arguments))
+    reply = _by_time(connection, kind.rpc, request) if kind.is_reversible else connection.call(kind.rpc, request)
+    if kind.details is None or not is_current():
+        return _result(reply, Table(kind.columns, [kind.row(found) for found in reply.results]))
+    get, headings, cells_of = kind.details
+    return _with_objects(connection, arguments, reply, [*kind.columns, *headings], kind.row, get, cells_of)
+
+
+def _by_time(connection: Connection, rpc: str, request: Any) -> Any:
+    """Returns a page of a search whose results are ordered by time."""
+    call = partial(connection.call, rpc)
+    return newest_page(call, request) if is_current() else call(request)
+
+
+def _with_error(cells: list[str], error: str) -> list[str]:
+    """Appends the column of errors, which the tables of the earlier spelling lack."""
+    return [*cells, error] if is_current() else cells
 
 
 def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls SearchWfRun."""
     request = search_request(connection, arguments)
     request.MergeFrom(SearchWfRunRequest(**_page(arguments)))
-    reply = connection.call("SearchWfRun", request)
-    headings = ["WF RUN", "STATUS", "STARTED", "WF SPEC", "TOOK"]
+    reply = _by_time(connection, "SearchWfRun", request)
+    headings = _with_error(["WF RUN", "STATUS", "STARTED", "WF SPEC", "TOOK"], "ERROR")
     return _with_objects(
         connection, arguments, reply, headings, lambda found: [run_name(found)], "GetWfRun", _wf_run_cells
     )
@@ -127,7 +158,9 @@ def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 
 def _wf_run_cells(run: WfRun) -> list[str]:
     took = between(run.start_time, run.end_time) if run.HasField("end_time") else ""
-    return [LHStatus.Name(run.status), second_text(run.start_time), wf_spec_id(run.wf_spec_id), took]
+    cells = [LHStatus.Name(run.status), second_text(run.start_time), wf_spec_id(run.wf_spec_id), took]
+    errors = (thread.error_message for thread in run.thread_runs if thread.number == 0)
+    return _with_error(cells, error_text(next(errors, "")))
 
 
 def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -139,21 +172,27 @@ def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         latest_start=arguments.latest,
         **_page(arguments),
     )
-    reply = connection.call("SearchTaskRun", request)
+    reply = _by_time(connection, "SearchTaskRun", request)
     result = _with_objects(
         connection,
         arguments,
         reply,
-        ["WF RUN", "TASK RUN", "STATUS", "SCHEDULED"],
+        _with_error(["WF RUN", "TASK RUN", "STATUS", "SCHEDULED"], "ERROR"),
         lambda found: [run_name(found.wf_run_id), found.task_guid],
         "GetTaskRun",
-        lambda run: [TaskStatus.Name(run.status), second_text(run.scheduled_at)],
+        _task_run_cells,
     )
     # The result is empty, too, if the name is misspelt.
     needs_no_check = arguments.output == "json" or reply.results
     if not needs_no_check and find(connection, "GetTaskDef", TaskDefId(name=arguments.task_def)) is None:
-        result.note = f"There is no TaskDef {arguments.task_def}"
+        result.note = f"There is no task {arguments.task_def}"
     return result
+
+
+def _task_run_cells(run: TaskRun) -> list[str]:
+    results = [attempt for attempt in run.attempts if attempt.WhichOneof("result")]
+    error = error_text(result_text(results[-1])) if results and not results[-1].HasField("output") else ""
+    return _with_error([TaskStatus.Name(run.status), second_text(run.scheduled_at)], error)
 
 
 def user_task_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -167,7 +206,7 @@ def user_task_run(connection: Connection, arguments: argparse.Namespace) -> Comm
         latest_start=arguments.latest,
         **_page(arguments),
     )
-    reply = connection.call("SearchUserTaskRun", request)
+    reply = _by_time(connection, "SearchUserTaskRun", request)
     return _with_objects(
         connection,
         arguments,
@@ -232,17 +271,20 @@ def _with_objects(
     """Fetches each object, because searches return ids only. `ids` and `cells_of` return the cells of its row."""
     table = Table(headings, extras=1)
     result = _result(reply, table)
-    if arguments.output == "json" or not reply.results:
+    if arguments.output == "json" and not is_current():
         return result
     objects: list[Any]
     try:
         with ThreadPoolExecutor(CALLS_AT_ONCE) as calls:
             objects = list(calls.map(partial(find, connection, get), reply.results))
     except grpc.RpcError as error:  # the ids are useful without the objects
+        if arguments.output == "json" and error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+            raise
         table.rows += [[*ids(found), *[""] * (len(headings) - len(ids(found)))] for found in reply.results]
         reason = f"lh can only show the ids: {explain(error, connection.settings.address)}"
         result.note = "\n".join(filter(None, [reason, result.note]))
         return result
+    result.details = [object for object in objects if object is not None]
     for found, object in zip(reply.results, objects, strict=True):
         cells = [*ids(found), *(["DELETED"] if object is None else cells_of(object))]
         table.rows.append(cells + [""] * (len(headings) - len(cells)))
@@ -271,12 +313,7 @@ def _searched_type(spec: WfSpec, name: str) -> TypeDefinition:
     for index in declared[variable_name].json_indexes if variable_name in declared else []:
         if index.field_path == f"${path}":
             return TypeDefinition(primitive_type=index.field_type)
-    raise CliError(f"WfSpec {spec.id.name} has no variable or indexed path {name!r}; give --type to search anyway.")
-
-
-def _task_status(text: str) -> str:
-    """Converts a status to its full name; the prefix may be omitted."""
-    return text.upper() if text.upper().startswith("TASK_") else f"TASK_{text.upper()}"
+    raise CliError(f"Workflow {spec.id.name} has no variable or indexed path {name!r}; give --type to search anyway.")
 
 
 def _bookmark(text: str) -> bytes:

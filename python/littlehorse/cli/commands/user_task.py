@@ -1,4 +1,4 @@
-"""`lh user-task`: assigns, claims, fills in and completes UserTaskRuns."""
+"""`lh user-tasks`: assigns, claims, fills in and completes UserTaskRuns."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from littlehorse.text.run_ids import run_name
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the subcommands of `lh user-task`."""
+    """Declares the subcommands of `lh user-tasks`."""
     actions = parser.add_subparsers(required=True, metavar="ACTION")
 
     def action(name: str, text: str) -> argparse.ArgumentParser:
@@ -115,7 +115,7 @@ def complete(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     current: UserTaskRun = connection.call("GetUserTaskRun", user_task_run_id)
     if current.status == CANCELLED:
         name = "/".join(arguments.id)
-        raise CliError(f"UserTaskRun {name} is CANCELLED, so the server did not accept this answer.")
+        raise CliError(f"User task {name} was cancelled, so the server did not accept this answer.")
     # Another user may have completed the task between two of these calls.
     has_mine = current.user_id == arguments.user and all(current.results.get(name) == results[name] for name in results)
     is_accepted = previous.status != DONE and has_mine
@@ -170,7 +170,7 @@ def _updated_task(connection: Connection, user_task_run_id: UserTaskRunId) -> Co
 
 
 def _result(run: UserTaskRun, note: str = "") -> CommandResult:
-    next_step = f"Next: lh describe wf-run {run_name(run.id.wf_run_id)}"
+    next_step = f"Next: lh runs describe {run_name(run.id.wf_run_id)}"
     return CommandResult(run, show_user_task.user_task_run(run), f"{note} {next_step}".lstrip())
 
 

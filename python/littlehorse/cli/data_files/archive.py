@@ -1,4 +1,4 @@
-"""`lh backup --follow`: has the servers archive their logs continuously, and shows how far they are."""
+"""`lh backups create --follow`: has the servers archive their logs continuously, and shows how far they are."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from littlehorse.admin.admin_pb2 import (
 )
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
+from littlehorse.cli.display.spelling import newest_first
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.durations import duration_text
 from littlehorse.cli.input.timestamps import time_text
@@ -28,14 +29,16 @@ POLL_SECONDS = 0.5
 
 
 def follow(connection: Connection, arguments: argparse.Namespace, *, is_bucket: bool) -> CommandResult:
-    """Begins or ends the archive; or shows archive and backups, if no directory is given."""
-    if arguments.follow is None:
-        return _show(connection)
+    """Begins or ends the archive."""
     directory = arguments.directory or ""
     if directory and not is_bucket:
         directory = os.path.abspath(directory)
     if arguments.follow != bool(directory):
-        text = "--follow needs a directory: lh backup DIR --follow" if arguments.follow else "--no-follow needs no DIR"
+        text = (
+            "--follow needs a directory: lh backups create DIR --follow"
+            if arguments.follow
+            else "--no-follow needs no DIR"
+        )
         raise CliError(text, exit_code=2)
     status: ArchiveStatus = connection.call_admin(
         "SetArchive", SetArchiveRequest(directory=directory, kept_seconds=arguments.keep or 0)
@@ -49,22 +52,28 @@ def follow(connection: Connection, arguments: argparse.Namespace, *, is_bucket: 
     if any(server.problem for server in status.servers):
         return CommandResult(status, _blocks(status), "The servers try again until the cause is fixed.", exit_code=1)
     if not _is_ready(status):
-        note = "The servers are still copying their stores: `lh backup` shows when the first moment can be restored."
+        note = (
+            "The servers are still copying their stores: `lh backups list` shows when the first moment can be restored."
+        )
     else:
-        note = f"To go back: lh restore {directory} NEW_DATA_DIR --until TIME"
+        note = f"To go back: lh backups restore {directory} NEW_DATA_DIR --until TIME"
     return CommandResult(status, _blocks(status), note)
 
 
-def _show(connection: Connection) -> CommandResult:
+def show(connection: Connection) -> CommandResult:
+    """Shows the state of the archive, and the backups that the server has recorded."""
     archive: ArchiveStatus = connection.call_admin("GetArchive", GetArchiveRequest())
     backups = connection.call_admin("ListBackups", ListBackupsRequest()).backups
     blocks = _blocks(archive)
-    if others := [it for it in backups if it.directory != archive.directory]:
+    others = newest_first((it for it in backups if it.directory != archive.directory), lambda it: it.created_ms)
+    if others:
         blocks.append(backup_table(others))
     note = (
-        "" if archive.directory else "The log is not archived. To be able to restore any moment: lh backup DIR --follow"
+        ""
+        if archive.directory
+        else "The log is not archived. To be able to restore any moment: lh backups create DIR --follow"
     )
-    return CommandResult(archive, blocks, note)
+    return CommandResult(archive, blocks, note, details=others)
 
 
 def backup_table(backups: Iterable[StoredBackup]) -> Table:

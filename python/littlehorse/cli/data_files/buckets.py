@@ -1,4 +1,4 @@
-"""`lh backup` and `lh restore` with an address like `s3://bucket/path`."""
+"""`lh backups create` and `lh backups restore` with an address like `s3://bucket/path`."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from pathlib import Path
 from littlehorse.admin.admin_pb2 import ListBackupsResponse, StoredBackup
 from littlehorse.cli.data_files.archive import backup_table
 from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.display.spelling import newest_first
 from littlehorse.cli.errors import CliError
 
 
@@ -47,6 +48,7 @@ def show(address: str) -> CommandResult:
     note = "\n".join([*problems, *([f"The parts of the archive reach {moments}."] if moments else [])])
     if not names and not moments:
         note = f"{address} has no complete backup."
+    backups = newest_first(backups, lambda backup: backup.created_ms)
     blocks = [backup_table(backups)] if backups else []
     return CommandResult(ListBackupsResponse(backups=backups), [*blocks], note, exit_code=1 if problems else 0)
 

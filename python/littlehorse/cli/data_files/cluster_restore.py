@@ -1,4 +1,4 @@
-"""`lh restore --plan`: fills several servers from a backup or an archive, each with its share of the shards."""
+"""`lh backups restore --plan`: fills several servers from a backup or an archive, each with its share of the shards."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from littlehorse.cli.parser import whole_number
 
 COPIES_DEFAULT = 3
 USAGE = (
-    "Write the plan with `lh restore BACKUP PLAN --servers N`, with --until and --copies if you need them. "
-    "Then fill each server with `lh restore BACKUP DATA_DIR --plan PLAN --server NUMBER`."
+    "Write the plan with `lh backups restore BACKUP PLAN --servers N`, with --until and --copies if you need them. "
+    "Then fill each server with `lh backups restore BACKUP DATA_DIR --plan PLAN --server NUMBER`."
 )
 
 
@@ -66,7 +66,7 @@ def _plan(backup: str, until_ms: int | None, path: Path, servers: int, copies: i
     message.update({"plan": str(path), "backup": plan.address, "servers": rows})
     note = (
         f"Copy {path} to each machine, and use each number once: "
-        f"lh restore {plan.address} DATA_DIR --plan {path.name} --server NUMBER"
+        f"lh backups restore {plan.address} DATA_DIR --plan {path.name} --server NUMBER"
     )
     return CommandResult(message, [table], note)
 

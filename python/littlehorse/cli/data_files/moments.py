@@ -1,4 +1,4 @@
-"""`lh diff --archive`: says in words which definitions and WfRuns changed between two moments of an archive."""
+"""`lh runs diff --archive`: says in words which definitions and WfRuns changed between two moments of an archive."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.display.output import CommandResult, Sentences, short_text
+from littlehorse.cli.display.spelling import word
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.timestamps import time_text
 from littlehorse.dashboard.json_view import value_text
@@ -74,12 +75,11 @@ def _result(
     message.update(content)
     paragraphs = [
         [title, *([_sentence(it) for it in definitions] or ["No definition has changed."])],
-        [f"{name}{_of(tenant)}: {count:,} {fate}" for (tenant, name, fate), count in counts]
-        or ["No WfRun has changed."],
-        [f"WfRun {run['id']}{_of(run['tenant'])} {'; '.join(run['changes'])}" for run in runs],
+        [f"{name}{_of(tenant)}: {count:,} {fate}" for (tenant, name, fate), count in counts] or ["No run has changed."],
+        [f"{word('Run', 'WfRun')} {run['id']}{_of(run['tenant'])} {'; '.join(run['changes'])}" for run in runs],
     ]
     unlisted = summary.total() - len(runs)
-    note = f"{unlisted:,} more WfRuns have changed" if unlisted else ""
+    note = f"{unlisted:,} more runs have changed" if unlisted else ""
     return CommandResult(message, [Sentences(lines) for lines in paragraphs if lines], note)
 
 

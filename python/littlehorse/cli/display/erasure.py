@@ -10,6 +10,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.admin.admin_pb2 import ListBackupsResponse
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
+from littlehorse.cli.display.spelling import word
 from littlehorse.cli.input.durations import second_text
 
 # Rows of the table of mentions. A short value can be in most runs.
@@ -68,7 +69,8 @@ def erasure_result(
 
 def _outcome(found: PersonalData, is_dry_run: bool) -> list[str]:
     """Says what was deleted, and what was not."""
-    amount, their = ("1 WfRun", "its") if len(found.runs) == 1 else (f"{len(found.runs)} WfRuns", "their")
+    run = word("run", "WfRun")
+    amount, their = (f"1 {run}", "its") if len(found.runs) == 1 else (f"{len(found.runs)} {run}s", "their")
     if is_dry_run:
         lines = [f"Nothing was deleted. Without --dry-run, the command deletes {amount} and all {their} data."]
     else:

@@ -14,6 +14,7 @@ from google.protobuf.message import Message
 from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.admin.struct_form import has_struct_form, to_struct
+from littlehorse.cli.display.spelling import is_current, label, status_word
 from littlehorse.cli.display.terminal import (
     ANYWHERE,
     Screen,
@@ -60,12 +61,13 @@ class Table:
         rows = [[one_line(cell) for cell in row] for row in self.rows]
         widths = self._widths(rows, screen.width)
         if self.extras and widths != self._widths(rows, None):
-            return Table(self.headings[:-1], [row[:-1] for row in self.rows], self.extras - 1).render(screen)
+            rest = [row[:-1] for row in self.rows]
+            return Table(self.headings[:-1], rest, self.extras - 1, self.complete).render(screen)
         if widths is None:
             return "\n\n".join(
                 FieldList(list(zip(self.headings, row, strict=True))).render(screen) for row in self.rows
             )
-        lines = [[heading(name) for name in self.headings]]
+        lines = [[heading(label(name)) for name in self.headings]]
         for row in rows:
             lines.append(
                 [
@@ -79,14 +81,14 @@ class Table:
         """Returns the width of each column; None if the table does not fit into `space`."""
         widths, whole = [], (*IDS, *self.complete)
         for number, name in enumerate(self.headings):
-            longest = max(columns(row[number]) for row in rows)
-            widths.append(max(len(name), longest if name in whole else min(longest, CELL_LENGTH_MAX)))
+            longest = max(columns(status_word(row[number]) if name == "STATUS" else row[number]) for row in rows)
+            widths.append(max(len(label(name)), longest if name in whole else min(longest, CELL_LENGTH_MAX)))
         excess = 0 if space is None else sum(widths) + 2 * (len(widths) - 1) - space
         # The last columns have the longest texts, and it matters least that these are complete.
         for number in reversed(range(len(widths))):
             name = self.headings[number]
             if excess > 0 and name not in whole and name != "STATUS":
-                reduction = min(excess, max(0, widths[number] - max(len(name), CELL_LENGTH_MIN)))
+                reduction = min(excess, max(0, widths[number] - max(len(label(name)), CELL_LENGTH_MIN)))
                 widths[number] -= reduction
                 excess -= reduction
         return None if excess > 0 else widths
@@ -100,7 +102,7 @@ class FieldList:
 
     def render(self, screen: Screen = ANYWHERE) -> str:
         """Returns the fields as text."""
-        shown = [(name, value) for name, value in self.pairs if value]
+        shown = [(label(name), value) for name, value in self.pairs if value]
         width = max((len(name) for name, _ in shown), default=0)
         space = None if screen.width is None else max(CELL_LENGTH_MIN, screen.width - width - 2)
         lines = []
@@ -135,22 +137,22 @@ class Block(Protocol):
 class CommandResult:
     """The result of a command: the response itself, and blocks that show it to people, separated by empty lines.
 
-    `message` contains several responses by name if the command calls several RPCs.
+    `message` contains several responses by name if the command calls several RPCs. `details` are the objects from
+    which the table was made, if the response lacks them; the JSON of the current spelling includes them.
     """
 
     message: Message | Mapping[str, Message]
     blocks: Sequence[Block]
     note: str = ""
     exit_code: int = 0
+    details: Sequence[Message] | None = None
 
 
 def print_result(result: CommandResult, form: str) -> None:
     """Prints the result as "table" or "json" on standard output."""
     screen = Screen.of(sys.stdout)
     if form == "json":
-        content = result.message
-        # The type must be checked first, because a Struct is also a Mapping.
-        text = to_json(content) if isinstance(content, Message) else _join(content)
+        text = _text(_json_content(result))
         # JSON escapes replace characters that the encoding of the output lacks.
         print(text if "utf" in screen.encoding.lower() else _escaped(text, re.compile(r"[^\x00-\x7f]")))
         return
@@ -163,8 +165,14 @@ def to_json(message: Message) -> str:
     return _text(_content(message))
 
 
-def _join(messages: Mapping[str, Message]) -> str:
-    return _text({name: _content(message) for name, message in messages.items()})
+def _json_content(result: CommandResult) -> dict[str, Any]:
+    # The type must be checked first, because a Struct is also a Mapping.
+    if not isinstance(result.message, Message):
+        return {name: _content(message) for name, message in result.message.items()}
+    content = _content(result.message)
+    if result.details is not None and is_current():
+        content["details"] = [_content(message) for message in result.details]
+    return content
 
 
 def _text(content: dict[str, Any]) -> str:

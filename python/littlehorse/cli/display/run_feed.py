@@ -26,7 +26,7 @@ def print_news(config: LHConfig, run: str, stream: TextIO | None) -> None:
             if feed is not None:
                 feed.show(news)
     except ClientError as error:
-        raise CliError(f"{error.message}. The WfRun continues.") from error
+        raise CliError(f"{error.message}. The run continues.") from error
     finally:
         if feed is not None:
             feed.close()

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse.cli.display.spelling import word
 from littlehorse.cli.display.step_tree import draw_step, short_value
 from littlehorse.cli.display.terminal import faint, one_line, problem, status, visible
 from littlehorse.cli.display.tree import Branch
@@ -67,7 +68,7 @@ class RunTree:
         if thread.raised is not None:
             branch.add(problem(visible(f"raised {thread.raised.told}")))
         for reason in thread.halted_by:
-            branch.add(f"halted: {one_line(reason)}")
+            branch.add(f"{word('stopped', 'halted')}: {one_line(reason)}")
         for variable in thread.variables:
             branch.add(f"{one_line(variable.name)} = {short_value(variable.value)}")
         if thread.output is not None:

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.display.output import FieldList, Table
+from littlehorse.cli.display.spelling import is_current, word
 from littlehorse.cli.display.terminal import truncate
 from littlehorse.cli.input.composites import type_text
 from littlehorse.cli.input.durations import between
@@ -37,6 +38,7 @@ from littlehorse.story.generated_names import is_generated, is_internal, is_pyth
 from littlehorse.story.program import Program, thread_title, variable_title
 from littlehorse.story.python_values import readable
 from littlehorse.story.step_order import nodes_in_order
+from littlehorse.story.tracebacks import reason_of
 from littlehorse.text.run_ids import run_name
 
 _RESULT_LENGTH_MAX = 2000
@@ -45,7 +47,7 @@ _RESULT_LENGTH_MAX = 2000
 
 def wf_run(run: WfRun, reason: str = "", program: Program | None = None) -> list[Table | FieldList]:
     """A WfRun and its threads; `reason` says what it waits for, or why it failed."""
-    threads = Table(["THREAD", "SPEC", "STATUS", "STARTED", "TOOK", "ERROR"])
+    threads = Table(["THREAD", word("NAME", "SPEC"), "STATUS", "STARTED", "TOOK", "ERROR"])
     for thread in run.thread_runs:
         threads.rows.append(
             [
@@ -88,7 +90,7 @@ def scheduled_wf_run(scheduled: ScheduledWfRun, next_start: str = "") -> list[Ta
 
 def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
     """NodeRuns, one per row. Of a Python workflow, generated ones appear only if they are open or have failed."""
-    table = Table(["THREAD", "POSITION", "NODE", "STATUS", "ARRIVED", "TOOK", "TASK RUN", "ERROR"])
+    table = Table(["THREAD", "POSITION", word("STEP", "NODE"), "STATUS", "ARRIVED", "TOOK", "TASK RUN", "ERROR"])
     for run in runs:
         is_hidden = is_internal(run.node_name) or is_generated(run.thread_spec_name)
         if is_hidden and run.status == LHStatus.COMPLETED:
@@ -113,7 +115,7 @@ def _error(text: str, program: Program | None) -> str:
 
 
 def _step_name(run: NodeRun, program: Program | None) -> str:
-    return node_title(run.node_name) if program or is_internal(run.node_name) else run.node_name
+    return node_title(run.node_name) if program or is_current() or is_internal(run.node_name) else run.node_name
 
 
 def node_run(run: NodeRun, program: Program | None = None) -> list[Table | FieldList]:
@@ -251,7 +253,7 @@ def correlated_event(event: CorrelatedEvent) -> list[Table | FieldList]:
                 ("Key", event.id.key),
                 ("Content", value_text(event.content)),
                 ("Created", time_text(event.created_at)),
-                ("Reached", ", ".join(reached) or "no WfRun yet"),
+                ("Reached", ", ".join(reached) or f"no {word('run', 'WfRun')} yet"),
             ]
         )
     ]
@@ -280,7 +282,7 @@ def wf_spec(spec: WfSpec, program: Program | None = None) -> list[Table | FieldL
         ("Parent", spec.parent_wf_spec.wf_spec_name),
     ]
     declared = Table(["VARIABLE", "THREAD", "TYPE", "REQUIRED", "SEARCHABLE", "ACCESS"])
-    nodes = Table(["THREAD", "NODE", "KIND", "THEN"])
+    nodes = Table(["THREAD", word("STEP", "NODE"), "KIND", "THEN"])
     for name, thread in sorted(spec.thread_specs.items()):
         title = thread_title(program, name)
         for declaration in named_variables(spec, name):
@@ -339,6 +341,11 @@ def result_text(attempt: TaskAttempt) -> str:
     if case == "exception":
         return f"{attempt.exception.name}: {attempt.exception.message}"
     return ""
+
+
+def error_text(error: str) -> str:
+    """Returns an error for a cell of a table: its cause, without the traceback."""
+    return reason_of(without_edges(error))
 
 
 def _edge(edge: Edge) -> str:

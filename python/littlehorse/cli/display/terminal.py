@@ -14,6 +14,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TextIO
 
+from littlehorse.cli.display.spelling import status_word
+
 # Control characters except \n, marks that change the text direction, Unicode line separators, surrogates.
 _UNPRINTABLE = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 _NAMED_ESCAPES = {"\t": "    ", "\r": "\\r"}
@@ -48,7 +50,7 @@ def one_line(text: str) -> str:
 def status(name: str) -> str:
     """Returns a status in its colour; any other text unchanged."""
     colour = _STATUS_COLOURS.get(name)
-    return visible(name) if colour is None else f"{colour}{name}{_END}"
+    return visible(name) if colour is None else f"{colour}{status_word(name)}{_END}"
 
 
 def heading(text: str) -> str:

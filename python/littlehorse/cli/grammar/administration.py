@@ -26,7 +26,7 @@ _DEFINITIONS = (
     _definitions("workflow-event-defs", "workflow-event-def", "event type", "the types of events that runs emit",
                  "shipped"),
     Noun("migration-plans", "plans that move runs to another version", (
-        Verb("list", "search migration-plan", "list the plans that move runs to another version", "--wf-spec order"),
+        Verb("list", "search migration-plan", "list the plans that move runs to another version", "--workflow order"),
         Verb("get", "get migration-plan", "show which steps a plan pairs", "order-to-1"),
     )),
     Noun("limits", "how many tasks or runs there are at a time", (
@@ -79,7 +79,8 @@ _SERVERS = (
         Verb("recover-shards", "cluster recover-shards", "restart shards whose servers are lost", "lh-data"),
     )),
     Noun("backups", "copy and restore the data of a server", (
-        Verb("create", "backup", "copy the data of the running server, or list the copies", "/backups/monday"),
+        Verb("create", "backup", "back up the data of the running server", "/backups/monday"),
+        Verb("list", "list backups", "list the backups, newest first, and show the state of the archive"),
         Verb("restore", "restore", "create a data directory from a backup", "/backups/monday lh-data"),
     )),
     Verb("doctor", "doctor", "verify the files of a stopped server", "lh-data"),

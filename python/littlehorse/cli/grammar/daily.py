@@ -9,21 +9,21 @@ _RUNS = Noun("runs", "start, inspect, stop and correct runs of workflows", (
     Verb("describe", "describe wf-run", "show everything that has happened in a run", "order-1"),
     Verb("stop", "stop", "stop a run, or one of its threads, until it is resumed", "order-1"),
     Verb("resume", "resume", "let a stopped run continue", "order-1"),
-    Verb("cancel", "cancel", "end a run for good, with its child runs", "order-1 --reason duplicate"),
+    Verb("cancel", "cancel", "end a run permanently, with its child runs", "order-1 --reason duplicate"),
     Verb("rescue", "rescue", "retry the failed step of a run, or continue after it", "order-1"),
-    Verb("rerun", "rerun", "run a run again from one of its steps", "order-1 --from charge --var amount=50"),
+    Verb("rerun", "rerun", "repeat a run from one of its steps", "order-1 --from charge --var amount=50"),
     Verb("diff", "diff", "compare two runs, or two moments of an archive", "order-1 order-2"),
     Verb("migrate", "migrate", "move open runs to another version: one first, then the others", "order --from 0.0"),
     Verb("delete", "delete wf-run", "delete a run in any status, with everything that belongs to it", "order-1"),
     Verb("get", "get wf-run", "show the status of a run and its threads", "order-1 --output json"),
-    Verb("search", "search wf-run", "find the ids of runs, oldest first", "order --var customer=4711"),
+    Verb("search", "search wf-run", "find runs, a page at a time", "order --var customer=4711"),
     Verb("archived-thread", "get archived-thread", "show an ended thread that a large run has archived", "order-1/7"),
 ))
 
 _STEPS = Noun("steps", "inspect the steps of runs", (
     Verb("list", "list node-runs", "list the steps of a run", "order-1"),
     Verb("get", "get node-run", "show one step of a run", "order-1/0/2"),
-    Verb("search", "search node-run", "find the steps of all runs by their status", "failed --earliest 1h"),
+    Verb("search", "search node-run", "find steps by status in all runs, oldest first", "failed --earliest 1h"),
 ))
 
 _VARIABLES = Noun("variables", "read and correct the variables of runs", (
@@ -37,7 +37,7 @@ _TASKS = Noun("tasks", "start jobs, and inspect the tasks that workers execute",
     Verb("start", "run-task", "start a job: one task without a workflow", "render --var name=poster --wait"),
     Verb("list", "list task-runs", "list the tasks of a run with their results", "order-1"),
     Verb("get", "get task-run", "show a task with its inputs and attempts", "order-1/0-2"),
-    Verb("search", "search task-run", "find the tasks of a name in all runs", "charge --status failed"),
+    Verb("search", "search task-run", "find tasks by name in all runs", "charge --status failed"),
     Verb("checkpoint", "get checkpoint", "show data that a task saved while it ran", "order-1/0-2/0"),
     Verb("workers", "get workers", "show the workers of a task, and when each last called the server", "charge"),
 ))
@@ -58,7 +58,7 @@ _EVENTS = Noun("events", "send events to runs, and find them", (
     Verb("send", "post event", "send an event to one run", "order-1 paid 9.5"),
     Verb("list", "list external-events", "list the events that were sent to a run", "order-1"),
     Verb("get", "get external-event", "show an event that was sent to a run", "order-1/paid/4f2c81"),
-    Verb("search", "search external-event", "find the events of a name in all runs", "paid --claimed no"),
+    Verb("search", "search external-event", "find events by name in all runs", "paid --claimed no"),
 ))
 
 _CORRELATED_EVENTS = Noun("correlated-events", "send events to the runs that wait with a key", (
@@ -70,38 +70,38 @@ _CORRELATED_EVENTS = Noun("correlated-events", "send events to the runs that wai
 _WORKFLOW_EVENTS = Noun("workflow-events", "find the events that runs emit", (
     Verb("list", "list workflow-events", "list the events that a run has emitted", "order-1"),
     Verb("get", "get workflow-event", "show an event that a run has emitted", "order-1/shipped/0"),
-    Verb("search", "search workflow-event", "find the emitted events of a name in all runs", "shipped --earliest 1d"),
+    Verb("search", "search workflow-event", "find emitted events by name in all runs", "shipped --earliest 1d"),
 ))
 
 _SCHEDULES = Noun("schedules", "start runs at regular times", (
-    Verb("create", "schedule", "start runs by a cron expression", "report '0 6 * * 1' --id weekly"),
+    Verb("create", "schedule", "start runs on a cron schedule", "report '0 6 * * 1' --id weekly"),
     Verb("list", "search schedule", "list schedules by the time of their next start"),
     Verb("get", "get schedule", "show which runs a schedule starts, and when", "weekly"),
     Verb("delete", "delete schedule", "delete a schedule; the runs that it has started continue", "weekly"),
 ))
 
-_REPAIRS = Noun("repairs", "treat many runs alike: one first, then the others", (
+_REPAIRS = Noun("repairs", "apply one action to many runs, after a trial with one", (
     Verb("rescue", "repair rescue", "retry the failed step of many runs, or continue after it", "order --earliest 2h"),
     Verb("resume", "repair resume", "let many stopped runs continue", "order"),
     Verb("stop", "repair stop", "stop many runs that are running or wait for a limit", "order --var customer=4711"),
-    Verb("cancel", "repair cancel", "end many runs for good, with their child runs", "order --status stopped"),
+    Verb("cancel", "repair cancel", "end many runs permanently, with their child runs", "order --status stopped"),
     Verb("delete", "repair delete", "delete many runs that have ended", "order --status failed"),
-    Verb("rerun", "repair rerun", "run many ended runs again from a step", "order --status completed --from price"),
-    Verb("try", "repair try", "treat one more run, and wait for your decision again", "4f2c81"),
-    Verb("continue", "repair continue", "treat all the other runs of a repair", "4f2c81 --wait"),
-    Verb("pause", "repair pause", "leave the other runs as they are for now", "4f2c81"),
-    Verb("end", "repair end", "leave the other runs as they are, and end the repair", "4f2c81"),
+    Verb("rerun", "repair rerun", "rerun many ended runs from a step", "order --status completed --from price"),
+    Verb("try", "repair try", "try one more run, then wait for your decision again", "4f2c81"),
+    Verb("continue", "repair continue", "apply a repair to all its remaining runs", "4f2c81 --wait"),
+    Verb("pause", "repair pause", "pause a repair before its remaining runs", "4f2c81"),
+    Verb("end", "repair end", "end a repair without changing its remaining runs", "4f2c81"),
     Verb("show", "repair show", "show the progress and the results of a repair", "4f2c81"),
     Verb("list", "repair list", "list all repairs, newest first"),
 ))
 
-_BULK_JOBS = Noun("bulk-jobs", "delete the ended runs of a period", (
+_BULK_JOBS = Noun("bulk-jobs", "delete the ended runs of a given period", (
     Verb("delete", "bulk delete", "delete the ended runs of a period", "order --status completed --latest 30d --wait"),
-    Verb("list", "bulk list", "list all bulk jobs"),
+    Verb("list", "bulk list", "list all bulk jobs, newest first"),
     Verb("show", "bulk show", "show the progress of a bulk job", "cleanup"),
     Verb("forget", "bulk forget", "remove a finished bulk job from the list", "cleanup"),
     Verb("get", "get bulk-job", "show all fields of a bulk job", "cleanup"),
-    Verb("search", "search bulk-job", "find the ids of bulk jobs by their status", "--status BULK_JOB_RUNNING"),
+    Verb("search", "search bulk-job", "find the ids of bulk jobs by their status", "--status running"),
 ))
 
 GROUPS: dict[str, tuple[Noun | Verb, ...]] = {

@@ -12,7 +12,7 @@ def parse_wf_run_id(text: str) -> WfRunId:
     """Parses a WfRun id. The id of a child run is joined with `_`, from the root on (08/K-3)."""
     typed = trimmed(text)
     if not is_run_name(typed):
-        raise CliError(f"{text!r} is not a WfRun id.")
+        raise CliError(f"{text!r} is not a run id.")
     return run_id_of(typed)
 
 

@@ -43,7 +43,7 @@ def find_variable(wf_spec: WfSpec, name: str) -> ThreadVarDef:
         if variable.var_def.name == name:
             return variable
     known = ", ".join(variable.var_def.name for variable in variables) or "none"
-    raise CliError(f"WfSpec {wf_spec.id.name} has no variable {name!r}; it has: {known}.")
+    raise CliError(f"Workflow {wf_spec.id.name} has no variable {name!r}; it has: {known}.")
 
 
 def parse_value(

@@ -108,7 +108,7 @@ class AsyncRun(Generic[R]):
 
     @property
     def id(self) -> str:
-        """The id as text, for links, logs and `lh describe wf-run`."""
+        """The id as text, for links, logs and `lh runs describe`."""
         return run_name(self.wf_run_id)
 
     async def status(self) -> Status:
@@ -135,7 +135,7 @@ class AsyncRun(Generic[R]):
         return reasons(await self._current_story())
 
     async def story(self) -> Story:
-        """Returns all steps of the run so far, with inputs, outputs and attempts: the data that `lh describe` shows."""
+        """Returns all steps of the run so far, with inputs, outputs and attempts, as `lh runs describe` does."""
         return describe_run(await self._connection.fetch_with(partial(fetch_run_data, wf_run_id=self.wf_run_id)))
 
     async def wait(self, timeout: float | None = None) -> Status:
@@ -433,7 +433,7 @@ class AsyncRun(Generic[R]):
         """Moves the run to the latest version of its workflow; returns whether it is there now.
 
         Steps with the same purpose correspond. A run moves later if it is stopped, in a task, or at a step without a
-        counterpart. `lh migrate` moves many runs. Raises Conflict if the run has ended, if a migration is already in
+        counterpart. `lh runs migrate` moves many. Raises Conflict if the run has ended, if a migration is already in
         progress, or if the run would repeat a step, skip one or lack a value; ValueError if a pair is unclear.
 
         Args:

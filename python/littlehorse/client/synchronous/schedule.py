@@ -17,7 +17,7 @@ class Schedule:
         self._connection = connection
         self._id = scheduled.id
         self.id: str = scheduled.id.id
-        """The id, for `lh get schedule`."""
+        """The id, for `lh schedules get`."""
         self.workflow: str = scheduled.wf_spec_id.name
         """Name of the workflow."""
         self.cron: str = scheduled.cron_expression

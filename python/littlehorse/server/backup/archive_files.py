@@ -1,4 +1,4 @@
-"""Defines the files of an archive, from which `lh restore --until` creates a data directory as of any moment.
+"""Defines the files of an archive, from which `lh backups restore --until` creates a data directory as of any moment.
 
 ```text
 ARCHIVE/

@@ -53,7 +53,9 @@ def all_copies(archive: Path | str) -> list[tuple[Part, StoresCopy]]:
     """Returns all copies of the stores. Raises CopyError if there is none."""
     spans = listed_copies(archive)
     if not spans:
-        raise CopyError(f"{archive} is no archive of `lh backup --follow`, or its first copy is not complete yet.")
+        raise CopyError(
+            f"{archive} is no archive of `lh backups create --follow`, or its first copy is not complete yet."
+        )
     return spans
 
 

@@ -97,7 +97,7 @@ class Repository:
         if len({name.split("-")[1] for name in names}) > 1:
             raise CopyError(
                 f"{self._bucket.address} has backups of several clusters: "
-                f"choose one from `lh backup {self._bucket.address} --list`."
+                f"choose one from `lh backups list {self._bucket.address}`."
             )
         return names[-1]
 

@@ -36,7 +36,7 @@ def log_access(listeners: Sequence[Listener], services: DataServices) -> None:
             )
         elif listener.authentication != NONE:
             logger.warning(
-                "Anybody with a valid %s may do everything at %s; use `lh put principal` to give rights to your "
+                "Anybody with a valid %s may do everything at %s; use `lh principals put` to give rights to your "
                 "users, then take them from anonymous",
                 listener.authentication,
                 listener.address,

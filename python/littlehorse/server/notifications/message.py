@@ -66,7 +66,7 @@ def compose(id: str, tenant: str, texts: Sequence[ProblemText], dashboard: str, 
 
 
 def compose_trial(id: str, tenant: str, dashboard: str) -> Message:
-    """Writes the message of `lh notify test`."""
+    """Writes the message of `lh notifications test`."""
     return Message(id, tenant, "This is a trial message from LittleHorse", dashboard.partition("#")[0], is_trial=True)
 
 

@@ -1,4 +1,4 @@
-"""Implements the administrative RPC Backup for `lh backup`."""
+"""Implements the administrative RPC Backup for `lh backups create`."""
 
 from __future__ import annotations
 

@@ -118,7 +118,7 @@ def delete_webhook(services: Services, call: Call, request: DeleteWebhookRequest
 def _require_followed(services: Services, tenant: str) -> None:
     if not change_feed.is_followed(services, tenant):
         text = (
-            f"The server does not record the changes of tenant {tenant!r}: `lh put tenant {tenant} --changes` turns "
+            f"The server does not record the changes of tenant {tenant!r}: `lh tenants put {tenant} --changes` turns "
             "that on."
         )
         raise RpcError(Code.FAILED_PRECONDITION, text)

@@ -111,7 +111,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         ]
         done = sorted((it.created_ms, it.id, stored) for it, stored in repairs if it.state == DONE and not it.watched)
         if len(repairs) - len(done) >= OPEN_MAX:
-            text = f"There are already {OPEN_MAX} unfinished repairs: end some of them first with `lh repair end`."
+            text = f"There are already {OPEN_MAX} unfinished repairs: end some of them first with `lh repairs end`."
             raise RpcError(Code.FAILED_PRECONDITION, text)
         for _, _, stored in done[: max(0, len(done) - DONE_KEPT)]:
             change.delete(stored)

@@ -138,7 +138,7 @@ def _refuse_member(directory: DataDir) -> None:
     if not is_alone:
         raise CopyError(
             f"{directory.path} belongs to a member of a cluster, whose shards may not fit each other while it is "
-            "stopped. Back up a running server with `lh backup DIR`. If the cluster cannot run any more, see "
+            "stopped. Back up a running server with `lh backups create DIR`. If the cluster cannot run any more, see "
             "`lh cluster recover --help`."
         )
 

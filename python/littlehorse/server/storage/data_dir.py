@@ -10,7 +10,7 @@ from pathlib import Path
 from littlehorse.server.errors import CopyError, StartError
 from littlehorse.server.storage.file_permissions import hide_directory
 
-# Temporary directory of `lh restore`; its content moves to the data directory once it is complete.
+# Temporary directory of `lh backups restore`; its content moves to the data directory once it is complete.
 RESTORING = "restore.unfinished"
 # Temporary directory for the data copy of a server that joins a cluster.
 JOINING = "join.unfinished"
@@ -71,7 +71,7 @@ def create(path: Path, *, joins: bool = False) -> None:
         text = f"{path} cannot be created ({error.strerror}): choose another --data-dir."
         raise StartError(text, is_permanent=is_permanent) from error
     if (path / RESTORING).exists():
-        text = f"`lh restore` has not finished {path}: wait for it. If it was killed, delete the directory."
+        text = f"`lh backups restore` has not finished {path}: wait for it. If it was killed, delete the directory."
         raise StartError(text, is_permanent=True)
     if (path / JOINING).exists() and not (joins or (path / "IDENTITY").exists()):
         text = f"{path} belongs to a server that has not finished joining a cluster: start it with --join again."

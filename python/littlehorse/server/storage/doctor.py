@@ -16,7 +16,7 @@ CACHE_BYTES = 64 << 20
 # Prefix of lines that report a problem.
 PROBLEM = "BAD "
 # Added to problems of files that do not match each other, if the files show that they were copied.
-COPIED_IN_USE = "This is probably a copy that was made while the server ran: make copies with `lh backup`."
+COPIED_IN_USE = "This is probably a copy that was made while the server ran: make copies with `lh backups create`."
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,1 +1,1 @@
-"""Commands that change many WfRuns: `lh repair`, `lh migrate` and `lh bulk`."""
+"""Commands that change many WfRuns: `lh repairs`, `lh runs migrate` and `lh bulk-jobs`."""

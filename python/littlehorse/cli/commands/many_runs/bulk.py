@@ -1,4 +1,4 @@
-"""`lh bulk`: bulk jobs of the contract, which delete many ended WfRuns."""
+"""`lh bulk-jobs`: bulk jobs of the contract, which delete many ended WfRuns."""
 
 from __future__ import annotations
 
@@ -11,8 +11,9 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.listing import all_pages
 from littlehorse.cli.commands.many_runs.repair import ENDED
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
+from littlehorse.cli.display.spelling import is_current, newest_first, status_word, word
 from littlehorse.cli.input.durations import second_text
-from littlehorse.cli.input.statuses import run_status
+from littlehorse.cli.input.statuses import run_status, status_words
 from littlehorse.cli.input.timestamps import earliest, latest, time_text
 from littlehorse.cli.lookup import find
 from littlehorse.model import (
@@ -42,7 +43,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     )
     delete_parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     delete_parser.add_argument(
-        "--status", choices=ENDED, type=run_status, required=True, metavar="STATUS", help=", ".join(ENDED)
+        "--status", choices=ENDED, type=run_status, required=True, metavar="STATUS", help=status_words(ENDED)
     )
     delete_parser.add_argument(
         "--latest",
@@ -62,7 +63,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         ("forget", forget, "remove a finished job from the list"),
     ):
         subcommand = actions.add_parser(name, parents=[output], help=text)
-        subcommand.add_argument("id", metavar="JOB", help="id of the job, as `lh bulk list` shows it")
+        subcommand.add_argument("id", metavar="JOB", help="id of the job, as `lh bulk-jobs list` shows it")
         subcommand.set_defaults(carry_out=carry_out)
     actions.add_parser("list", parents=[output], help="list all jobs").set_defaults(carry_out=list_all)
 
@@ -83,7 +84,7 @@ def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     # The WfRuns of a deleted WfSpec remain, so this is no error. But the name may be misspelt.
     latest_version = GetLatestWfSpecRequest(name=arguments.wf_spec)
     if arguments.output != "json" and find(connection, "GetLatestWfSpec", latest_version) is None:
-        result.note = f"There is no WfSpec {arguments.wf_spec} now. {result.note}".strip()
+        result.note = f"There is no workflow {arguments.wf_spec} now. {result.note}".strip()
     return result
 
 
@@ -95,36 +96,37 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 def list_all(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls SearchBulkJob, and GetBulkJob for each job."""
     found: BulkJobIdList = all_pages(connection, "SearchBulkJob", SearchBulkJobRequest(), BulkJobIdList())
-    table = Table(["JOB", "STATUS", "WF SPEC", "OF", "CREATED"])
-    for id in found.results if arguments.output != "json" else []:
-        job: BulkJob = connection.call("GetBulkJob", GetBulkJobRequest(id=id))
+    table = Table(["JOB", "STATUS", "WF SPEC", word("DELETES", "OF"), "CREATED"])
+    ids = found.results if is_current() or arguments.output != "json" else []
+    fetched: list[BulkJob] = [connection.call("GetBulkJob", GetBulkJobRequest(id=id)) for id in ids]
+    jobs = newest_first(fetched, lambda job: job.created_at.ToNanoseconds())
+    for job in jobs:
         deletion = job.bulk_delete_wf_run
-        status = LHStatus.Name(deletion.wf_run_status)
-        table.rows.append([id.id, _status(job), deletion.wf_spec_name, status, second_text(job.created_at)])
-    return CommandResult(found, [table])
+        status = status_word(LHStatus.Name(deletion.wf_run_status))
+        table.rows.append([job.id.id, _status(job), deletion.wf_spec_name, status, second_text(job.created_at)])
+    return CommandResult(BulkJobIdList(results=[job.id for job in jobs]) if jobs else found, [table], details=jobs)
 
 
 def forget(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls DeleteBulkJob."""
     reply = connection.call("DeleteBulkJob", DeleteBulkJobRequest(id=BulkJobId(id=arguments.id)))
-    return CommandResult(
-        reply, [], f"Removed job {arguments.id} from the list. The WfRuns that it deleted stay deleted."
-    )
+    return CommandResult(reply, [], f"Removed job {arguments.id} from the list. The runs that it deleted stay deleted.")
 
 
 def _result(job: BulkJob) -> CommandResult:
     deletion = job.bulk_delete_wf_run
     parts = sum(part.status == BULK_JOB_COMPLETED for part in job.subprocesses)
+    runs = f"{status_word(LHStatus.Name(deletion.wf_run_status))} {word('runs', 'WfRuns')}"
     facts = [
         ("Job", job.id.id),
         ("Status", _status(job)),
-        ("Deletes", f"{LHStatus.Name(deletion.wf_run_status)} WfRuns of {deletion.wf_spec_name}"),
+        ("Deletes", f"{runs} of {deletion.wf_spec_name}"),
         ("Started", f"{time_text(deletion.earliest_start)} to {time_text(deletion.latest_start)}"),
         ("Created", time_text(job.created_at)),
         ("Shards", f"{parts} of {job.total_subprocesses} done"),
     ]
     is_done = job.status == BULK_JOB_COMPLETED
-    note = "" if is_done else f"The server continues the job. To see its progress: lh bulk show {job.id.id}"
+    note = "" if is_done else f"The server continues the job. To see its progress: lh bulk-jobs show {job.id.id}"
     return CommandResult(job, [FieldList(facts)], note)
 
 

@@ -1,4 +1,4 @@
-"""`lh migrate`: moves running WfRuns to another version of their WfSpec, one first, then the others."""
+"""`lh runs migrate`: moves running WfRuns to another version of their WfSpec, one first, then the others."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh migrate`."""
+    """Declares the arguments of `lh runs migrate`."""
     parser.description = (
         "Move running runs from an old version of their workflow to another one. Steps with the same purpose "
-        "correspond. The server moves one run first and waits; `lh repair continue` has it move the others."
+        "correspond. The server moves one run first and waits; `lh repairs continue` has it move the others."
     )
     parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     parser.add_argument("--from", dest="old", required=True, type=_version, metavar="VERSION", help="e.g. 0.1")
@@ -49,11 +49,11 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     new = get_wf_spec(connection, arguments.wf_spec, *(arguments.new or (None, None)))
     if old.id == new.id:
         version = f"{old.id.major_version}.{old.id.revision}"
-        raise CliError(f"WfSpec {old.id.name} {version} is already the version to move to.")
+        raise CliError(f"Workflow {old.id.name} {version} is already the version to move to.")
     try:
         migration = fetch_migration(connection.call, old, new, dict(arguments.step))
     except ValueError as error:
-        raise CliError(f"{error}. See --step in `lh migrate --help`.") from error
+        raise CliError(f"{error}. See --step in `lh runs migrate --help`.") from error
     plan = connection.call("PutWorkflowMigrationPlan", migration.request)
     table = _python_table(migration) if is_python(old) or is_python(new) else _plan_table(old, new, migration.request)
     if arguments.plan_only:

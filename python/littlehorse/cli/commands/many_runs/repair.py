@@ -1,4 +1,4 @@
-"""`lh repair`: rescues, resumes, stops or deletes all WfRuns that match a filter, after a trial with one of them."""
+"""`lh repairs`: rescues, resumes, stops or deletes all WfRuns that match a filter, after a trial with one of them."""
 
 from __future__ import annotations
 
@@ -20,8 +20,9 @@ from littlehorse.admin.repair_outcome import count_left_behind, is_incomplete
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
+from littlehorse.cli.display.spelling import word
 from littlehorse.cli.input.durations import second_text
-from littlehorse.cli.input.statuses import run_status
+from littlehorse.cli.input.statuses import run_status, status_words
 from littlehorse.cli.input.timestamps import earliest, latest
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
@@ -32,17 +33,17 @@ from littlehorse.story.error_causes import node_title
 # Maximum time that a command waits for the trial. A task may take longer.
 TRIAL_SECONDS = 30.0
 POLL_SECONDS = 0.3
-NOTHING = "There was no such WfRun."
+NOTHING = "No run matched."
 ENDED = ("COMPLETED", "HALTED", "ERROR", "EXCEPTION")
 CANCELLABLE = ("STARTING", "RUNNING", "HALTED", "ERROR")
 # Action -> help text, which says to which runs it applies.
 ACTIONS = {
-    "rescue": "run the failed node of WfRuns in ERROR again, or continue after it",
-    "resume": "let stopped WfRuns continue",
-    "stop": "stop WfRuns that are running or wait for a limit",
-    "cancel": "end WfRuns for good, with their child runs",
-    "delete": "delete WfRuns that have ended",
-    "rerun": "run WfRuns that have ended again from a step, with the results of the earlier steps",
+    "rescue": "run the failed step of runs again, or continue after it",
+    "resume": "let stopped runs continue",
+    "stop": "stop runs that are running or wait for a limit",
+    "cancel": "end runs for good, with their child runs",
+    "delete": "delete runs that have ended",
+    "rerun": "run runs that have ended again from a step, with the results of the earlier steps",
 }
 # Subcommand -> the state that it sets, and its help text.
 ORDERS = {
@@ -74,7 +75,7 @@ RESULTS_OF = {
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the subcommands."""
     parser.description = (
-        "Treat all runs that match a filter. The server treats one of them first and waits; `lh repair continue` has "
+        "Treat all runs that match a filter. The server treats one of them first and waits; `lh repairs continue` has "
         "it treat the others. It then works at a limited rate, and stops when a run fails again with the same error."
     )
     actions = parser.add_subparsers(required=True, metavar="ACTION")
@@ -82,14 +83,14 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         _add_filters(actions.add_parser(does, parents=[output], help=text), does)
     for name, (state, text) in ORDERS.items():
         order_parser = actions.add_parser(name, parents=[output], help=text)
-        order_parser.add_argument("id", metavar="REPAIR", help="id of the repair, as `lh repair list` shows it")
+        order_parser.add_argument("id", metavar="REPAIR", help="id of the repair, as `lh repairs list` shows it")
         if name in ("try", "continue"):
             _add_rate(order_parser)
         if name == "continue":
             order_parser.add_argument("--wait", action="store_true", help="wait for the end, and show all results")
         order_parser.set_defaults(carry_out=change_repair, state=state, rate=None, wait=False)
     show_parser = actions.add_parser("show", parents=[output], help="show the progress of a repair, and the results")
-    show_parser.add_argument("id", metavar="REPAIR", help="id of the repair, as `lh repair list` shows it")
+    show_parser.add_argument("id", metavar="REPAIR", help="id of the repair, as `lh repairs list` shows it")
     show_parser.set_defaults(carry_out=show)
     actions.add_parser("list", parents=[output], help="list all repairs, newest first").set_defaults(carry_out=list_all)
 
@@ -104,7 +105,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
     if does in ("cancel", "delete", "rerun"):
         statuses = CANCELLABLE if does == "cancel" else ENDED
         parser.add_argument(
-            "--status", choices=statuses, type=run_status, required=True, metavar="STATUS", help=", ".join(statuses)
+            "--status", choices=statuses, type=run_status, required=True, metavar="STATUS", help=status_words(statuses)
         )
     add_run_filters(parser)
     if does in ("rescue", "delete", "rerun"):
@@ -115,7 +116,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             help="only runs that failed or ended since then, however old",
         )
     if does == "rescue":
-        parser.add_argument("--skip", action="store_true", help="continue after the failed node")
+        parser.add_argument("--skip", action="store_true", help="continue after the failed step")
     if does == "rerun":
         parser.add_argument(
             "--from", dest="step", required=True, metavar="STEP", help="name of the first step to run again"
@@ -132,7 +133,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
 
 def add_run_filters(parser: argparse.ArgumentParser) -> None:
     """Declares the filters that apply to all actions, and the rate."""
-    parser.add_argument("--node", metavar="NODE", help="only runs that stand at this node, e.g. charge-card")
+    parser.add_argument("--node", metavar="STEP", help="only runs that are at this step, e.g. charge-card")
     parser.add_argument(
         "--var", action="append", default=[], metavar="NAME=VALUE", help="value of a variable; repeatable"
     )
@@ -191,7 +192,7 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     if starts_others:
         warning = (
             f"Runs of {request.wf_spec} wait for a limit, and begin in the place of cancelled ones. If they should "
-            f"end too, cancel them first: lh repair cancel {request.wf_spec} --status STARTING, with the same filters"
+            f"end too, cancel them first: lh repairs cancel {request.wf_spec} --status starting, with the same filters"
         )
         return replace(result, note=f"{warning}\n{result.note}")
     return result
@@ -206,7 +207,7 @@ def create_and_try(connection: Connection, request: CreateRepairRequest) -> Comm
     """Creates a repair, and waits for the result of the trial."""
     result = _after_trial(connection, connection.call_admin("CreateRepair", request))
     is_mistyped = result.note == NOTHING and not _is_known(connection, request.wf_spec)
-    return replace(result, note=f"{NOTHING} There is no WfSpec {request.wf_spec} either.") if is_mistyped else result
+    return replace(result, note=f"{NOTHING} There is no workflow {request.wf_spec}.") if is_mistyped else result
 
 
 def _is_known(connection: Connection, wf_spec: str) -> bool:
@@ -238,7 +239,8 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 def list_all(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
     """Calls ListRepairs."""
     reply: ListRepairsResponse = connection.call_admin("ListRepairs", ListRepairsRequest(brief=True))
-    table = Table(["REPAIR", "STATE", "DOES", "WF SPEC", "CREATED", "GOOD", "NOT"])
+    counts = word("SUCCEEDED", "GOOD"), word("OTHERS", "NOT")
+    table = Table(["REPAIR", "STATE", word("ACTION", "DOES"), "WF SPEC", "CREATED", *counts])
     for repair in reply.repairs:
         good, failed = repair.good - repair.pending, repair.same + repair.other + repair.refused + repair.pending
         state = _state(repair)
@@ -255,7 +257,8 @@ def _after_trial(connection: Connection, repair: Repair) -> CommandResult:
 
 
 def _state(repair: Repair) -> str:
-    return "INCOMPLETE" if is_incomplete(repair) else STATES[repair.state]
+    state = "INCOMPLETE" if is_incomplete(repair) else STATES[repair.state]
+    return word(state.lower(), state)
 
 
 def _result(repair: Repair) -> CommandResult:
@@ -265,15 +268,18 @@ def _result(repair: Repair) -> CommandResult:
     facts = [
         ("Repair", repair.id),
         ("State", _state(repair)),
-        ("Does", f"{repair.does}{', skips the failed node' if repair.skips else ''}"),
+        (
+            word("Action", "Does"),
+            f"{repair.does}, skips the failed {word('step', 'node')}" if repair.skips else repair.does,
+        ),
         ("WfSpec", repair.wf_spec),
         ("Node", node_title(repair.node)),
         ("Only", ", ".join(filters)),
         ("From", repair.step),
-        ("Leaves out", "reruns of the selected WfRuns" if repair.does == "rerun" and not repair.runs else ""),
+        ("Leaves out", "reruns of the selected runs" if repair.does == "rerun" and not repair.runs else ""),
         ("Sets", ", ".join(repair.variables)),
         ("Created", _time(repair)),
-        ("Rate", f"{repair.rate} WfRuns per second"),
+        ("Rate", f"{repair.rate} {word('runs', 'WfRuns')} per second"),
         *((words[result].capitalize(), str(count or "")) for result, count in counts.items()),
         (PENDING.capitalize(), str(repair.pending or "")),
         ("Still open", str(len(repair.watched) or "")),
@@ -284,7 +290,7 @@ def _result(repair: Repair) -> CommandResult:
         blocks.append(Table(["WF RUN", "RESULT", "NOW"], rows, complete=["NOW"] if repair.does == "migrate" else []))
     notes = [_next_step_hint(repair)]
     if len(repair.results) < sum(counts.values()) + repair.pending:
-        notes.insert(0, f"These are the latest {len(repair.results)} results. To see all: lh repair show {repair.id}")
+        notes.insert(0, f"These are the latest {len(repair.results)} results. To see all: lh repairs show {repair.id}")
     has_failed = repair.does == "migrate" and count_left_behind(repair) > repair.pending
     return CommandResult(repair, blocks, "\n".join(filter(None, notes)), exit_code=int(has_failed))
 
@@ -293,16 +299,16 @@ def _next_step_hint(repair: Repair) -> str:
     """Returns the suggested next command, or an empty text."""
     id, state = repair.id, repair.state
     if repair.is_ended_early:
-        return "The repair was ended before it had examined all WfRuns."
+        return "The repair was ended before it had examined all runs."
     if state == "done" and repair.does == "migrate" and count_left_behind(repair):
-        return "Not all WfRuns had moved. The same `lh migrate` finds those that are still on the old version."
+        return "Not all runs had moved. The same `lh runs migrate` finds those that are still on the old version."
     if state == "done":
         return "" if repair.results else NOTHING
     if state in ("tried", "paused"):
-        return f"Next: lh repair continue {id}"
+        return f"Next: lh repairs continue {id}"
     if state == "stopped":
-        return f"Fix the cause, then: lh repair try {id}"
-    return f"The server continues the repair. To see its progress: lh repair show {id}"
+        return f"Fix the cause, then: lh repairs try {id}"
+    return f"The server continues the repair. To see its progress: lh repairs show {id}"
 
 
 def _time(repair: Repair) -> str:

@@ -1,4 +1,4 @@
-"""`lh set variable` and `lh rerun`: correct a variable of a WfRun, or run it again from a step."""
+"""`lh variables set` and `lh runs rerun`: correct a variable of a WfRun, or run it again from a step."""
 
 from __future__ import annotations
 
@@ -51,15 +51,15 @@ def add_set_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
 
 
 def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh rerun`."""
+    """Declares the arguments of `lh runs rerun`."""
     parser.add_argument("wf_run", metavar="RUN", help="id of the run, which stays as it is")
     parser.add_argument(
         "--from",
         dest="step",
         required=True,
         metavar="STEP",
-        help="the first step to run again: its name as `lh describe` shows it, LINE or FILE:LINE of a Python workflow, "
-        "or THREAD:POSITION for one round of a loop",
+        help="the first step to run again: its name as `lh runs describe` shows it, LINE or FILE:LINE of a Python "
+        "workflow, or THREAD:POSITION for one round of a loop",
     )
     parser.add_argument(
         "--var", action="append", default=[], metavar="NAME=VALUE", help="another value from that step on; repeatable"
@@ -83,11 +83,11 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
             raise CliError(f"--var {text} has no value: write --var {name}=VALUE.", exit_code=2)
         request.variables[name].CopyFrom(_parse(connection, declared, name, value))
     wf_run: WfRun = connection.call_admin("RerunWfRun", request)
-    note = f"Next: lh describe wf-run {run_name(wf_run.id)}"
+    note = f"Next: lh runs describe {run_name(wf_run.id)}"
     if if_permitted(lambda: connection.call("GetWfRun", wf_run_id).status, otherwise=None) in (RUNNING, HALTED):
         note = (
-            f"WfRun {arguments.wf_run} has not ended, so both runs can execute the same steps. "
-            f"To end it: lh cancel {arguments.wf_run}\n{note}"
+            f"Run {arguments.wf_run} has not ended, so both runs can execute the same steps. "
+            f"To end it: lh runs cancel {arguments.wf_run}\n{note}"
         )
     return CommandResult(wf_run, show.wf_run(wf_run, obstacle(connection, wf_run, arguments)), note)
 
@@ -100,9 +100,9 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
     variable: Variable = connection.call_admin("SetVariable", request)
     note = "Steps that begin from now on use it"
     if wf_run.status == ERROR:
-        note = f"Next: lh rescue {arguments.wf_run}"
+        note = f"Next: lh runs rescue {arguments.wf_run}"
     elif wf_run.status == HALTED:
-        note = f"Next: lh resume {arguments.wf_run}"
+        note = f"Next: lh runs resume {arguments.wf_run}"
     tasks = describe_tasks(latest_correction(connection.call, wf_run.id, arguments.name, arguments.thread))
     copies = if_permitted(lambda: _copies(connection, wf_run, arguments.name), otherwise=list[str]())
     return CommandResult(variable, show.variable(variable), "\n".join([*tasks, *copies, note]))
@@ -117,7 +117,7 @@ def _copies(connection: Connection, wf_run: WfRun, name: str) -> list[str]:
         holder, flag = (f"Thread {copy.thread}", f" --thread {copy.thread}") if copy.thread else (f"Child run {id}", "")
         sentences.append(
             f"{holder} got its {copy.name} from {name} at its start, and keeps it. "
-            f"To correct it: lh set variable {id} {copy.name} VALUE{flag}"
+            f"To correct it: lh variables set {id} {copy.name} VALUE{flag}"
         )
     return sentences + (["Further copies are not listed"] if len(copies) > COPIES_MAX else [])
 
@@ -130,5 +130,5 @@ def _value(connection: Connection, wf_run: WfRun, arguments: argparse.Namespace)
 def _parse(connection: Connection, declared: dict[str, VariableDef], name: str, value: str) -> VariableValue:
     """Parses a value by its declared type. Raises CliError that lists the variables."""
     if name not in declared:
-        raise CliError(f"The WfRun has no variable {name!r}; it has: {', '.join(declared) or 'none'}.")
+        raise CliError(f"The run has no variable {name!r}; it has: {', '.join(declared) or 'none'}.")
     return parse_value(value, declared[name].type_def, name, struct_defs=connection.struct_def)

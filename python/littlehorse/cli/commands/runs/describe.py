@@ -1,4 +1,4 @@
-"""`lh describe`: shows everything that happened in a WfRun, as a tree of threads, steps, attempts and failures."""
+"""`lh runs describe`: shows everything that happened in a WfRun, as a tree of threads, steps, attempts and failures."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from littlehorse.text.run_ids import run_name
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh describe`."""
+    """Declares the arguments of `lh runs describe`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
     run = kinds.add_parser("wf-run", parents=[output], help="threads, steps, attempts and failures of a run")
     run.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")

@@ -1,4 +1,4 @@
-"""`lh diff`: says in words what differs between two WfRuns, or between two moments of an archive."""
+"""`lh runs diff`: says in words what differs between two WfRuns, or between two moments of an archive."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.data_files.buckets import is_address
 from littlehorse.cli.data_files.moments import compare_moments
 from littlehorse.cli.display.output import CommandResult, Sentences, short_text
+from littlehorse.cli.display.spelling import status_word, word
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.timestamps import latest
 from littlehorse.cli.input.values import parse_wf_run_id
@@ -29,7 +30,7 @@ from littlehorse.text.run_ids import run_name
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh diff`."""
+    """Declares the arguments of `lh runs diff`."""
     parser.description = (
         "Say in words what differs between two runs. With --archive, say which definitions and runs changed "
         "between two moments. This needs no server, but temporary space for two copies of its data."
@@ -38,7 +39,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "other", metavar="OTHER", nargs="?", help="id of another one; without it, the latest good one of its workflow"
     )
-    parser.add_argument("--archive", metavar="DIR", help="an archive of `lh backup --follow`, or s3://BUCKET/PATH")
+    parser.add_argument(
+        "--archive", metavar="DIR", help="an archive of `lh backups create --follow`, or s3://BUCKET/PATH"
+    )
     parser.add_argument("--from", dest="first", type=latest, metavar="TIME", help="the first moment")
     parser.add_argument(
         "--until", dest="last", type=latest, metavar="TIME", help="the second moment (default: the end of the archive)"
@@ -50,11 +53,13 @@ def diff(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     moments = arguments.first, arguments.last
     if arguments.archive is not None:
         if arguments.first is None or arguments.one:
-            raise CliError("Which moments? Write lh diff --archive DIR --from TIME [--until TIME]", exit_code=2)
+            raise CliError("Which moments? Write lh runs diff --archive DIR --from TIME [--until TIME]", exit_code=2)
         archive = arguments.archive if is_address(arguments.archive) else Path(arguments.archive)
         return compare_moments(archive, arguments.first, arguments.last)
     if moments != (None, None) or not arguments.one:
-        raise CliError("What to compare? lh diff RUN OTHER, or lh diff --archive DIR --from TIME --until TIME", 2)
+        raise CliError(
+            "What to compare? lh runs diff RUN OTHER, or lh runs diff --archive DIR --from TIME --until TIME", 2
+        )
     return _of_runs(connection, arguments.one, arguments.other)
 
 
@@ -84,7 +89,7 @@ def _of_runs(connection: Connection, one: str, other: str | None) -> CommandResu
     message = Struct()
     message.update(found)
     if found["other"] is None:
-        raise CliError(f"No other WfRun of {found['one']['workflow']} has completed yet: name one.")
+        raise CliError(f"No other run of {found['one']['workflow']} has completed yet: name one.")
     return CommandResult(message, [Sentences(sentences(found))])
 
 
@@ -92,7 +97,8 @@ def sentences(found: dict[str, Any]) -> list[str]:
     """Returns what differs between two runs, one sentence each, from the data of the dashboard's page."""
     one, other = found["one"]["id"], found["other"]["id"]
     lines = [
-        f"{run['id']} of {run['workflow']} {run['version']} is {run['status']}."
+        f"{run['id']} of {run['workflow']} {run['version']} {word('has the status', 'is')} "
+        f"{status_word(run['status'])}."
         for run in (found["one"], found["other"])
     ]
     if found["parting"] is None:

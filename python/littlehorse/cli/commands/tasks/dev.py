@@ -22,6 +22,17 @@ from littlehorse.cli.errors import CliError
 from littlehorse.connection.client_settings import API_HOST, API_PORT
 
 DEFAULT_ADDRESS = "127.0.0.1:2023"
+# Options of `lh server start` that `lh dev` passes on, with their values and help texts. Those for TLS, logins and
+# clusters are missing, because the workers connect without credentials.
+_SERVER_OPTIONS = {
+    "--dashboard": ("HOST:PORT", "address of the dashboard and the HTTP API (default: 127.0.0.1:8080)"),
+    "--dashboard-url": ("URL", "address of the dashboard in browsers, if it is behind a proxy"),
+    "--inbound-webhooks": ("FILE", "TOML file that turns signed requests of other services into starts and events"),
+    "--time-zone": ("ZONE", "time zone for the cron expressions of new schedules, e.g. Europe/Berlin"),
+    "--trace-url": ("TEMPLATE", "address of the page that shows a trace, with {trace_id} in place of its id"),
+    "--health": ("HOST:PORT", "address for probes and Prometheus, or off"),
+    "--memory-limit": ("SIZE", "memory limit of the server, e.g. 512MB"),
+}
 _DASHBOARD = re.compile(r"The dashboard is at \S+")
 _ROUTINE = re.compile(r"\bINFO\b")
 
@@ -33,11 +44,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "again and restart the workers. Runs stay in the data directory. Ctrl-C ends everything."
     )
     parser.add_argument("source", metavar="FILE.py|MODULE", help="a file or module with workflows and tasks")
-    parser.add_argument("--data-dir", metavar="DIR", default="lh-data", help="default: %(default)s")
+    parser.add_argument(
+        "--data-dir", metavar="DIR", default="lh-data", help="directory for the runs (default: %(default)s)"
+    )
     parser.add_argument(
         "--listen", metavar="HOST:PORT", default=DEFAULT_ADDRESS, help="address for clients (default: %(default)s)"
     )
-    parser.add_argument("--dashboard", metavar="HOST:PORT", help="address of the dashboard (default: 127.0.0.1:8080)")
+    server = parser.add_argument_group("server options", "The server also reads its LHS_ environment variables.")
+    for flag, (value, text) in _SERVER_OPTIONS.items():
+        server.add_argument(flag, metavar=value, help=text)
     parser.set_defaults(output="table")
 
 
@@ -47,7 +62,8 @@ def dev(arguments: argparse.Namespace) -> CommandResult:
     if arguments.source.endswith(".py") and not Path(arguments.source).is_file():
         raise CliError(f"There is no file {arguments.source}.")
     flags = [f"--data-dir={arguments.data_dir}", f"--listen={arguments.listen}", "--log-format=text"]
-    flags += [f"--dashboard={arguments.dashboard}"] if arguments.dashboard else []
+    options = {flag: getattr(arguments, flag[2:].replace("-", "_")) for flag in _SERVER_OPTIONS}
+    flags += [f"{flag}={value}" for flag, value in options.items() if value]
     # In a session of its own, the server does not get the terminal's Ctrl-C.
     with tied_process.running(
         ["server", "start", *flags],

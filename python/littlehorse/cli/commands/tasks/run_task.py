@@ -1,4 +1,4 @@
-"""`lh run-task`: executes one task without a workflow of its own."""
+"""`lh tasks start`: executes one task without a workflow of its own."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from littlehorse.utils import extract_value
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declares the arguments of `lh run-task`."""
+    """Declares the arguments of `lh tasks start`."""
     parser.description = (
-        "Execute one task on a worker. It is a run of the workflow task-TASK, so `lh describe` and `lh rescue` work "
-        "as for all runs."
+        "Execute one task on a worker. It is a run of the workflow task-TASK, so `lh runs describe` and `lh runs "
+        "rescue` work as for all runs."
     )
     parser.add_argument("task_def", metavar="TASK", help="name of the task")
     parser.add_argument("--var", action="append", default=[], metavar="NAME=VALUE", help="an input; repeatable")

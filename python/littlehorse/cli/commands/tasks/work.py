@@ -37,6 +37,7 @@ if TYPE_CHECKING:
 
 Functions = dict[str, Callable[..., Any]]
 
+_WAITING = "Waiting for a change. Press Ctrl-C to stop."
 _LOG_FORMAT = "%(asctime)s %(levelname)s %(message)s"
 # A program that starts `lh` may forward the Ctrl-C that the terminal has sent to both. That is no second signal.
 _SAME_SIGNAL_SECONDS = 1
@@ -92,13 +93,19 @@ def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     """Runs the workers until a signal ends them."""
     reloader = Reloader(arguments.source) if arguments.reload else None
     try:
-        workers, names = _load_workers(connection, arguments)
-        greeting = f"Working on {names} for the server at {connection.settings.address}. Ctrl-C ends it."
-        must_restart = asyncio.run(_work(workers, greeting, reloader))
+        module = _import_and_deploy(connection, arguments)
+        functions = _functions(module, arguments.source)
+        if not functions and arguments.deploy and reloader is not None:
+            print(f"{arguments.source} has no tasks, so it needs no workers. {_WAITING}", flush=True)
+            must_restart = reloader.wait_for_change(threading.Event()) is not None
+        else:
+            workers, names = _create_workers(connection, arguments, module, functions)
+            greeting = f"Working on {names} for the server at {connection.settings.address}. Press Ctrl-C to stop."
+            must_restart = asyncio.run(_work(workers, greeting, reloader))
     except CliError as error:
         if reloader is None or not _exists(arguments.source):
             raise
-        lines = [f"lh: {one_line(str(error))}", *error.details, "Waiting for a change. Ctrl-C ends it."]
+        lines = [f"lh: {one_line(str(error))}", *error.details, _WAITING]
         print(*lines, sep="\n", file=sys.stderr, flush=True)
         reloader.add_files_of(error)
         must_restart = reloader.wait_for_change(threading.Event()) is not None
@@ -112,19 +119,30 @@ def _exists(source: str) -> bool:
     return not source.endswith(".py") or Path(source).is_file()
 
 
-def _load_workers(connection: Connection, arguments: argparse.Namespace) -> tuple[Workers, str]:
-    """Imports the user's code; returns its workers and their names. Raises CliError."""
-    from littlehorse.cli.access.command_config import CommandConfig
-    from littlehorse.worker import Workers
-
+def _import_and_deploy(connection: Connection, arguments: argparse.Namespace) -> ModuleType:
+    """Imports the user's code, and with --deploy registers it. Raises CliError."""
     _reset_logging()
     module = import_source(arguments.source)
     if arguments.deploy:
         try:
-            print_result(deploy_module(connection, arguments.source, module), "table")
+            print_result(deploy_module(connection, arguments.source, module, has_workers=True), "table")
         except grpc.RpcError as error:  # a change of the file may correct it
             raise CliError(explain(error, connection.settings.address)) from error
-    functions = _functions(module, arguments.source)
+    return module
+
+
+def _create_workers(
+    connection: Connection, arguments: argparse.Namespace, module: ModuleType, functions: Functions
+) -> tuple[Workers, str]:
+    """Returns the workers of the chosen functions, and their names. Raises CliError."""
+    from littlehorse.cli.access.command_config import CommandConfig
+    from littlehorse.worker import Workers
+
+    if not functions:
+        raise CliError(
+            f"{arguments.source} has no tasks: decorate the functions that workers execute with @task, or list them as "
+            "in TASKS = {'charge-card': charge_card}."
+        )
     if unknown := sorted(set(arguments.only) - functions.keys()):
         raise CliError(f"{arguments.source} has no task {', '.join(unknown)}; it has {', '.join(sorted(functions))}.")
     chosen = {name: function for name, function in functions.items() if not arguments.only or name in arguments.only}
@@ -224,7 +242,7 @@ def _handle_stop_signals() -> asyncio.Event:
 
 
 def _functions(module: ModuleType, source: str) -> Functions:
-    """Returns the functions of the module's tasks by TaskDef. Raises CliError if there are none."""
+    """Returns the functions of the module's tasks by TaskDef."""
     functions = decorated_among(vars(module).values(), module, source).task_functions()
     functions |= getattr(module, "TASKS", {})
     for workflow in workflows_in(module, source):
@@ -232,11 +250,6 @@ def _functions(module: ModuleType, source: str) -> Functions:
             function = task_function(module, name)
             if function is not None:
                 functions[name] = function
-    if not functions:
-        raise CliError(
-            f"{source} has no tasks: write TASKS = {{'charge-card': charge_card}} with the functions that workers "
-            "execute, or give them the decorator @task."
-        )
     return functions
 
 

@@ -29,7 +29,7 @@ from littlehorse.model import PutExternalEventDefRequest, PutWorkflowEventDefReq
 
 _NAME = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")
 _DECLARED = {Kind.BOOL: "BOOL", Kind.INT: "INT", Kind.FLOAT: "DOUBLE", Kind.STR: "STR", Kind.RECORD: "JSON_OBJ"}
-"""The types that the server checks when an event is sent, and by which `lh post` reads its content."""
+"""The types that the server checks when an event is sent, and by which `lh` reads its content."""
 
 
 def _name(code: Lowering, node: ast.expr) -> str:

@@ -60,7 +60,7 @@ def _backup(address: str, path: Path) -> Origin:
     if identity is None and any(path.glob("*/archive.json")):
         raise CopyError(f"{address} is an archive of every moment: choose one with --until TIME.")
     if identity is None or not identity.is_backup:
-        raise CopyError(f"{address} is no backup of `lh backup`.")
+        raise CopyError(f"{address} is no backup of `lh backups create`.")
     sources = dict.fromkeys([*range(identity.run_shards), METADATA_SHARD], BackupDirectory(path, identity.run_shards))
     original = identity.copy_of or identity.cluster
     return Origin(address, identity.cluster, original, identity.run_shards, END_OF_LOG_MS, sources)
