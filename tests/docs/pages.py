@@ -5,10 +5,13 @@ import re
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from littlehorse.client import Client
+from littlehorse.config import LHConfig
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
 # A code block with the paragraph above it.
@@ -18,6 +21,8 @@ _FILE = re.compile(r"\b(write|add to)\b[^`]*`(\w+\.py)`[^`]*:\n$", re.IGNORECASE
 _SERVER, _WORKER, _BOTH = "lh server start", "lh work", "lh dev"
 # The server of a test has a dashboard on any free port instead.
 _DASHBOARD = "http://127.0.0.1:8080/"
+# A command that only reads. A person types it when the run has moved on, so a test may repeat it.
+_DESCRIBE = re.compile(r"lh runs describe \S+")
 
 
 @dataclass(frozen=True)
@@ -35,15 +40,24 @@ def blocks(page: str) -> Iterator[Block]:
         yield Block(above, language, text)
 
 
-class Reader:
-    """Follows a page in an empty directory."""
+def all_blocks(page: Path) -> list[Block]:
+    """Returns the blocks of a file, and checks that none is overlooked."""
+    text = page.read_text(encoding="utf-8")
+    found = list(blocks(text))
+    assert text.count("```") == 2 * len(found), page
+    return found
 
-    def __init__(self, folder: Path) -> None:
+
+class Reader:
+    """Follows a page in an empty directory, with the programs of a folder `bin`."""
+
+    def __init__(self, folder: Path, programs: Path = Path(sys.executable).parent) -> None:
         self.folder = folder
         self.server = ServerProcess(folder / "lh-data")
         self.printed = ""
         self._workers: dict[str, subprocess.Popen[bytes]] = {}
-        path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+        self._typed = ""
+        path = f"{programs}{os.pathsep}{os.environ['PATH']}"
         self._environment = os.environ | {"PATH": path, "no_proxy": "127.0.0.1"}
 
     def follow(self, block: Block) -> None:
@@ -53,6 +67,7 @@ class Reader:
         elif block.language == "text":
             self._compare(block.text)
         elif block.text == _SERVER:
+            self._stop(self._development())
             host, _, port = self.server.start().rpartition(":")
             self._environment |= {"LHC_API_HOST": host, "LHC_API_PORT": port}
         elif block.text.startswith(_WORKER):
@@ -61,6 +76,17 @@ class Reader:
             self._develop(block.text)
         else:
             self.type(block.text)
+
+    def dashboard(self) -> str:
+        """Returns the address that the server has printed for its dashboard."""
+        log = self._log(self._development()).read_text if self._development() else self.server.log
+        return eventually(lambda: re.search(r"The dashboard is at (\S+)", log()), "it has a port")[1]
+
+    def client(self) -> Client:
+        """Returns a client of the page's server."""
+        config = LHConfig()
+        config.load({name: value for name, value in self._environment.items() if name.startswith("LHC_")})
+        return Client(config)
 
     def leave(self) -> None:
         """Stops all processes."""
@@ -73,13 +99,18 @@ class Reader:
         assert match, f"the page does not say which file this is: {block.above!r}"
         path = self.folder / match[2]
         before = path.read_text() + "\n\n" if match[1].lower() == "add to" else ""
+        development = self._development()
+        must_reload = path.name in development.split()
+        starts = self._starts(development) if must_reload else 0
         path.write_text(f"{before}{block.text}\n")
+        if must_reload:
+            self._await_workers(development, starts)
 
     def type(self, commands: str) -> None:
         """Runs commands in a shell, and keeps their output in `printed`."""
         if _DASHBOARD in commands:
-            printed = eventually(lambda: re.search(r"The dashboard is at (\S+)", self.server.log()), "it has a port")
-            commands = commands.replace(_DASHBOARD, printed[1])
+            commands = commands.replace(_DASHBOARD, self.dashboard())
+        self._typed = commands
         done = subprocess.run(
             ["bash", "-e", "-c", commands],
             cwd=self.folder,
@@ -94,23 +125,41 @@ class Reader:
 
     def _compare(self, expected: str) -> None:
         """Checks that the last output contains these lines in this order; the page may omit others."""
-        printed = iter(self.printed.splitlines())
-        for line in expected.splitlines():
-            assert line in printed, f"{line!r} was not printed, or not there:\n{self.printed}"
+        deadline = time.monotonic() + DEADLINE_SECONDS
+        while self._missing(expected) and _DESCRIBE.fullmatch(self._typed) and time.monotonic() < deadline:
+            self.type(self._typed)
+        assert not (missing := self._missing(expected)), f"{missing[0]!r} was not printed there:\n{self.printed}"
 
-    def _work(self, command: str) -> None:
-        """Starts a worker; an earlier one with the same command is stopped first."""
+    def _missing(self, expected: str) -> list[str]:
+        printed = iter(self.printed.splitlines())
+        return [line for line in expected.splitlines() if line not in printed]
+
+    def _work(self, command: str, *more: str) -> None:
+        """Starts a command that runs until it is stopped; an earlier one with the same words is stopped first."""
         self._stop(command)
-        self._workers[command] = subprocess.Popen(command.split(), cwd=self.folder, env=self._environment)
+        with self._log(command).open("wb") as output:
+            words = [*command.split(), *more]
+            self._workers[command] = subprocess.Popen(words, cwd=self.folder, env=self._environment, stdout=output)
+        if command.startswith(_BOTH) or "--deploy" in words:
+            self._await_workers(command, 0)
 
     def _develop(self, command: str) -> None:
-        """Starts `lh dev` on free ports, waits for its workers, and exports the address that it prints."""
-        log = self.folder / "dev.log"
-        with log.open("wb") as output:
-            words = [*command.split(), "--listen=127.0.0.1:0", "--dashboard=127.0.0.1:0"]
-            self._workers[command] = subprocess.Popen(words, cwd=self.folder, env=self._environment, stdout=output)
-        eventually(lambda: "Working on" in log.read_text(), "the workers are ready", 3 * DEADLINE_SECONDS)
-        self._environment |= dict(re.findall(r"(LHC_\w+)=(\S+)", log.read_text()))
+        """Starts `lh dev` on free ports, and exports the address that it prints."""
+        self._work(command, "--listen=127.0.0.1:0", "--dashboard=127.0.0.1:0")
+        self._environment |= dict(re.findall(r"(LHC_\w+)=(\S+)", self._log(command).read_text()))
+
+    def _development(self) -> str:
+        """Returns the `lh dev` command that is running; empty if there is none."""
+        return next((command for command in self._workers if command.startswith(_BOTH)), "")
+
+    def _log(self, command: str) -> Path:
+        return self.folder / (re.sub(r"\W+", "-", command) + ".log")
+
+    def _starts(self, command: str) -> int:
+        return self._log(command).read_text().count("Working on")
+
+    def _await_workers(self, command: str, earlier_starts: int) -> None:
+        eventually(lambda: self._starts(command) > earlier_starts, "the workers are ready", 3 * DEADLINE_SECONDS)
 
     def _stop(self, command: str) -> None:
         worker = self._workers.pop(command, None)

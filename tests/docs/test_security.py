@@ -1,4 +1,4 @@
-"""The example of SECURITY.md works as written: it secures a server, and its principals have the described rights."""
+"""docs/security/secure-a-server.md works as written, and its principals have the described rights."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from littlehorse import create_workflow_spec
 from littlehorse.model import LHStatus, SearchWfRunRequest, WfRunId
 from littlehorse.worker import LHTaskWorker
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.docs.pages import blocks
+from tests.docs.pages import all_blocks
 from tests.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
 
@@ -35,8 +35,7 @@ def order(thread: WorkflowThread) -> None:
 
 def test_a_server_is_secured(repository: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Only the address of the server differs. The workers of a shop have just the rights of the example."""
-    section = (repository / "SECURITY.md").read_text(encoding="utf-8").partition("## Secure a server")[2]
-    start, commands, *_ = (block.text for block in blocks(section.partition("\n## ")[0]))
+    start, commands = (block.text for block in all_blocks(repository / "docs/security/secure-a-server.md"))
     monkeypatch.chdir(tmp_path)
     authority = Authority(tmp_path)
     for name in ("server", *PRINCIPALS):

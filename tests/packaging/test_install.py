@@ -13,6 +13,7 @@ from zipfile import ZipFile
 
 import pytest
 
+from tests.docs.readme import following_readme
 from tests.packaging.environment import Environment, read_line
 
 # Installs all dependencies, and compiles what differs from the last `make build`.
@@ -64,6 +65,13 @@ def test_a_workflow_runs_where_it_was_installed(installed: Environment, wheel: P
         client.run("lh", "deploy", "cafe.py")
         with client.running("python", "cafe.py"):
             assert "cup = a cup of tea" in client.order("first")
+
+
+def test_the_readme_leads_to_a_run_in_the_dashboard(installed: Environment, repository: Path, tmp_path: Path) -> None:
+    """Its first command has installed the wheel; the other two run in an empty directory."""
+    with following_readme(repository, tmp_path, installed.folder / "bin") as reader:
+        reader.type("command -v lh")
+        assert reader.printed.strip() == installed.command("lh")[0]
 
 
 def test_the_sdk_is_the_package_without_the_server(wheel: Path, sdk_wheel: Path) -> None:

@@ -1,4 +1,4 @@
-"""The audit log (SECURITY.md): administrative changes, refused calls, and nothing else."""
+"""The audit log (docs/security/audit-log.md): administrative changes, refused calls, and nothing else."""
 
 from __future__ import annotations
 

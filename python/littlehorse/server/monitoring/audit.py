@@ -1,6 +1,7 @@
 """Writes the audit log: administrative changes of definitions, identities and runs, and rejected calls.
 
-SECURITY.md describes the lines. The engine queues the records and a thread writes them, so no call waits for this disk.
+docs/security/audit-log.md describes the lines. The engine queues the records and a thread writes them, so no call waits
+for this disk.
 """
 
 from __future__ import annotations
