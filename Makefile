@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds durable-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups status clean
+.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds durable-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups docs status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -11,6 +11,7 @@ export PATH := $(CURDIR)/.tools/bin:$(PATH)
 VENV := .venv
 WIRE := .venv-wire
 LOCUST := .venv-locust
+DOCS := $(VENV)/docs
 STAMPS := $(VENV)/stamps
 WEB := python/littlehorse/dashboard/web
 PROVIDER := tests/support/openid_provider
@@ -83,7 +84,7 @@ test: ## test every feature (machine, server, SDK, the published clients), and s
 test-all: verify test test-rest ## all checks and tests
 
 test-rest: ## what `make test` leaves out: soaks, the kill walk, long browser tests, upgrades, packages, other versions
-	@MAKE="$(MAKE)" tools/parts.sh ready 'test-python-slow&' test-rust-slow check-peers test-packaging test-versions
+	@MAKE="$(MAKE)" tools/parts.sh ready 'test-python-slow&' test-rust-slow check-peers docs test-packaging test-versions
 
 verify: build ## check style, types, lints and layout; never writes
 	$(VENV)/bin/ruff check .
@@ -175,6 +176,9 @@ durable-seeds: build ## run generated Python workflows on a server, and compare 
 	$(PY) -m tests.durable.generated $(if $(SEED),--first $(SEED) --seeds 1,--first $(or $(FIRST),0) --seeds $(or $(SEEDS),10000))
 
 ##@ Other
+docs: build $(DOCS)/stamp ## build the manual as a website in target/manual/site; a broken link fails the build
+	@$(PY) -m tools.manual $(DOCS)/bin/zensical target/manual
+
 status: build ## print which RPCs of the contract are built, from the route table
 	@$(PY) tools/status.py
 
@@ -312,4 +316,10 @@ $(LOCUST)/stamp: loadtest/requirements.txt | $(STAMPS)/prerequisites
 	@echo "== Locust, in $(LOCUST)"
 	@test -x $(LOCUST)/bin/python || $(PY) -m venv $(LOCUST)
 	@$(LOCUST)/bin/python -m pip install --quiet --disable-pip-version-check -r loadtest/requirements.txt
+	@touch $@
+
+$(DOCS)/stamp: requirements/docs.txt | $(STAMPS)/prerequisites
+	@echo "== Zensical, in $(DOCS)"
+	@test -x $(DOCS)/bin/python || $(PY) -m venv --without-pip $(DOCS)
+	@$(PY) -m pip --python $(DOCS)/bin/python install --quiet --disable-pip-version-check --no-compile -r requirements/docs.txt
 	@touch $@

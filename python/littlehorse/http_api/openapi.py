@@ -30,7 +30,7 @@ PREFIX: dict[str, Schema] = {
     "prefix": {"type": "string", "maxLength": 1000, "description": "Only workflows whose names begin with this text"}
 }
 
-_PROBLEMS = {
+PROBLEMS = {
     400: "A parameter or a header is invalid, or the body is not JSON",
     401: "The token or the signature is missing or invalid",
     403: "The caller lacks a right, or the request comes from a page of another site",
@@ -106,7 +106,7 @@ class _Document:
             "components": {
                 "schemas": self._schemas,
                 "responses": {
-                    f"Problem{status}": {"description": text, "content": problem} for status, text in _PROBLEMS.items()
+                    f"Problem{status}": {"description": text, "content": problem} for status, text in PROBLEMS.items()
                 },
                 "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
             },
@@ -121,11 +121,11 @@ class _Document:
             if status != 204:
                 media = {} if schema is None else {"schema": self._hoisted(schema, f"{workflow}.result")}
                 responses[str(status)]["content"] = {operation.media_type: media}
-        responses |= {str(status): {"$ref": f"#/components/responses/Problem{status}"} for status in _PROBLEMS}
+        responses |= {str(status): {"$ref": f"#/components/responses/Problem{status}"} for status in PROBLEMS}
         entry: dict[str, Any] = {
             "operationId": f"{workflow}.{operation.name}" if workflow else operation.name,
             "summary": operation.summary,
-            "parameters": _parameters(operation, path),
+            "parameters": parameters_of(operation, path),
             "responses": responses,
         }
         if workflow:
@@ -157,7 +157,8 @@ class _Document:
         return hoisted
 
 
-def _parameters(operation: Operation, path: str) -> list[dict[str, Any]]:
+def parameters_of(operation: Operation, path: str) -> list[dict[str, Any]]:
+    """Returns the parameters of an operation at a path, as OpenAPI describes them."""
     in_path = {
         name: text_schema("run-id") if name == "run" else schemas.NAME for name in re.findall(r"\{(\w{1,20})\}", path)
     }

@@ -12,8 +12,8 @@ from littlehorse.server.storage.doctor import PROBLEM, examine, problems
 from littlehorse.server.storage.salvage import salvage
 
 
-def main(arguments: Sequence[str], program: str = "lh doctor") -> int:
-    """Prints the findings; returns 0 if everything is sound, else 1."""
+def build_parser(program: str = "lh doctor") -> argparse.ArgumentParser:
+    """Returns the parser of the command line."""
     parser = argparse.ArgumentParser(
         prog=program,
         description=(
@@ -37,7 +37,12 @@ def main(arguments: Sequence[str], program: str = "lh doctor") -> int:
         type=Path,
         help="create a new data directory TARGET with all undamaged data, and list what is lost",
     )
-    chosen = parser.parse_args(arguments)
+    return parser
+
+
+def main(arguments: Sequence[str], program: str = "lh doctor") -> int:
+    """Prints the findings; returns 0 if everything is sound, else 1."""
+    chosen = build_parser(program).parse_args(arguments)
     if chosen.salvage is not None:
         return _salvage(chosen.directory, chosen.salvage)
     findings = examine(chosen.directory, chosen.whole_log)

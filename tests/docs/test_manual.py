@@ -1,0 +1,97 @@
+"""The manual is complete. `make docs` also checks that the built site has each name, and no broken link."""
+
+import inspect
+import re
+from pathlib import Path
+
+import pytest
+
+from littlehorse import model
+from littlehorse.cli import grammar
+from littlehorse.connection.client_settings import NAMES
+from littlehorse.http_api.application import OPERATIONS
+from tests.tidy.rules import citations, defined_rules
+from tests.tidy.source import text
+from tools.manual import dialect, navigation, pages, site_check
+from tools.manual.reference import commands, contract, generate, routes, sdk
+
+# A rule of the specification, or the mark of a limitation in the text that follows it.
+_RULE_OR_MARK = re.compile(r"(?:\*\*|^\|\s*)([A-Z]{1,4}-\d+[a-z]?)\b|LITTLEHORSE\s+LIMITATION", re.MULTILINE)
+
+
+def test_every_page_is_in_the_navigation() -> None:
+    """A new page needs a line in docs/README.md, unless its folder has one."""
+    listed = set(re.findall(r"'([^']+\.md)'", repr(navigation.build(generate()))))
+    own = {pages.site_path(name) for name in pages.files() if name.startswith("docs/") and name.endswith(".md")}
+    assert own - listed == set()
+
+
+def test_every_released_name_of_the_sdk_is_in_the_reference(repository: Path) -> None:
+    """The list of released names is made independently of the reference."""
+    released = re.findall(r"^(?:class|function|coroutine) (\S+)", text(repository / "tests/released/names.txt"), re.M)
+    assert len(released) > 300
+    anchors = set(sdk.anchors())
+    inherited = {*dir(Exception), *dir(int)}
+    assert [name for name in released if name not in anchors and name.rpartition(".")[2] not in inherited] == []
+
+
+def test_every_message_command_and_route_is_in_the_reference() -> None:
+    """With their enum values and options."""
+    messages = contract.page().text
+    of_generator = {"DESCRIPTOR", "GRPC_GENERATED_VERSION", "GRPC_VERSION", "LittleHorse"}
+    names = [name for name in dir(model) if not inspect.ismodule(getattr(model, name)) and name not in of_generator]
+    assert [name for name in names if f"`{name}`" not in messages] == []
+    described = "".join(page.text for page in commands.pages())
+    assert [words for words, _ in grammar.commands() if f"# `lh {words}`\n" not in described] == []
+    assert "| `--var NAME=VALUE` |" in described.partition("# `lh runs start`")[2].partition("#")[0]
+    page = routes.page().text
+    assert [each.name for each in OPERATIONS if f"\n{each.method} /v1{each.path}\n" not in page] == []
+
+
+def test_every_setting_of_clients_is_described(repository: Path) -> None:
+    """And no other."""
+    assert set(re.findall(r"`(LH[CW]_\w+)`", text(repository / "docs/reference/client-settings.md"))) == NAMES
+
+
+def test_every_difference_from_littlehorse_is_listed(repository: Path) -> None:
+    """The page cites each rule in which the specification marks a limitation of LittleHorse."""
+    marked = set()
+    for chapter in (repository / "docs/spec").glob("0*.md"):
+        rule = ""
+        for found in _RULE_OR_MARK.finditer(text(chapter)):
+            rule = found[1] or rule
+            if rule and not found[1]:
+                marked.add(f"{chapter.name[:2]}/{rule}")
+    cited = citations(" ".join(text(repository / "docs/coming-from/littlehorse.md").split()))
+    assert len(marked) > 100
+    assert marked - cited == set()
+    assert cited - defined_rules() == set()
+
+
+@pytest.mark.parametrize(
+    ("written", "converted"),
+    [
+        ("Text:\n* a\n  more\n* b\n", "Text:\n\n* a\n    more\n* b\n"),
+        ("- a\n  - b\n- c\n", "- a\n\n    - b\n\n- c\n"),
+        ("1. a\n\n   ```sh\n   * x\n     y\n   ```\n", "1. a\n\n    ```sh\n    * x\n      y\n    ```\n"),
+        ("Up to\n64. Then more.\n", "Up to\n64. Then more.\n"),
+        ("Text\n| `a \\| b` | c \\| d |\n", "Text\n\n| <code>a &#124; b</code> | c \\| d |\n"),
+    ],
+)
+def test_markdown_keeps_its_structure_on_the_site(written: str, converted: str) -> None:
+    """Lists after text, nested lists, code in an item, a number that ends a sentence, and pipes in a table."""
+    assert dialect.convert(written) == converted
+
+
+def test_faults_of_the_site_are_found(tmp_path: Path) -> None:
+    """A missing name, page and anchor, and a script of another host. A link to another host is allowed."""
+    (tmp_path / "other.html").write_text('<h1 id="here">')
+    links = ["other.html#here", "other.html#gone", "none.html", "https://example.org/"]
+    page = "".join(f'<a href="{link}">' for link in links) + '<script defer src="https://example.org/a.js">'
+    (tmp_path / "index.html").write_text(page)
+    assert site_check.problems(tmp_path, ["here", "name"]) == [
+        "The reference lacks name",
+        "index.html links to none.html, which does not exist",
+        "index.html links to other.html#gone, which does not exist",
+        "index.html loads https://example.org/a.js from another host",
+    ]

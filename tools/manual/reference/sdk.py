@@ -1,0 +1,75 @@
+"""Lists the public names of the SDK. mkdocstrings renders their signatures and docstrings."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterator
+from importlib import import_module
+
+from tools.manual.reference.page import Page
+
+MODULES = {
+    "littlehorse.durable": "workflows and tasks as Python functions",
+    "littlehorse.client": "clients that start runs, wait for them and control them",
+    "littlehorse.worker": "workers, and the context of a task",
+    "littlehorse.testing": "a server for tests",
+    "littlehorse.testing.plugin": "the fixtures for pytest",
+    "littlehorse.pydantic_ai": "durable agents",
+    "littlehorse.workflow": "the builder",
+    "littlehorse.config": "settings and connections",
+    "littlehorse.exceptions": "exceptions of tasks and workers",
+    "littlehorse.logs": "the task of a log record",
+    "littlehorse.lh_struct": "classes as StructDefs",
+    "littlehorse.utils": "conversions between Python values and those of the contract",
+    "littlehorse.client_interceptors": "the gRPC interceptors of the published SDK",
+    "littlehorse": "shortcuts of the published SDK",
+}
+# Modules whose other names are internal.
+_ONLY = {"littlehorse.testing.plugin": ["lh_server", "lh_server_of_session"], "littlehorse.logs": ["TaskFields"]}
+
+
+def public_names(module_name: str) -> list[str]:
+    """Returns the names in `__all__`, or else those that the module defines; and its constants. Functions are first."""
+    module = import_module(module_name)
+    if module_name in _ONLY:
+        return _ONLY[module_name]
+    visible = {name: value for name, value in vars(module).items() if not name.startswith("_")}
+    own = [name for name, value in visible.items() if getattr(value, "__module__", "") == module_name]
+    constants = [name for name, value in visible.items() if name.isupper() and isinstance(value, str | float | tuple)]
+    constants += [name for name in getattr(module, "__annotations__", ()) if name in visible]
+    values = {name: getattr(module, name) for name in [*getattr(module, "__all__", own), *constants]}
+    names = [name for name, value in values.items() if not inspect.ismodule(value)]
+    return sorted(names, key=lambda name: (not inspect.isfunction(values[name]), name.isupper(), _is_twin(name)))
+
+
+def _is_twin(name: str) -> bool:
+    return name.startswith("Async")
+
+
+def pages() -> list[Page]:
+    """Returns a page for each module."""
+    return [
+        Page(
+            f"reference/sdk/{module}.md",
+            f"`{module}`",
+            summary,
+            [f"{summary[0].upper()}{summary[1:]}.", *(f"::: {module}.{name}" for name in public_names(module))],
+        )
+        for module, summary in MODULES.items()
+    ]
+
+
+def anchors() -> Iterator[str]:
+    """Yields the anchors that the site must have: one for each public name, method and property."""
+    for module in MODULES:
+        for name in public_names(module):
+            yield f"{module}.{name}"
+            value = getattr(import_module(module), name)
+            for base in value.__mro__ if inspect.isclass(value) else ():
+                if base.__module__.startswith("littlehorse"):
+                    members = (each for each, member in vars(base).items() if _is_method(member) and each[0] != "_")
+                    yield from (f"{module}.{name}.{member}" for member in members)
+
+
+def _is_method(member: object) -> bool:
+    return inspect.isfunction(member) or isinstance(member, property | classmethod | staticmethod)
