@@ -9,6 +9,7 @@ from tests.tidy.source import relative, text, tracked
 
 PAGES = [path for path in tracked(".md") if "node_modules" not in path.parts]
 MAP = "docs/ARCHITECTURE.md"
+MAP_WORDS_MAX = 2600
 _LINK = re.compile(r"\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]+))?\)")
 _HEADING = re.compile(r"^#+ +(.+?) *$", re.MULTILINE)
 _BLOCK = re.compile(r"```.*?```", re.DOTALL)
@@ -47,9 +48,9 @@ def test_broken_links_are_found(tmp_path: Path) -> None:
 
 
 def test_the_map_is_short_and_true(repository: Path) -> None:
-    """Every file and folder that it names exists; it has at most 150 lines."""
+    """Every file and folder that it names exists; it can be read in a quarter of an hour."""
     page = text(repository / MAP)
-    assert len(page.splitlines()) <= 150
+    assert len(page.split()) <= MAP_WORDS_MAX
     files = [f"/{relative(path)}" for path in tracked()]
     named = {name for name in _FILE.findall(_BLOCK.sub("", page)) if name.strip("/")}
     missing = [name for name in sorted(named) if not any(f"/{name}" in file for file in files)]

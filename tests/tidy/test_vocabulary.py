@@ -36,11 +36,11 @@ def test_folders_are_small() -> None:
 def test_violations_are_found(tmp_path: Path) -> None:
     """The checks read comments, docstrings and names, and skip quoted text and strings."""
     rust = tmp_path / "sample.rs"
-    rust.write_text('/// Whoever asks.\nstruct Waiting;\n// `who` is quoted, "told" too\nlet told = "nobody";\n')
-    assert [*forbidden_in_comments(rust)] == [(1, "Whoever")]
+    rust.write_text('/// He asks anybody.\nstruct Waiting;\n// `he` is quoted, "anew" too\nlet told = "she";\n')
+    assert [*forbidden_in_comments(rust)] == [(1, "He")]
     assert [*forbidden_in_names(rust)] == [(4, "told")]
     assert [name for name in rust_types(rust) if is_bare_participle(name)] == ["Waiting"]
     python = tmp_path / "sample.py"
-    python.write_text('"""Serves\nanybody."""\ndef tell_who(told): ...  # he knows\n')
-    assert sorted(forbidden_in_comments(python)) == [(2, "anybody"), (3, "he")]
+    python.write_text('"""Serves\nstrangers."""\ndef tell_who(told): ...  # he knows\n')
+    assert sorted(forbidden_in_comments(python)) == [(2, "strangers"), (3, "he")]
     assert sorted(forbidden_in_names(python)) == [(3, "tell_who"), (3, "told")]

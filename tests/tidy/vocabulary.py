@@ -16,14 +16,15 @@ if __name__ == "__main__":
 
 from tests.tidy.source import relative, statements, text, tracked
 
-# Comments name their subject: a caller, a server, a client. Programs are no persons.
-PERSONS = {
-    "who", "whom", "whoever", "somebody", "someone", "nobody", "anybody", "everybody", "everyone", "he", "him", "his",
-    "himself", "she", "her", "hers", "newcomer", "newcomers", "stranger", "strangers",
+# A comment names its subject, such as a caller or a server, and does not treat a program as a person.
+FORBIDDEN_IN_COMMENTS = {
+    "he", "him", "his", "himself", "she", "her", "hers", "stranger", "strangers", "untold", "anew", "hearsay",
 }  # fmt: skip
-# Words that have a standard term: `reported`, `received`, `again`, `remote`.
-VAGUE = {"told", "untold", "heard", "anew", "elsewhere", "hearsay"}
-FORBIDDEN = PERSONS | VAGUE
+# These are ordinary in a sentence, but a name has a more precise term: `caller`, `reported`, `received`, `remote`.
+FORBIDDEN_IN_NAMES = FORBIDDEN_IN_COMMENTS | {
+    "who", "whom", "whoever", "somebody", "someone", "nobody", "anybody", "everybody", "everyone", "newcomer",
+    "newcomers", "told", "heard", "elsewhere",
+}  # fmt: skip
 # Attributes of `littlehorse.story.Story`, which programs use.
 PUBLISHED_NAMES = {"told", "heard_of"}
 PUBLISHED_IN = "python/littlehorse/story/model.py"
@@ -80,12 +81,12 @@ def comments(path: Path) -> Iterator[tuple[int, str]]:
 
 def forbidden_in_comments(path: Path) -> Iterator[tuple[int, str]]:
     """Yields line and word for each forbidden word in a comment; quoted text may have any word."""
-    if not _words(text(path)) & FORBIDDEN:
+    if not _words(text(path)) & FORBIDDEN_IN_COMMENTS:
         return
     for line, comment in comments(path):
         plain = _QUOTED.sub(lambda match: re.sub(r"[^\n]", " ", match[0]), comment)
         for match in _WORD.finditer(plain):
-            if match[0].lower() in FORBIDDEN:
+            if match[0].lower() in FORBIDDEN_IN_COMMENTS:
                 yield line + plain.count("\n", 0, match.start()), match[0]
 
 
@@ -108,11 +109,11 @@ def defined_names(path: Path) -> Iterator[tuple[int, str]]:
 
 def forbidden_in_names(path: Path) -> Iterator[tuple[int, str]]:
     """Yields line and name for each defined name with a forbidden word."""
-    if not _words(text(path)) & FORBIDDEN:
+    if not _words(text(path)) & FORBIDDEN_IN_NAMES:
         return
     published = PUBLISHED_NAMES if path.as_posix().endswith(PUBLISHED_IN) else set()
     for line, name in defined_names(path):
-        if name not in published and {part.lower() for part in _NAME_PART.findall(name)} & FORBIDDEN:
+        if name not in published and {part.lower() for part in _NAME_PART.findall(name)} & FORBIDDEN_IN_NAMES:
             yield line, name
 
 

@@ -113,7 +113,7 @@ def test_help_and_documentation_name_everything(capsys: pytest.CaptureFixture[st
     for setting in SETTINGS:
         assert setting.flag in help_text
         assert setting.reason in help_text
-        assert f"| `{setting.flag}` |" in config.markdown()
+        assert f"* **`{setting.flag}`** " in config.markdown()
 
 
 def test_threads_are_half_the_processors() -> None:
@@ -138,5 +138,5 @@ def test_paths_of_the_stores() -> None:
 
 
 def test_the_documentation_is_up_to_date(repository: Path) -> None:
-    """docs/operating/settings.md must contain the table as it is printed."""
+    """docs/operating/settings.md must contain the list as it is printed."""
     assert config.markdown() in (repository / "docs" / "operating" / "settings.md").read_text("utf-8")

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import textwrap
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -332,15 +333,14 @@ def _variables(setting: Setting) -> list[str]:
 
 
 def markdown() -> str:
-    """Returns the table of settings as Markdown."""
-    lines = ["| Setting | Variable | Value | Default | Why |", "|---|---|---|---|---|"]
+    """Returns the settings as a Markdown list."""
+    items = []
     for setting in SETTINGS:
-        default = "" if setting.default is None else f"`{setting.default}`"
+        default = "" if setting.default in (None, "") else f"; default `{setting.default}`"
         variables = ", ".join(f"`{name}`" for name in _variables(setting))
-        lines.append(
-            f"| `{setting.flag}` | {variables} | {setting.value} ({setting.unit}) | {default} | {setting.reason} |"
-        )
-    return "\n".join(lines)
+        item = f"* **`{setting.flag}`** {setting.value} ({setting.unit}{default}), or {variables}. {setting.reason}"
+        items.append(textwrap.fill(item, 120, subsequent_indent="  ", break_on_hyphens=False))
+    return "\n".join(items)
 
 
 if __name__ == "__main__":
