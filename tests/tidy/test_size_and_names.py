@@ -16,6 +16,9 @@ from tests.tidy.source import (
 
 SOURCES = tracked(".py", ".rs")
 
+# Prose is wrapped at 120 characters. A row of a table cannot be wrapped, so it gets more.
+MARKDOWN_LINE_MAX = 200
+
 # Names that say nothing about the content. The published SDK has `littlehorse.utils` (09/PY-1).
 EMPTY_WORDS = {
     "util", "utils", "common", "helper", "helpers", "manager", "managers", "impl", "base", "misc", "v2",
@@ -34,6 +37,16 @@ _INDEX = re.compile(r"--(?:extra-)?index-url|--find-links|--trusted-host|@ (?:fi
 def test_files_are_short() -> None:
     """Aim at 300 lines; a file above the limit should become a folder."""
     assert not [relative(path) for path in SOURCES if len(text(path).splitlines()) > LINES_PER_FILE]
+
+
+def test_lines_of_pages_are_short() -> None:
+    """Wrap the paragraph; a table whose cells are paragraphs should become a list."""
+    assert not [
+        f"{relative(path)}:{number}"
+        for path in tracked(".md")
+        for number, line in enumerate(text(path).splitlines(), 1)
+        if len(line) > MARKDOWN_LINE_MAX
+    ]
 
 
 def test_functions_are_short() -> None:
