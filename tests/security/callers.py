@@ -46,6 +46,7 @@ class Callers:
     def __init__(self, address: str) -> None:
         self.address = address
         self._channel = grpc.insecure_channel(address)
+        self._stub = LittleHorseStub(self._channel)
 
     def __enter__(self) -> Callers:
         return self
@@ -78,7 +79,7 @@ class Callers:
                 response_deserializer=GetMessageClass(method.output_type).FromString,
             )
         else:
-            call = getattr(LittleHorseStub(self._channel), rpc)
+            call = getattr(self._stub, rpc)
         return call(request, timeout=SECONDS, metadata=_metadata(caller, tenant))
 
     def stream(self, caller: str, rpc: str, requests: Iterator[bytes]) -> Any:

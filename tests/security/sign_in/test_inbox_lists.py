@@ -7,10 +7,9 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-import grpc
 import pytest
 
-from littlehorse.admin.admin_pb2 import InboxDeadline, InboxGroup, SearchInboxResponse
+from littlehorse.admin.admin_pb2 import InboxDeadline, InboxGroup
 from littlehorse.model import (
     COMPLETED,
     DONE,
@@ -40,20 +39,6 @@ def all_pages(office: Office, token: str, **fields: Any) -> list[str]:
     return runs
 
 
-def search_patiently(office: Office, token: str, **fields: Any) -> SearchInboxResponse:
-    """Repeats a search that times out: an unoptimized build needs seconds to decode all runs, and keeps its results."""
-
-    def search() -> list[SearchInboxResponse]:
-        try:
-            return [office.search(token, **fields)]
-        except grpc.RpcError as error:
-            if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
-                raise
-            return []
-
-    return eventually(search, "the search ends in time", 300)[0]
-
-
 @pytest.mark.parametrize("size", [150, pytest.param(10_000, marks=[pytest.mark.slow, pytest.mark.timeout(900)])])
 def test_the_most_urgent_task_is_on_top(office: Office, size: int) -> None:
     """06/U-95: wherever it is in the order of arrival."""
@@ -63,13 +48,13 @@ def test_the_most_urgent_task_is_on_top(office: Office, size: int) -> None:
     with ThreadPoolExecutor(16) as pool:
         list(pool.map(lambda at: office.start(f"{group}-{at}", group, seconds=days.get(at, 0) * DAY), range(size)))
     clerk = office.clerk(group, group)
-    first = search_patiently(office, clerk)
+    first = office.search(clerk)
     assert runs_of(first)[:5] == [f"{group}-{number}" for number in urgent]
     assert (first.matches, first.available, first.mine, len(first.tasks)) == (size, size, 0, 50)
     assert [row.deadline.cancels for row in first.tasks[:6]] == [True] * 5 + [False]
     ages = [row.task.scheduled_time.ToMilliseconds() for row in first.tasks[5:]]
     assert ages == sorted(ages)
-    assert runs_of(search_patiently(office, clerk, text=f"{group}-{size - 1}")) == [f"{group}-{size - 1}"]
+    assert runs_of(office.search(clerk, text=f"{group}-{size - 1}")) == [f"{group}-{size - 1}"]
     if size < 1000:
         assert sorted(all_pages(office, clerk, limit=40)) == sorted(f"{group}-{at}" for at in range(size))
 

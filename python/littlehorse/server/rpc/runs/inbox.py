@@ -44,7 +44,7 @@ def search(services: Services, call: Call, request: SearchInboxRequest) -> Searc
         text = TextFilter(reader, request.text)
 
         def summarize(found: list[FoundEntry]) -> list[tuple[FoundEntry, Summary]]:
-            return list(listing.summaries(reader, services.inbox_summaries, found, with_titles=bool(text.words)))
+            return list(listing.summaries(reader, services.inbox_summaries, found))
 
         def matching(tasks: list[tuple[FoundEntry, Summary]], owner: str) -> list[tuple[FoundEntry, Summary]]:
             return [it for it in tasks if text.matches(it[1], with_title=_may_see_title(profile, owner, it[1].group))]

@@ -36,8 +36,7 @@ class Summary(NamedTuple):
     group: str
     form: tuple[str, int]
     text: str
-    title_text: str | None
-    """None until a text search needs it: it doubles the cost of a summary."""
+    title_text: str
 
 
 class SummaryCache:
@@ -73,7 +72,7 @@ def entries(reader: TaskReader, status: int, word: str, names: Iterable[str]) ->
 
 
 def summaries(
-    reader: TaskReader, cache: SummaryCache, found: Sequence[FoundEntry], *, with_titles: bool
+    reader: TaskReader, cache: SummaryCache, found: Sequence[FoundEntry]
 ) -> Iterator[tuple[FoundEntry, Summary]]:
     """Yields entries with the summaries of their tasks, in no order."""
     for shard, view in reader.views.items():
@@ -85,11 +84,11 @@ def summaries(
                 continue
             task_key = key + id.user_task_guid.encode()
             summary = cache.get(task_key, hash(stored))
-            if summary is None or (with_titles and summary.title_text is None):
-                task = reader.read(shard, id, stored, with_title=with_titles)
+            if summary is None:
+                task = reader.read(shard, id, stored)
                 if task is None:
                     continue
-                summary = _summarize(task, entry.position.id.decode(), with_title=with_titles)
+                summary = _summarize(task, entry.position.id.decode())
                 cache.put(task_key, hash(stored), summary)
             yield entry, summary
 
@@ -120,7 +119,7 @@ class TextFilter:
         return all(word in text for word in self.words)
 
 
-def _summarize(row: InboxTask, id_text: str, *, with_title: bool) -> Summary:
+def _summarize(row: InboxTask, id_text: str) -> Summary:
     task, form = row.task, row.task.user_task_def_id
     run_id = id_text.rpartition("/")[0]
     title_text = " ".join(_text_of(title.value)[:TEXT_CHARS_MAX] for title in row.title_values)
@@ -129,7 +128,7 @@ def _summarize(row: InboxTask, id_text: str, *, with_title: bool) -> Summary:
         task.user_group,
         (form.name, form.version),
         f"{form.name} {task.user_group} {run_id} {task.notes[:TEXT_CHARS_MAX]}".casefold(),
-        title_text.casefold() if with_title else None,
+        title_text.casefold(),
     )
 
 

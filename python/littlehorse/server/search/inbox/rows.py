@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 
 from littlehorse.admin.admin_pb2 import InboxDeadline, InboxTask, TitleValue
 from littlehorse.model import (
@@ -26,6 +26,9 @@ from littlehorse.story.generated_names import named_variables
 
 TITLE_VALUES_MAX = 4
 """More do not fit into a row of a list."""
+# Well below the size from which rows shorten a value.
+_SIMPLE_BYTES_MAX = 16 << 10
+_MASK = VariableValue(str="*****")
 
 Variables = Mapping[str, VariableValue]
 
@@ -39,6 +42,7 @@ class TaskReader:
         self._services = services
         self._tenant = tenant
         self._specs: dict[tuple[int, int], WfSpec] = {}
+        self._titles: dict[tuple[int, int], list[str]] = {}
         self._forms: dict[tuple[str, int], UserTaskDef | None] = {}
 
     def run_key(self, id: UserTaskRunId) -> bytes:
@@ -52,7 +56,7 @@ class TaskReader:
             self._forms[id.name, id.version] = UserTaskDef.FromString(stored.value) if stored else None
         return self._forms[id.name, id.version]
 
-    def read(self, shard: int, id: UserTaskRunId, stored: bytes, *, with_title: bool = True) -> InboxTask | None:
+    def read(self, shard: int, id: UserTaskRunId, stored: bytes) -> InboxTask | None:
         """Returns a task without its form, given the stored record of its run; None if the run has no such task."""
         keys, key = self._services.keys, self.run_key(id)
         stored = whole_record(keys, self.views[shard], key, stored)
@@ -62,18 +66,37 @@ class TaskReader:
         if node is None or not run.spec_uid:
             return None
 
-        def variables_of(thread: int) -> Variables:
-            """Decodes the record again, because only its row has the masks. A row has no other thread's variables."""
-            row = keys.run_row(stored) if thread == 0 else None
+        def variables_of(thread: int, names: Collection[str]) -> Variables:
+            """Returns these variables as a row has them. A row has no other thread's variables."""
+            found = [it for it in run.variables if it.id.name in names and it.id.thread_run_number == thread == 0]
+            if all(_is_simple(variable) for variable in found):
+                return {it.id.name: _MASK if it.masked and it.HasField("value") else it.value for it in found}
+            # Decodes the record again, because only its row has masks within values, and shortens long ones.
+            row = keys.run_row(stored)
             return {it.id.name: it.value for it in map(Variable.FromString, row[1] if row else [])}
 
         deadlines = _deadlines(run, node, self._spec(shard, run, node.node_run.id.thread_run_number), variables_of)
+        names = self._title_names(shard, run)
+        values = variables_of(0, names)
+        titles = [
+            TitleValue(name=it, value=values[it]) for it in names if it in values and values[it].WhichOneof("value")
+        ]
         return InboxTask(
             task=node.user_task_run,
             deadline=min(deadlines, key=lambda deadline: deadline.due_ms, default=None),
-            title_values=_title_values(self._spec(shard, run, 0), variables_of(0)) if with_title else [],
+            title_values=titles[:TITLE_VALUES_MAX],
             wf_spec_name=run.wf_run.wf_spec_id.name,
         )
+
+    def _title_names(self, shard: int, run: RunRecord) -> list[str]:
+        """Returns the names of the searchable variables of a run, or else those of its required inputs."""
+        key = (shard, run.migration.spec_uids.get(0, run.spec_uid))
+        if key not in self._titles:
+            wf_spec = self._spec(shard, run, 0)
+            declared = named_variables(wf_spec, wf_spec.entrypoint_thread_name)
+            chosen = [it for it in declared if it.searchable] or [it for it in declared if it.required]
+            self._titles[key] = [it.var_def.name for it in chosen]
+        return self._titles[key]
 
     def _spilled_node(self, shard: int, id: UserTaskRunId) -> NodeRecord | None:
         """Returns the NodeRun of a task that has a record of its own, as closed nodes of long runs have."""
@@ -99,16 +122,14 @@ class TaskReader:
         return self._specs[shard, uid]
 
 
-def _title_values(wf_spec: WfSpec, variables: Variables) -> list[TitleValue]:
-    declared = named_variables(wf_spec, wf_spec.entrypoint_thread_name)
-    chosen = [it for it in declared if it.searchable] or [it for it in declared if it.required]
-    names = [it.var_def.name for it in chosen if it.var_def.name in variables]
-    values = [TitleValue(name=name, value=variables[name]) for name in names if variables[name].WhichOneof("value")]
-    return values[:TITLE_VALUES_MAX]
+def _is_simple(variable: Variable) -> bool:
+    """Returns whether a variable is masked as a whole, or a row has its value unchanged."""
+    has_parts = variable.value.WhichOneof("value") in ("struct", "array", "map")
+    return variable.masked or (not has_parts and variable.value.ByteSize() <= _SIMPLE_BYTES_MAX)
 
 
 def _deadlines(
-    run: RunRecord, node: NodeRecord, wf_spec: WfSpec, variables_of: Callable[[int], Variables]
+    run: RunRecord, node: NodeRecord, wf_spec: WfSpec, variables_of: Callable[[int, Collection[str]], Variables]
 ) -> Iterator[InboxDeadline]:
     """Yields the timers that will have an effect, by the rules of `run_action` in the machine (06/U-58).
 
@@ -126,8 +147,9 @@ def _deadlines(
         if action.HasField("cancel") and (has_same_owner or action.hook == UTActionTrigger.ON_ARRIVAL):
             yield InboxDeadline(due_ms=timer.due_ms, cancels=True)
         elif action.HasField("reassign") and has_same_owner and task.status == ASSIGNED:
-            variables = variables_of(timer.thread_run_number)
-            owners = [_name(it, variables) for it in (action.reassign.user_id, action.reassign.user_group)]
+            sources = (action.reassign.user_id, action.reassign.user_group)
+            variables = variables_of(timer.thread_run_number, [it.variable_name for it in sources])
+            owners = [_name(it, variables) for it in sources]
             # A reassignment without any name has no effect (06/U-62).
             if (next_owner := next((name for name in owners if name is not None), None)) is not None:
                 yield InboxDeadline(due_ms=timer.due_ms, next_owner=next_owner)
