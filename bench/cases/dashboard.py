@@ -33,13 +33,16 @@ REQUESTS = 9
 """Requests per page, of which the median counts. Each has a URL of its own, so that no cached response is used."""
 PAGES = {
     "now": "now?",
-    "runs": "runs?",
+    "runs": "runs?folded=1&",
+    "runs_of_range": f"runs?folded=1&since=1&until={1 << 42}&",
     "runs_of_status": "runs?status=EXCEPTION&",
     "runs_of_workflow": f"runs?workflow={WAITING}&status=RUNNING&",
     "runs_of_value": f"runs?workflow={COMPLETED}&var.{INPUT}=none&",
     "runs_of_many": f"runs?workflow={FAILED}&var.{ITEM}={SAME}&",
     "runs_at_step": f"runs?workflow={FAILED}&status=EXCEPTION&step={REASON}&",
     "runs_at_no_step": f"runs?workflow={FAILED}&status=EXCEPTION&step=none&",
+    "runs_of_error": "runs?status=EXCEPTION&error=is+left&",
+    "runs_of_no_error": "runs?status=EXCEPTION&error=none&",
     "repair_plan": f"repair-plan?workflow={FAILED}&status=EXCEPTION&",
     "steps": f"steps?name={COMPLETED}&version=0.0&",
     "workflows": "workflows?",
@@ -51,7 +54,7 @@ PAGES = {
     "events": "events?",
     "inbox": "inbox?user=ada&",
 }
-OPEN = [("now", 10.0), ("runs", 10.0), ("runs?status=EXCEPTION", 10.0), ("tasks", 5.0)]
+OPEN = [("now", 10.0), ("runs?folded=1", 10.0), ("runs?status=EXCEPTION", 10.0), ("tasks", 5.0)]
 """Pages in the open tabs, with their refresh intervals in seconds."""
 TIMEOUT_S = 60.0
 

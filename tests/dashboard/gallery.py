@@ -1,7 +1,7 @@
 """Takes pictures of every page, to be viewed one by one: `python -m tests.dashboard.gallery FOLDER [PART OF A NAME]`.
 
 Each page is there wide and on a phone, in the light and in the dark theme: with the shop, long names and Arabic text;
-with 500 workflows; and with an empty server.
+with an incident in a child workflow; with 500 workflows; and with an empty server.
 """
 
 from __future__ import annotations
@@ -20,7 +20,9 @@ import grpc
 from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.admin.admin_pb2 import Limit
 from littlehorse.admin.client import AdminClient
-from littlehorse.model import ERROR, PutUserTaskDefRequest, UserTaskField, VariableType
+from littlehorse.durable import task, workflow
+from littlehorse.durable.deployment import Deployment
+from littlehorse.model import COMPLETED, ERROR, PutUserTaskDefRequest, UserTaskField, VariableType
 from littlehorse.web.in_process import serve
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import Workflow, WorkflowThread
@@ -43,6 +45,8 @@ SHOP_PAGES = {
     "now": "now",
     "runs": "runs",
     "runs-filtered": "runs?workflow=order&status=ERROR&columns=item,amount",
+    "runs-error": "runs?status=ERROR&error=bank&span=custom",
+    "runs-starting": "runs?workflow=newsletter",
     "runs-none": "runs?workflow=order&status=HALTED",
     "run-failed": "run?id=order-4713",
     "run-completed": "run?id=order-4712",
@@ -65,7 +69,7 @@ SHOP_PAGES = {
     "tasks-limit": "tasks?limit=mails",
     "servers": "servers",
     "events": "events",
-    "numbers": "numbers",
+    "metrics": "metrics",
     "workflows": "workflows",
     "workflow": "workflow?name=order",
     "workflow-long-names": f"workflow?name={LONG}",
@@ -75,11 +79,17 @@ SHOP_PAGES = {
     "inbox": "inbox?list=free",
     "inbox-task": "inbox?list=free&run=back-4711&task=0-2",
     "inbox-mine": "inbox?list=mine",
+    "login": "login",
+    "shortcuts": "definitions",
     "found": "found?text=order",
     "not-found": "run?id=no-such-run",
 }
-MANY_PAGES = {name: name for name in ("now", "runs", "workflows", "numbers", "tasks", "definitions")}
+MANY_PAGES = {name: name for name in ("now", "runs", "workflows", "metrics", "tasks", "definitions")}
 EMPTY_PAGES = {name: name for name in SHOP_PAGES if name in SHOP_PAGES.values()} | {"repairs": "repair"}
+INCIDENT_PAGES = {"now": "now", "runs": "runs", "runs-unfolded": "runs", "runs-failed": "runs?status=ERROR"}
+# What a picture needs after its page has loaded.
+CLICKS = {"shortcuts": "Shortcuts", "runs-unfolded": "1 child failed"}
+CHECKOUTS = 30
 QUIET_MS = 2000
 SIZES = {"phone": {"width": 390, "height": 800}, "wide": {"width": 1280, "height": 800}}
 # Lists of 500 rows are cut: a viewer would shrink them until they are unreadable.
@@ -155,6 +165,40 @@ def fill_shop(client: Client) -> None:
     create_workflow_spec(Workflow("order", shorter_order), client.config)
 
 
+@task
+async def charge(number: int) -> str:
+    """Fails for two of three orders, and in other ways for a few."""
+    if number % 3:
+        raise ConnectionError(f"HTTP 503 from the payment provider for order {number}")
+    if number in (6, 12):
+        raise ValueError("the card has expired" if number == 6 else "the currency XTS is not supported")
+    return "paid"
+
+
+@workflow
+async def payment(number: int) -> str:
+    """A child workflow."""
+    return await charge(number)
+
+
+@workflow
+async def checkout(customer: str, number: int) -> str:
+    """Fails if its child does."""
+    return await payment(number)
+
+
+def fill_incident(client: Client) -> None:
+    """Deploys a version of a child workflow in which most runs fail."""
+    create_workflow_spec(Workflow("payment", lambda thread: thread.declare_int("number") and None), client.config)
+    client.wait(client.start("payment"))
+    deployment = Deployment([checkout])
+    deployment.register(client.config)
+    client.serve("charge", charge.function)
+    for number in range(CHECKOUTS):
+        run = client.start("checkout", customer=CUSTOMER if number == 27 else f"Customer {number}", number=number)
+        client.wait(run, ERROR if number % 3 or number in (6, 12) else COMPLETED)
+
+
 def fill_many(client: Client) -> None:
     """Registers 500 workflows, one of which has run."""
     for number in range(WORKFLOWS):
@@ -164,6 +208,7 @@ def fill_many(client: Client) -> None:
 
 SCENES: dict[str, tuple[Callable[[Client], None], dict[str, str]]] = {
     "shop": (fill_shop, SHOP_PAGES),
+    "incident": (fill_incident, INCIDENT_PAGES),
     "many": (fill_many, MANY_PAGES),
     "empty": (lambda _client: None, EMPTY_PAGES),
 }
@@ -201,6 +246,8 @@ def take_pictures(address: str, folder: Path, scene: str, pages: dict[str, str])
             page.reload()
             wait_until_loaded(page)
             wait_until_quiet(page)
+            if name in CLICKS:
+                page.get_by_role("button", name=CLICKS[name]).first.click()
             for size, viewport in SIZES.items():
                 page.set_viewport_size(viewport)
                 for theme in THEMES:

@@ -26,6 +26,7 @@ FOLDER = ROOT / "docs/pictures"
 # Name of the picture -> page, theme, and a text that appears when the page is complete.
 PICTURES = {
     "now": ("now", "light", "What failed"),
+    "runs": ("runs", "light", "order-4713"),
     "run": ("run?id=order-4713", "light", "in charge_card"),
     "timeline": (f"run?id={report.LAST}&view=timeline&step=0-1", "dark", "usually"),
     "repair": ("repair?workflow=order&status=ERROR&step=charge-card", "dark", "Try it with one"),

@@ -18,6 +18,7 @@ PAGES = [
     f"now?tenant={EMPTY}",
     "runs",
     "runs?workflow=order&columns=item",
+    "runs?span=custom&error=bank",
     "notifications",
     "run?id=order-4713",
     "run?id=order-4712&view=steps",
@@ -38,7 +39,7 @@ PAGES = [
     "workflow?name=order",
     "definitions?kind=form&name=inspect-parcel&version=0",
     "access",
-    "numbers",
+    "metrics",
     "inbox?list=free&run=back-4711&task=0-2",
     "run?id=no-such-run",
     "nowhere",
@@ -73,7 +74,7 @@ def test_axe_finds_nothing(open_page: Callable[..., Any], shop: Client, theme: s
 def test_the_menu_leads_to_all_pages_on_a_phone(open_page: Callable[..., Any]) -> None:
     """By keyboard, too: Enter opens the menu and a page, Escape closes it."""
     page = open_page("now", viewport={"width": 390, "height": 800})
-    menu = page.get_by_role("button", name="Now", exact=True)
+    menu = page.get_by_role("button", name="Menu", exact=True)
     menu.press("Enter")
     page.get_by_role("link", name="Access").wait_for()
     menu.press("Escape")
@@ -81,7 +82,7 @@ def test_the_menu_leads_to_all_pages_on_a_phone(open_page: Callable[..., Any]) -
     menu.press("Enter")
     page.get_by_role("link", name="Access").press("Enter")
     page.get_by_role("table", name="Permissions").wait_for()
-    assert page.get_by_role("button", name="Access", exact=True).get_attribute("aria-expanded") == "false"
+    assert menu.get_attribute("aria-expanded") == "false"
 
 
 def test_a_failed_run_is_repaired_by_keyboard(open_page: Callable[..., Any]) -> None:

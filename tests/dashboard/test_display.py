@@ -55,7 +55,7 @@ def test_rows_stay_under_the_pointer(open_page: Callable[..., Any], shop: Client
     run = shop.start("newsletter", subject="Pointed at")
     page.get_by_role("status").get_by_text("newer row").wait_for()
     assert rows.first.locator("a").first.get_attribute("href") == first
-    page.get_by_role("heading", name=re.compile("runs?$")).hover()
+    page.get_by_role("heading", name="Runs").hover()
     rows.first.get_by_text("Pointed at").first.wait_for()
     page.close()
     shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))
@@ -76,7 +76,7 @@ def test_long_names_do_not_overlap(open_page: Callable[..., Any], shop: Client, 
 
     outer_name = shop.deploy(f"onboarding-of-customers-with-a-check-of-their-identity-{width}", outer)
     run: WfRun = shop.wait(shop.start(outer_name, id=f"onboarding-of-the-customer-4711-from-december-{width}"))
-    page = open_page("numbers", viewport={"width": width, "height": 900})
+    page = open_page("metrics", viewport={"width": width, "height": 900})
     page.get_by_role("link", name=outer_name).first.wait_for()
     overlaps = """tables => tables.filter(table => table.getBoundingClientRect().right >
         table.parentElement.getBoundingClientRect().right + 1).length"""
@@ -96,11 +96,11 @@ def test_a_silent_server_is_reported(running: Any, tmp_path_factory: pytest.Temp
     assert dashboard is not None
     page = running.new_page()
     page.goto(f"{dashboard.url}#/now")
-    page.get_by_role("heading", name="Everything is fine.").wait_for()
+    page.get_by_role("heading", name="Everything is fine").wait_for()
     server.process.send_signal(signal.SIGSTOP)
-    notice = page.get_by_role("status").get_by_text(re.compile(r"^No news from the server since (\S+ )?\d\d:\d\d"))
+    notice = page.get_by_role("status").get_by_text(re.compile(r"^No response from the server since (\S+ )?\d\d:\d\d"))
     notice.wait_for()
-    assert page.get_by_role("heading", name="Everything is fine.").is_visible()
+    assert page.get_by_role("heading", name="Everything is fine").is_visible()
     server.process.send_signal(signal.SIGCONT)
     notice.wait_for(state="detached")
     page.close()

@@ -6,10 +6,13 @@ from collections.abc import Callable
 from typing import Any
 
 import grpc
+import pytest
 
 from littlehorse import create_task_def
 from littlehorse.admin.admin_pb2 import DeleteLimitRequest, Limit
 from littlehorse.admin.client import AdminClient
+from littlehorse.dashboard.server_client import ServerClient
+from littlehorse.model import DeleteWfRunRequest
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.support.driver import Client, eventually
@@ -50,4 +53,28 @@ def test_a_limit_shows_what_runs_and_waits(open_page: Callable[..., Any], browse
 
     waiting = open_page(f"run?id={runs[-1].id.id}")
     waiting.get_by_text("waits for its turn: 2 tasks of customer <b>ann</b> run, 2 wait before it").first.wait_for()
+    [row, *_] = browser.view("runs", workflow=name)["rows"]
+    assert row["stands"]["words"].endswith("print-label; limit printer holds back 3 tasks")
     admin.call("DeleteLimit", DeleteLimitRequest(name="printer"), 30)
+
+
+def test_the_list_names_the_limit_of_a_run(browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without a call for each row."""
+    name = shop.deploy("single", lambda thread: thread.wait_for_event("parcel-arrived") and None)
+    admin = AdminClient(grpc.insecure_channel(shop.address))
+    admin.call("PutLimit", Limit(name="one-at-a-time", workflow=name, running=1), 30)
+    runs = [shop.start(name) for _ in range(4)]
+
+    def reasons() -> list[str]:
+        return sorted(row["stands"]["words"] for row in browser.view("runs", workflow=name)["rows"])
+
+    expected = ["it waits for event parcel-arrived", *["waits for limit one-at-a-time"] * 3]
+    eventually(lambda: reasons() == expected, "one run has started")
+    calls: list[str] = []
+    call_admin = ServerClient.call_admin
+    monkeypatch.setattr(ServerClient, "call_admin", lambda *given: calls.append(given[1]) or call_admin(*given))
+    reasons()
+    assert len(calls) == len(set(calls))
+    for run in runs:
+        shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))
+    admin.call("DeleteLimit", DeleteLimitRequest(name="one-at-a-time"), 30)

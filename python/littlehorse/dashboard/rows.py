@@ -32,7 +32,8 @@ from littlehorse.text.run_ids import run_name
 
 # Maximum number of values in the title of a run.
 _ABOUT_MAX = 4
-_ABOUT_LENGTH_MAX = 80
+# Names and subjects fit; a whole letter does not.
+_ABOUT_LENGTH_MAX = 160
 _OBJECT_VALUES_MAX = 3
 _VARIABLES_MAX = 1000
 
@@ -111,6 +112,7 @@ def _wait_reason(wait: WaitReason) -> dict[str, Any]:
         "thread": wait.thread,
         "position": wait.position,
         "since": to_json_value(wait.since),
+        "taskDef": wait.task_def,
     } | ({"queue": wait.task_def} if wait.kind == "no worker" else {})
 
 

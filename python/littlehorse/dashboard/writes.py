@@ -31,7 +31,7 @@ from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.response import RequestError, as_json
 from littlehorse.dashboard.run_pages import version_named
 from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.dashboard.views.runs import request_of
+from littlehorse.dashboard.views.repairs import search_of
 from littlehorse.model import GetLatestWfSpecRequest, WfSpec, service_pb2
 from littlehorse.story.error_causes import node_title
 
@@ -135,7 +135,7 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
     if not isinstance(fields, dict) or not all(isinstance(value, str) for value in fields.values()):
         raise RequestError(400, "bad request", "filter must have the fields of a list of runs, which are text.")
     query = Query({name: [value] for name, value in fields.items()})
-    search = MessageToDict(request_of(client, query))
+    search = MessageToDict(search_of(client, query))
     request = Struct()
     request.update(
         {

@@ -147,5 +147,5 @@ def test_a_version_shows_what_began_with_it(open_page: Callable[..., Any], shop:
     page.get_by_role("listitem").filter(has_text="new in this version").wait_for()
     row = page.get_by_role("table", name="Steps").get_by_role("row").filter(has_text=second)
     page.get_by_text(f"{second} fails more often: in 100 % of the runs, against 0 %.").wait_for()
-    row.get_by_text("not there").wait_for()
+    row.get_by_text("not in this version").wait_for()
     row.get_by_text("1 failed").wait_for()

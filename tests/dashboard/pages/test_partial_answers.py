@@ -11,10 +11,10 @@ import grpc
 import pytest
 
 from littlehorse.admin.admin_pb2 import FailureCount
+from littlehorse.dashboard import incidents
 from littlehorse.dashboard.response import server_error_response
 from littlehorse.dashboard.search import recent_runs
 from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.dashboard.views import overview
 from littlehorse.model import AssignUserTaskRunRequest, DeleteWfRunRequest, ListUserTaskRunRequest
 from tests.dashboard.conftest import Browser
 from tests.dashboard.shop import post
@@ -92,13 +92,13 @@ def test_counts_say_that_failures_are_not_examined_yet(
 
 def test_current_causes_come_before_larger_old_ones() -> None:
     """Among themselves, the larger one is first."""
-    now = 10 * overview.CURRENT_MS
+    now = 10 * incidents.CURRENT_MS
     causes = [
-        FailureCount(step="yesterday", runs=6000, last_ms=now - 2 * overview.CURRENT_MS),
+        FailureCount(step="yesterday", runs=6000, last_ms=now - 2 * incidents.CURRENT_MS),
         FailureCount(step="rare", runs=1, last_ms=now),
         FailureCount(step="outage", runs=30, last_ms=now - 5000),
     ]
-    assert [cause.step for cause in overview.ranked(causes, now)] == ["outage", "rare", "yesterday"]
+    assert [cause.step for cause in incidents.ranked(causes, now)] == ["outage", "rare", "yesterday"]
 
 
 def test_a_stop_has_no_time_of_another_event(open_page: Callable[..., Any]) -> None:

@@ -28,7 +28,7 @@ _COUNTED = ("STARTING", "RUNNING", "HALTING", "HALTED", "COMPLETED", "ERROR", "E
 
 
 def download_run(client: ServerClient, query: Query) -> Response:
-    """Returns the messages of the contract as JSON, under the names of `lh describe --output json`."""
+    """Returns the messages of the contract as JSON, under the names of `lh runs describe --output json`."""
     data = fetch_run_data(client.call, query.run_id())
     messages: dict[str, Message | list[Message]] = {
         "wfRun": data.run,

@@ -1,8 +1,10 @@
-"""The limits on the page "Tasks": how much runs and waits, in total and by customer or another value."""
+"""Limits: how much runs and waits, in total and by customer or another value, and which listed runs they delay."""
 
 from __future__ import annotations
 
 from typing import Any
+
+import grpc
 
 from littlehorse.admin.admin_pb2 import (
     Limit,
@@ -24,8 +26,10 @@ def limits(client: ServerClient) -> list[dict[str, Any]]:
     """Lists the limits that have numbers, with what runs and waits; nothing if the user may not read them."""
 
     def read() -> tuple[ListLimitsResponse, ListLimitUseResponse]:
-        uses = client.call_admin("ListLimitUse", ListLimitUseRequest(count=1000))
-        return client.call_admin("ListLimits", ListLimitsRequest()), uses
+        defined = client.call_admin("ListLimits", ListLimitsRequest())
+        if not defined.limits:
+            return defined, ListLimitUseResponse()
+        return defined, client.call_admin("ListLimitUse", ListLimitUseRequest(count=1000))
 
     found = []
     for defined, in_use in client.list_if_permitted(read):
@@ -41,6 +45,41 @@ def values(client: ServerClient, name: str) -> list[dict[str, Any]]:
     if len(found.uses) > VALUES_MAX:
         note_gap(f"Only the {VALUES_MAX} values with the longest queues are included.")
     return [{"value": use.value, **_numbers(use)} for use in found.uses[:VALUES_MAX]]
+
+
+def name_limits(client: ServerClient, rows: list[dict[str, Any]]) -> None:
+    """Adds limits to the wait reasons of rows of runs, with two calls for all of them.
+
+    Whether one task waits for its turn or for a worker would cost a call per row. So its row says only that it is
+    queued, and how many tasks the limit holds back. The page of the run has the exact reason.
+    """
+    starting = [row for row in rows if row["status"] == "STARTING"]
+    queued = [row["stands"] for row in rows if row["stands"] and row["stands"]["kind"] in ("queue", "no worker")]
+    full = _full_limits(client) if starting or queued else []
+    for row in starting:
+        names = [limit["name"] for limit in full if limit["workflow"] == row["workflow"]]
+        # 03/E-222. A rescued child waits for the limit of an ancestor.
+        words = f"waits for limit {' or '.join(names)}" if names else "waits for a limit"
+        row["stands"] = {"kind": "turn", "subject": "", "words": words, "moment": None, "since": None}
+    for wait in queued:
+        if own := [limit for limit in full if limit["task"] in (wait["subject"], wait["taskDef"])]:
+            state = wait["words"] if wait["kind"] == "no worker" else f"{wait['subject']} is queued"
+            wait.update(words=f"{state}; {', '.join(map(_held_back, own))}", moment=None)
+
+
+def _full_limits(client: ServerClient) -> list[dict[str, Any]]:
+    """Lists the limits for which something waits. A list of runs is useful without them, too."""
+    try:
+        return [limit for limit in limits(client) if limit["waiting"]]
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.UNAVAILABLE:
+            raise
+        note_gap("Limits cannot be read at the moment, so the list does not say which tasks they delay.")
+        return []
+
+
+def _held_back(limit: dict[str, Any]) -> str:
+    return f"limit {limit['name']} holds back {limit['waiting']:,} task{'' if limit['waiting'] == 1 else 's'}"
 
 
 def _limit(limit: Limit, use: LimitUse) -> dict[str, Any]:

@@ -3,24 +3,31 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
 from typing import Any
 
 from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, FailureCount
 from littlehorse.dashboard.gaps import first_of, note_gap, note_unexamined
-from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value
+from littlehorse.dashboard.incidents import (
+    Incident,
+    Version,
+    VersionShare,
+    incidents_of,
+    is_current,
+    ranked,
+    version_share,
+)
+from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.run_pages import fetch_page, first_day_ms
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views import repairs, servers
+from littlehorse.dashboard.views.limits import name_limits
 from littlehorse.dashboard.views.tasks import abandoned
-from littlehorse.model import HALTED, RUNNING, LHStatus, SearchWfRunRequest
+from littlehorse.model import ERROR, EXCEPTION, HALTED, RUNNING, LHStatus, SearchWfRunRequest, WfSpecId
 
 DAYS = 7
 # Maximum number of causes in a list.
 CAUSES_MAX = 50
-# Causes with a failure within this time come first, so that large old incidents do not hide a new one.
-CURRENT_MS = 60 * 60 * 1000
 _OLDEST = 5
 _RECENT = 8
 
@@ -29,39 +36,69 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     """Returns failures by cause, queues without workers, broken servers, the oldest waiting runs and the latest runs.
 
     `known` has the failures whose cause was acknowledged. `exceptions` has the runs that ended with an exception of the
-    workflow, which is a result and no incident.
+    workflow, which is a result and no incident. `failed` counts neither, nor the `parents` of a cause: runs that failed
+    only because their child did. `share` belongs to the first of the `failures`.
     """
+    first_day = first_day_ms(DAYS)
     counted: CountWfRunsResponse = client.call_admin(
-        "CountWfRuns", CountWfRunsRequest(earliest_ms=first_day_ms(DAYS), by_cause=True)
+        "CountWfRuns", CountWfRunsRequest(earliest_ms=first_day, by_cause=True)
     )
     note_unexamined(counted.failures_left_out)
-    causes = [cause_row(found) for found in ranked(counted.failures, time.time_ns() // 1_000_000)]
-    failures = [cause for cause in causes if cause["status"] == "ERROR" and not cause["acknowledged"]]
-    exceptions = [cause for cause in causes if cause["status"] == "EXCEPTION"]
+    now = time.time_ns() // 1_000_000
+    incidents = incidents_of(ranked(counted.failures, now))
+    errors = [it for it in incidents if it.cause.status == ERROR]
+    failures = [it for it in errors if not it.cause.HasField("acknowledged_ms")]
+    known = [it for it in errors if it.cause.HasField("acknowledged_ms")]
+    exceptions = [it for it in incidents if it.cause.status == EXCEPTION]
     queues = client.list_if_permitted(lambda: abandoned(client))
     if not queues:
         note_gap("You may not see task queues, so queues without a worker are not included.")
-    known = [cause for cause in causes if cause["status"] == "ERROR" and cause["acknowledged"]]
+    waiting, recent = _waiting(client), fetch_page(client, SearchWfRunRequest(), _RECENT).rows
+    name_limits(client, waiting + recent)
     return {
         "failed": sum(part.runs.get("ERROR", 0) for part in (*counted.counts, *counted.late_failures))
-        - sum(cause["count"] for cause in known),
-        "failures": first_of(failures, CAUSES_MAX, "causes of failures"),
-        "known": known,
-        "exceptions": first_of(exceptions, CAUSES_MAX, "causes of exceptions"),
+        - sum(it.cause.runs for it in known)
+        - sum(parent.runs for it in errors for parent in it.parents),
+        "failures": [_incident_row(it, now) for it in first_of(failures, CAUSES_MAX, "causes of failures")],
+        "share": _share(client, failures[0].cause, counted, first_day) if failures else None,
+        "known": [_incident_row(it, now) for it in known],
+        "exceptions": [_incident_row(it, now) for it in first_of(exceptions, CAUSES_MAX, "causes of exceptions")],
         "leftOut": counted.failures_left_out,
         "days": DAYS,
         "servers": servers.urgent(client),
         "repairs": repairs.unfinished(client),
         "queues": [queue for found in queues for queue in found],
         "halted": fetch_page(client, SearchWfRunRequest(status=HALTED), _OLDEST).rows,
-        "waiting": _waiting(client),
-        "recent": fetch_page(client, SearchWfRunRequest(), _RECENT).rows,
+        "waiting": waiting,
+        "recent": recent,
     }
 
 
-def ranked(causes: Iterable[FailureCount], now_ms: int) -> list[FailureCount]:
-    """Returns the current causes before the older ones, each with the most runs first."""
-    return sorted(causes, key=lambda cause: (cause.last_ms < now_ms - CURRENT_MS, -cause.runs, -cause.last_ms))
+def _incident_row(incident: Incident, now_ms: int) -> dict[str, Any]:
+    parents = [cause_row(parent) for parent in incident.parents]
+    return cause_row(incident.cause) | {"isCurrent": is_current(incident.cause, now_ms), "parents": parents}
+
+
+def _share(
+    client: ServerClient, cause: FailureCount, counted: CountWfRunsResponse, first_day: int
+) -> dict[str, Any] | None:
+    """Returns how many runs have failed with this cause since the version with which it began, if there is one."""
+
+    def id_of(number: Version) -> WfSpecId:
+        return WfSpecId(name=cause.wf_spec, major_version=number[0], revision=number[1])
+
+    def read() -> VersionShare | None:
+        return version_share(cause, counted, first_day, lambda number: client.created_ms(id_of(number)))
+
+    share = next(iter(client.list_if_permitted(read)), None)
+    if share is None:
+        return None
+    return {
+        "version": version(id_of(share.version)),
+        "failed": share.failed,
+        "runs": share.runs,
+        "isExact": share.is_exact,
+    }
 
 
 def _waiting(client: ServerClient) -> list[dict[str, Any]]:

@@ -9,12 +9,14 @@ from littlehorse.admin.repair_outcome import is_incomplete
 from littlehorse.dashboard.gaps import first_of
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.dashboard.query import Query
+from littlehorse.dashboard.response import RequestError
 from littlehorse.dashboard.run_pages import fetch_page
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views.runs import passes, request_of
+from littlehorse.model import SearchWfRunRequest
 from littlehorse.story.error_causes import node_title
 
-# Maximum number of repairs and runs per page; `lh repair list` shows all.
+# Maximum number of repairs and runs per page; `lh repairs list` shows all.
 MOST = 50
 _AT_ONCE = 100
 # A preview should count all runs, so more are examined than for a list.
@@ -51,7 +53,7 @@ def view_plan(client: ServerClient, query: Query) -> dict[str, Any]:
     `isMore` is True if not all runs were examined.
     """
     query.required_text("workflow")
-    search = request_of(client, query)
+    search = search_of(client, query)
     found: list[dict[str, Any]] = []
     examined, bookmark = 0, ""
     while True:
@@ -60,6 +62,14 @@ def view_plan(client: ServerClient, query: Query) -> dict[str, Any]:
         found += [row for row in page.rows if passes(row, query)]
         if not bookmark or examined >= LOOKED_AT_MAX:
             return {"count": len(found), "isMore": bool(bookmark), "rows": found[:MOST]}
+
+
+def search_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
+    """Returns the search of a repair. Raises RequestError for a filter that the server would ignore."""
+    if query.text("error"):
+        text = "A repair cannot select runs by a part of their error. Select them in the list, or repair a cause."
+        raise RequestError(400, "bad request", text)
+    return request_of(client, query)
 
 
 def _repair(found: Repair) -> dict[str, Any]:

@@ -10,19 +10,23 @@ from littlehorse.dashboard.response import RequestError
 from littlehorse.dashboard.run_pages import fetch_page, run_counts, status_named, version_named
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.typed_value import typed_value
-from littlehorse.model import GetLatestWfSpecRequest, SearchWfRunRequest, WfSpecId
+from littlehorse.dashboard.views.limits import name_limits
+from littlehorse.model import ERROR, GetLatestWfSpecRequest, SearchWfRunRequest, WfSpecId
 
 ROWS = 50
 # The server cannot filter by error. This many runs are examined per request to find matching ones.
 LOOKED_AT_MAX = 200
+# A page whose child runs are folded is filled up to this number of lines.
+LINES_MIN = 15
 
 
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the runs that match the filters, and the position of the next page.
 
     Filters: `workflow`, its `version`, `status`, `since` and `until` (milliseconds), `parent`, `var.NAME`; `step` and
-    `cause` as on the start page. `columns` has names of variables whose values the rows contain. `before` is `next` of
-    the previous page. `total` is the number of runs, if it is known without a search.
+    `cause` as on the start page; `error`, a part of the error text. `columns` has names of variables whose values the
+    rows contain. With `folded`, the page shows a run and its children as one line, and may need more rows. `before` is
+    `next` of the previous page. `total` is the number of runs, if it is known without a search.
     """
     search = request_of(client, query)
     rows: list[dict[str, Any]] = []
@@ -32,8 +36,9 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         examined += page.examined
         bookmark = page.bookmark
         rows += [found for found in page.rows if passes(found, query)]
-        if not bookmark or len(rows) >= ROWS or examined >= LOOKED_AT_MAX:
+        if not bookmark or _fill_a_page(rows, query) or examined >= LOOKED_AT_MAX:
             break
+    name_limits(client, rows)
     return {
         "rows": rows,
         "next": bookmark or None,
@@ -43,11 +48,18 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     }
 
 
+def _fill_a_page(rows: list[dict[str, Any]], query: Query) -> bool:
+    roots = {row["id"].partition("_")[0] for row in rows}
+    return len(rows) >= ROWS and (not query.text("folded") or len(roots) >= min(LINES_MIN, ROWS))
+
+
 def request_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
-    """Returns the search for these filters, except for `step` and `cause`."""
+    """Returns the search for these filters, except for `step`, `cause` and `error`."""
     request = SearchWfRunRequest(wf_spec_name=query.text("workflow"))
     if query.text("status"):
         request.status = status_named(query.text("status"))
+    elif query.text("error"):
+        request.status = ERROR
     if query.text("parent"):
         request.parent_wf_run_id.CopyFrom(query.run_id("parent"))
     for name, moment in (("since", request.earliest_start), ("until", request.latest_start)):
@@ -64,9 +76,8 @@ def request_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
 
 
 def _total(client: ServerClient, query: Query) -> int | None:
-    if any(query.text(name) for name in ("version", "since", "until", "parent", "step", "cause")) or query.with_prefix(
-        "var"
-    ):
+    uncounted = ("version", "since", "until", "parent", "step", "cause", "error")
+    if any(query.text(name) for name in uncounted) or query.with_prefix("var"):
         return None
     status = query.text("status")
     return sum(
@@ -78,8 +89,10 @@ def _total(client: ServerClient, query: Query) -> int | None:
 
 
 def passes(row: dict[str, Any], query: Query) -> bool:
-    """Returns whether a row matches the filters `step` and `cause`."""
+    """Returns whether a row matches the filters `step`, `cause` and `error`. The last one ignores case."""
     wait = row["stands"] or {}
+    if query.text("error").casefold() not in f"{wait.get('failure', '')} {wait.get('text', '')}".casefold():
+        return False
     return all(
         not query.text(name) or wait.get(field, "") == query.text(name)
         for name, field in (("step", "subject"), ("cause", "cause"))

@@ -1,4 +1,4 @@
-// The chart "since when": runs that ended in each ten minutes, with the versions that were deployed.
+// Column charts, and the one that answers "since when": runs that ended in each ten minutes, with deployments.
 
 import { to } from "./address";
 import { Waiting } from "./parts";
@@ -13,7 +13,10 @@ const HOUR_MS = 3_600_000;
 // A failure that began within this time after a deployment is shown with it.
 const EFFECT_MS = HOUR_MS;
 const LABELS_MAX = 7;
-const HEIGHT = 40;
+const HEIGHT = 100;
+// A single run is visible among thousands.
+const HEIGHT_MIN = 3;
+const TICKS = new Intl.NumberFormat("en", { notation: "compact" });
 // Share of the chart's width that the label of a deployment needs.
 const LABEL_SHARE = 0.14;
 
@@ -22,14 +25,10 @@ export function useHistory(workflow?: string): View<History> {
   return useView<History>("history", { workflow }, 60);
 }
 
-/** Says when something began, and the deployment shortly before it: "began 23:16, 3 min after version 0.14". */
-export function Began({ at, workflow, history }: { at: number; workflow: string; history: History | undefined }) {
-  zone.use();
-  const cause = history?.deployments.find((one) => one.workflow === workflow && one.at <= at);
-  const since = cause && at - cause.at < EFFECT_MS && cause;
-  return (
-    <>began {clock(at)}{since && <>, {at - since.at < 1000 ? "right" : duration(at - since.at, true)} after <a href={to("compare", { workflow, one: since.version })}>version {since.version}</a> was deployed</>}</>
-  );
+/** Returns the deployment of a workflow shortly before a moment, if there was one. */
+export function deploymentBefore({ deployments }: History, workflow: string, at: number): Deployment | undefined {
+  const latest = deployments.find((one) => one.workflow === workflow && one.at <= at);
+  return latest && at - latest.at < EFFECT_MS ? latest : undefined;
 }
 
 export function HistoryChart({ of: { data: history, error }, workflow }: { of: View<History>; workflow?: string }) {
@@ -44,6 +43,7 @@ export function HistoryChart({ of: { data: history, error }, workflow }: { of: V
     <div class="since">
       <Bars name="failed" numbers={failed} history={history} />
       <Bars name="completed" numbers={completed} history={history} />
+      <div class="hours" aria-hidden="true">{hours(from, end).map((at) => <span key={at} style={{ left: place(at) }}>{minuteOf(at)}</span>)}</div>
       <div class="marks">
         {marks.map((mark, index) => {
           const [next, before] = [(marks[index + 1]?.at ?? end) - mark.at, mark.at - (marks[index - 1]?.at ?? from)];
@@ -53,7 +53,6 @@ export function HistoryChart({ of: { data: history, error }, workflow }: { of: V
           return <Deployed key={mark.at} mark={mark} side={side} left={place(mark.at)} space={space} workflow={workflow} />;
         })}
       </div>
-      <div class="hours" aria-hidden="true">{hours(from, end).map((at) => <span key={at} style={{ left: `max(1em, ${place(at)})` }}>{minuteOf(at)}</span>)}</div>
     </div>
   );
 }
@@ -90,22 +89,45 @@ function Bars({ name, numbers, history: { from, bar } }: { name: "failed" | "com
   if (!total) return name === "failed" ? null : <p class="soft">No run has completed in the last {duration(numbers.length * bar, true)}.</p>;
   const peak = `most ${most.toLocaleString("en")} at ${clock(from + numbers.indexOf(most) * bar)}`;
   const label = `${count(total, "run")} ${name} since ${clock(from + first * bar)}, ${peak}`;
+  const columns = numbers.map((number, index) => ({
+    title: `${clock(from + index * bar)}: ${number.toLocaleString("en")} ${name}`, all: number, failed: name === "failed" ? number : 0,
+  }));
   return (
     <div class="bars">
-      <p><strong class={name === "failed" ? "bad" : ""}>{total.toLocaleString("en")}</strong> <span class="soft">{name}</span> <small>highest bar: {most.toLocaleString("en")}</small></p>
-      <svg viewBox={`0 0 ${numbers.length} ${HEIGHT}`} preserveAspectRatio="none" role="img" aria-label={label} class={name}>
-        {numbers.map((number, index) => {
-          const height = number && Math.max(3, (HEIGHT * number) / most);
-          return (
-            <g key={index}>
-              <rect class="hit" x={index} width="1" y="0" height={HEIGHT}><title>{`${clock(from + index * bar)}: ${number.toLocaleString("en")} ${name}`}</title></rect>
-              {number > 0 && <rect x={index + 0.1} width=".8" y={HEIGHT - height} height={height} />}
-            </g>
-          );
-        })}
+      <p><strong class={name === "failed" ? "bad" : ""}>{total.toLocaleString("en")}</strong> {name} <small>in bars of {duration(bar, true)}</small></p>
+      <Plot columns={columns} label={label} />
+    </div>
+  );
+}
+
+/** Columns with a vertical axis. `failed` is the part of `all` that is red. */
+export function Plot({ columns, label }: { columns: { title: string; all: number; failed: number }[]; label: string }) {
+  const top = axisTop(Math.max(...columns.map(({ all }) => all)));
+  const column = (index: number, number: number, name: string) => {
+    const height = Math.max(HEIGHT_MIN, (HEIGHT * number) / top);
+    return number > 0 && <rect class={name} x={index + 0.12} width=".76" y={HEIGHT - height} height={height} />;
+  };
+  return (
+    <div class="plot">
+      <div class="axis" aria-hidden="true">{[top, top / 2, 0].map((tick) => <span key={tick}>{TICKS.format(tick)}</span>)}</div>
+      <svg viewBox={`0 0 ${columns.length} ${HEIGHT}`} preserveAspectRatio="none" role="img" aria-label={label}>
+        <path d={`M0 0H${columns.length}M0 ${HEIGHT / 2}H${columns.length}`} />
+        {columns.map(({ title, all, failed }, index) => (
+          <g key={index}>
+            <title>{title}</title>
+            <rect class="hit" x={index} width="1" y="0" height={HEIGHT} />
+            {all > failed && column(index, all, "all")}{column(index, failed, "failed")}
+          </g>
+        ))}
       </svg>
     </div>
   );
+}
+
+/** Returns a round number of at least `most`, whose half is a whole number. */
+function axisTop(most: number): number {
+  const unit = 10 ** Math.floor(Math.log10(Math.max(1, most)));
+  return [2, 4, 6, 8, 10].map((factor) => factor * unit).find((top) => top >= most)!;
 }
 
 /** Returns the full hours of the time axis, as few as have space. */

@@ -3,6 +3,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { type Fields, go } from "./address";
 import { useEntering } from "./drafts";
+import { Icon } from "./icons";
 import { isPartial, search } from "./pages/found";
 import { find } from "./server";
 
@@ -87,11 +88,12 @@ export function Find({ pages }: { pages: Suggestion[] }) {
   };
   return (
     <form class="find" role="search" onSubmit={look} onFocusOut={(event) => { if (!event.currentTarget.contains(event.relatedTarget as Node | null)) open(false); }}>
+      <Icon name="search" />
       <input id="find" type="text" enterKeyHint="search" role="combobox" aria-expanded={isShown} aria-controls="suggestions" aria-autocomplete="list"
         aria-activedescendant={isShown && chosen >= 0 ? `suggestion-${chosen}` : undefined}
         value={text} autocomplete="off" spellcheck={false} onKeyDown={press}
         onInput={(event) => { set(event.currentTarget.value); setProblem(""); choose(-1); open(true); }}
-        aria-label="Find a run, a workflow, a task or a value" placeholder="Find 4711, a name or item=tea" />
+        aria-label="Find a run, a workflow, a task or a value" placeholder="Search by id, name or item=tea" />
       <kbd aria-hidden="true">/</kbd>
       <ul id="suggestions" role="listbox" aria-label="Suggestions" hidden={!isShown}>
         {isShown && suggestions.map((suggestion, index) => (

@@ -5,6 +5,7 @@ import { isEntering } from "./drafts";
 import { go, to, useAddress } from "./address";
 import { Find } from "./find";
 import { Gaps } from "./gaps";
+import { Brand, Icon, type IconName } from "./icons";
 import { InboxPage } from "./inbox/page";
 import { AccessPage } from "./pages/access";
 import { ComparePage } from "./pages/compare";
@@ -12,9 +13,9 @@ import { Definitions } from "./pages/definitions";
 import { EventsPage } from "./pages/events";
 import { FoundPage } from "./pages/found";
 import { LoginPage, Me } from "./pages/login";
+import { MetricsPage } from "./pages/metrics";
 import { NotificationsPage } from "./pages/notifications";
 import { NowPage } from "./pages/now";
-import { NumbersPage } from "./pages/numbers";
 import { RepairPage } from "./pages/repair";
 import { RunPage } from "./pages/run";
 import { RunsPage } from "./pages/runs";
@@ -37,7 +38,9 @@ const PAGES: Record<string, (props: { fields: URLSearchParams }) => preact.JSX.E
   tasks: TasksPage,
   servers: ServersPage,
   events: EventsPage,
-  numbers: NumbersPage,
+  metrics: MetricsPage,
+  // The former address, which links and saved views may have.
+  numbers: MetricsPage,
   workflows: WorkflowsPage,
   workflow: WorkflowPage,
   definitions: Definitions,
@@ -46,7 +49,7 @@ const PAGES: Record<string, (props: { fields: URLSearchParams }) => preact.JSX.E
   found: FoundPage,
   login: LoginPage,
 };
-interface Entry { page: string; title: string; key: string; also?: string[] }
+interface Entry { page: IconName; title: string; key: string; also?: string[] }
 // Operation, definitions, and the inbox for people without knowledge of either. `also` lists the subpages of an entry.
 const GROUPS: Entry[][] = [
   [
@@ -55,7 +58,7 @@ const GROUPS: Entry[][] = [
     { page: "tasks", title: "Tasks and workers", key: "t" },
     { page: "servers", title: "Servers", key: "s" },
     { page: "events", title: "Events", key: "e" },
-    { page: "numbers", title: "Numbers", key: "m" },
+    { page: "metrics", title: "Metrics", key: "m", also: ["numbers"] },
   ],
   [
     { page: "workflows", title: "Workflows", key: "w", also: ["workflow"] },
@@ -67,13 +70,14 @@ const GROUPS: Entry[][] = [
 const ENTRIES = GROUPS.flat();
 const PAGE_SUGGESTIONS = ENTRIES.map(({ page, title }) => ({ kind: "page", title, page, fields: {} }));
 const KEYS = [
-  ["/", "search for an id, a name, a key or a value"],
-  ["j and k", "next and previous row"],
-  ["Enter", "open the row"],
-  ["x", "select the run; with Shift, all up to it"],
-  [".", "actions for the selected runs"],
-  ...ENTRIES.map(({ title, key }) => [`g ${key}`, title]),
-  ["?", "these keys"],
+  ["/", "Search for an id, name, key or value"],
+  ["j", "Next row"],
+  ["k", "Previous row"],
+  ["Enter", "Open the row"],
+  ["x", "Select the run; with Shift, select a range"],
+  [".", "Go to the actions for the selected runs"],
+  ...ENTRIES.map(({ title, key }) => [`g ${key}`, `Go to ${title}`]),
+  ["?", "Show these shortcuts"],
 ];
 
 /** Says since when there has been no data, or that a list has newer rows. It covers no row and moves nothing. */
@@ -83,7 +87,7 @@ function Notice({ isInbox }: { isInbox: boolean }) {
   zone.use();
   return (
     <div class="notice" role="status">
-      {trouble && asOf > 0 && !isInbox ? <p class="trouble">{trouble === OFFLINE && `${OFFLINE} `}No news from the server since {clock(asOf)}.</p>
+      {trouble && asOf > 0 && !isInbox ? <p class="trouble">{trouble === OFFLINE && `${OFFLINE} `}No response from the server since {clock(asOf)}.</p>
         : rows > 0 && <p>{count(rows, "newer row")}. Move the pointer off the list to see {rows === 1 ? "it" : "them"}.</p>}
     </div>
   );
@@ -94,7 +98,7 @@ function Freshness() {
   zone.use();
   return (
     <p role="status" class={trouble ? "bad" : "soft"}>
-      {asOf > 0 ? `${trouble ? "No news since" : "As of"} ${clock(asOf)}` : trouble && "No connection"}
+      {asOf > 0 ? `${trouble ? "Not updated since" : "As of"} ${clock(asOf)}` : trouble && "No connection"}
     </p>
   );
 }
@@ -104,20 +108,21 @@ function isOf(page: string, entry: Entry): boolean {
 }
 
 /** The navigation. On a narrow screen it is a menu that a button opens. */
-function Side({ page, title, skip }: { page: string; title: string; skip: () => void }) {
+function Side({ page, skip }: { page: string; skip: () => void }) {
   const [isOpen, open] = useState(false);
   useEffect(() => open(false), [page]);
   return (
     <div class={isOpen ? "side open" : "side"} onKeyDown={(event) => { if (event.key === "Escape") open(false); }}>
-      <button type="button" class="menu" aria-expanded={isOpen} aria-controls="menu" onClick={() => open(!isOpen)}>{title}</button>
+      <button type="button" class="menu" aria-label="Menu" aria-expanded={isOpen} aria-controls="menu" onClick={() => open(!isOpen)}><Icon name="menu" /></button>
       <div id="menu">
         <nav aria-label="Pages">
-          <button type="button" class="skip" onClick={skip}>Skip to the page</button>
+          <button type="button" class="skip" onClick={skip}>Skip to content</button>
+          <Brand />
           <Tenant />
           {GROUPS.map((entries) => (
             <ul key={entries[0]!.page}>
               {entries.map((entry) => (
-                <li key={entry.page}><a href={to(entry.page)} aria-current={isOf(page, entry) ? "page" : undefined}>{entry.title}</a></li>
+                <li key={entry.page}><a href={to(entry.page)} aria-current={isOf(page, entry) ? "page" : undefined}><Icon name={entry.page} />{entry.title}</a></li>
               ))}
             </ul>
           ))}
@@ -165,10 +170,10 @@ export function OperatorFrame() {
   const content = useRef<HTMLElement>(null);
   useKeys(() => keys.current?.showModal());
   const Page = PAGES[page];
-  const title = ENTRIES.find((entry) => isOf(page, entry))?.title ?? (page === "found" ? "Search" : "Not found");
+  const title = ENTRIES.find((entry) => isOf(page, entry))?.title ?? { found: "Search", login: "Log in" }[page] ?? "Not found";
   const subject = fields.get("id") ?? fields.get("name") ?? fields.get("text");
   useEffect(() => {
-    document.title = subject ? `${subject} · ${title}` : title;
+    document.title = [subject, title, "LittleHorse Engine"].filter(Boolean).join(" · ");
   }, [title, subject]);
   // Moves the focus to the top of a new page, also for screen readers.
   const place = `${tenant} ${page} ${subject}`;
@@ -182,15 +187,16 @@ export function OperatorFrame() {
   }, [place]);
   return (
     <>
-      <Side page={page} title={title} skip={() => content.current?.focus()} />
-      <div class="top"><Find pages={PAGE_SUGGESTIONS} /><span><SaveView /><button type="button" class="quiet" onClick={() => keys.current?.showModal()}>Keys</button></span></div>
+      <Side page={page} skip={() => content.current?.focus()} />
+      <div class="top"><Find pages={PAGE_SUGGESTIONS} /><span><SaveView /><button type="button" class="quiet" onClick={() => keys.current?.showModal()}><Icon name="keyboard" />Shortcuts</button></span></div>
       <main ref={content} tabIndex={-1}>
         <Gaps />
-        {Page ? <Page fields={fields} /> : <><h1>There is no such page</h1><p><a href={to("now")}>Open the start page</a></p></>}
+        {Page ? <Page fields={fields} /> : <><h1>Page not found</h1><p><a href={to("now")}>Open the start page</a></p></>}
       </main>
       <Notice isInbox={page === "inbox"} />
-      <dialog ref={keys} aria-label="Keys">
-        <dl class="values">{KEYS.map(([key, what]) => <div key={key}><dt><kbd>{key}</kbd></dt><dd>{what}</dd></div>)}</dl>
+      <dialog ref={keys} aria-label="Shortcuts">
+        <h2>Shortcuts</h2>
+        <dl class="values shortcuts">{KEYS.map(([key, what]) => <div key={key}><dt>{key!.split(" ").map((part) => <kbd key={part}>{part}</kbd>)}</dt><dd>{what}</dd></div>)}</dl>
         <button type="button" onClick={() => keys.current?.close()}>Close</button>
       </dialog>
     </>

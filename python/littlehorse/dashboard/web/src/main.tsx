@@ -5,6 +5,7 @@ import { useEffect, useLayoutEffect } from "preact/hooks";
 import { read, to, useAddress } from "./address";
 import { discardOldDrafts } from "./drafts";
 import { OperatorFrame } from "./frame";
+import { Brand } from "./icons";
 import { startSending } from "./inbox/answers";
 import { ClerkFrame } from "./inbox/frame";
 import { useProfile } from "./inbox/user";
@@ -31,9 +32,9 @@ function App() {
   const frame = needsLogin ? "" : profile ? (profile.isClerk ? "clerk" : "operator") : lastFrame.get();
   useEffect(() => {
     lastFrame.set(frame);
-    if (needsLogin) document.title = "Log in";
+    if (needsLogin) document.title = "Log in · LittleHorse Engine";
   }, [frame, needsLogin]);
-  if (needsLogin) return <main class="alone"><LoginPage /></main>;
+  if (needsLogin) return <main class="alone"><Brand /><LoginPage /></main>;
   if (frame === "clerk" || (!frame && error && page === "inbox")) return <ClerkFrame name={profile?.name} />;
   // During an outage, operators need the page of the servers.
   return frame || error ? <OperatorFrame /> : <main class="alone"><Waiting /></main>;

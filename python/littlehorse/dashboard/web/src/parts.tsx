@@ -3,6 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { read, to } from "./address";
+import { Icon, type IconName } from "./icons";
 import { LENGTH_MIN, LongValue } from "./long-value";
 import type { ApiError } from "./server";
 import type { Named, Value } from "./shapes";
@@ -27,7 +28,7 @@ const STATUS: Record<string, [word: string, tone: string]> = {
   TASK_INPUT_VAR_SUB_ERROR: ["no usable input", "bad"],
 };
 
-export const STATUSES = ["RUNNING", "ERROR", "EXCEPTION", "HALTED", "COMPLETED"];
+export const STATUSES = ["RUNNING", "STARTING", "ERROR", "EXCEPTION", "HALTED", "COMPLETED"];
 
 export function statusWord(status: string): string {
   return STATUS[status]?.[0] ?? status.toLowerCase().replaceAll("_", " ");
@@ -37,9 +38,9 @@ export function tone(status: string): string {
   return STATUS[status]?.[1] ?? "none";
 }
 
-/** A status as text and colour. The text alone is sufficient. */
+/** A status as text, icon and colour. The text alone is sufficient. */
 export function Status({ of }: { of: string }) {
-  return <span class={`status ${tone(of)}`}>{statusWord(of)}</span>;
+  return <span class={`status ${tone(of)}`}><Icon name={of.startsWith("HALT") ? "paused" : tone(of) as IconName} />{statusWord(of)}</span>;
 }
 
 const ticks = new EventTarget();
@@ -117,21 +118,27 @@ export function runTitle(id: string, about: Named[]): string {
   return about.map(({ value }) => value.text).join(" · ") || id;
 }
 
-/** A link to a run, with the values that identify it and its id. */
-export function RunName({ id, about }: { id: string; about: Named[] }) {
+const GENERATED_ID = /(^|_)[0-9a-f]{32}$/;
+
+/**
+ * A link to a run, with the values that identify it and its id.
+ * `isOwnId` leaves out the ids of its ancestors. `isBrief` leaves out a generated id if there is a title.
+ */
+export function RunName({ id, about, isOwnId, isBrief }: { id: string; about: Named[]; isOwnId?: boolean | undefined; isBrief?: boolean }) {
+  const shownId = isOwnId ? id.slice(id.lastIndexOf("_") + 1) : id;
   const values = about.map(({ value }) => value.text);
-  const name = runTitle(id, about);
+  const name = runTitle(shownId, about);
   return (
     <a class="run" href={to("run", { id })} title={`${name}, run ${id}`} data-row>
       <bdi class="name">{name}</bdi>
-      {values.length > 0 && !values.includes(id) && <span class="soft id"><bdi>{id}</bdi></span>}
+      {values.length > 0 && !values.includes(shownId) && !(isBrief && GENERATED_ID.test(id)) && <span class="soft id"><bdi>{shownId}</bdi></span>}
     </a>
   );
 }
 
 /** An error message. Data that was loaded earlier may remain visible. */
 export function Trouble({ error }: { error?: ApiError | undefined }) {
-  return error ? <p class="trouble" role="alert">{error.message}</p> : null;
+  return error ? <p class="trouble" role="alert">{error.message.replace(/^Couldn't find WfRun /, "There is no run ")}</p> : null;
 }
 
 /** Shown until data has been loaded. The text appears with a delay, because most responses arrive quickly. */
@@ -141,13 +148,13 @@ export function Waiting({ error }: { error?: ApiError | undefined }) {
 
 /** The same for a whole page, which always needs a heading. */
 export function Blank({ error }: { error?: ApiError | undefined }) {
-  const title = { NOT_FOUND: "Not found", PERMISSION_DENIED: "No permission" }[error?.reason ?? ""] ?? "No answer";
+  const title = { NOT_FOUND: "Not found", PERMISSION_DENIED: "No permission" }[error?.reason ?? ""] ?? "This page could not be loaded";
   const mayServersHaveFailed = ["UNAVAILABLE", "DEADLINE_EXCEEDED"].includes(error?.reason ?? "") && read().page !== "servers";
   return (
     <>
       {error && <h1>{title}</h1>}
       <Waiting error={error} />
-      {mayServersHaveFailed && <p><a href={to("servers")}>See which servers work</a></p>}
+      {mayServersHaveFailed && <p><a href={to("servers")}>Check the servers</a></p>}
     </>
   );
 }

@@ -1,14 +1,19 @@
-// Tables of runs with their identifying values, wait reasons and times.
+// Tables of runs: one line for each, with its title, status, wait reason and times.
 
 import { useRef } from "preact/hooks";
-import { read, to } from "./address";
+import { type Fields, read, to } from "./address";
+import { type Line, parentOf } from "./folding";
+import { Icon } from "./icons";
 import { Moment, RunName, runTitle, Status, Took } from "./parts";
 import type { Row, WaitReason } from "./shapes";
-import { clock } from "./text";
+import { clock, count } from "./text";
+
+// The words before the error of a child run. The name of the step already says where it comes from.
+const PASSED_ON = /^(Child WfRun failed: )+(Task execution failed: )?/;
 
 /** Returns the sentence that explains why a run waits or failed. */
 export function sentence(stands: WaitReason): string {
-  if (stands.kind === "failure") return stands.text || stands.failure || "";
+  if (stands.kind === "failure") return stands.text?.replace(PASSED_ON, "") || stands.failure || "";
   if (stands.kind === "resume") return "stopped until it is resumed";
   const words = stands.words.replace(/^it (was )?/, "");
   return stands.moment === null ? words : `${words} ${clock(stands.moment)}`;
@@ -24,44 +29,95 @@ export function shownStatus(status: string, stands: WaitReason | null | undefine
   return stands && isCancelled(stands) ? stands.kind : status;
 }
 
+/** Returns a link to the list of runs with further filters. In that list, the present filters stay. */
+function narrowed(filters: Fields): string {
+  const { page, fields } = read();
+  return to("runs", { ...(page === "runs" && Object.fromEntries(fields)), before: undefined, ...filters });
+}
+
 /** The selected rows, to which an action applies. */
 export interface Selection { has(row: Row): boolean; select(rows: Row[], isOn: boolean): void }
 
-export function RunRows({ rows, label, selection, columns = [] }: { rows: Row[]; label: string; selection?: Selection; columns?: string[] }) {
+export function RunRows({ lines, label, selection, columns = [] }: { lines: Line[]; label: string; selection?: Selection; columns?: string[] }) {
   const last = useRef("");
+  // Folded runs are never selected along with others: an action applies only to what is visible.
+  const rows = lines.flatMap(({ row }) => row ?? []);
   const box = (name: string, isOn: boolean, select: (event: MouseEvent, isOn: boolean) => void) => (
     <input type="checkbox" class="tick" aria-label={name} checked={isOn}
       onMouseDown={(event) => { if (event.shiftKey) event.preventDefault(); }}
       onClick={(event) => select(event, event.currentTarget.checked)} />
   );
+  const rowBox = (row: Row) => selection && box(`Select ${runTitle(row.id, row.about)}`, selection.has(row), (event, isOn) => {
+    // Shift selects all rows since the previous click.
+    const [from, index] = [event.shiftKey ? rows.findIndex(({ id }) => id === last.current) : -1, rows.indexOf(row)];
+    last.current = row.id;
+    selection.select(from < 0 ? [row] : rows.slice(Math.min(from, index), Math.max(from, index) + 1), isOn);
+  });
   return (
     <table class={columns.length ? "runs more" : "runs"} aria-label={label}>
       <thead>
-        <tr><th>{selection && box("Select all rows", rows.every(selection.has), (_, isOn) => selection.select(rows, isOn))}Run</th><th>Status</th><th>Details</th><th>Workflow</th><th class="end">Started</th><th class="end">Duration</th>{columns.map((name) => <th key={name} class="spare"><bdi>{name}</bdi></th>)}</tr>
+        <tr>
+          <th>{selection && box("Select all rows", rows.length > 0 && rows.every(selection.has), (_, isOn) => selection.select(rows, isOn))}Run</th>
+          <th>Status</th><th class="details">Details</th><th class="workflow">Workflow</th>
+          {columns.map((name) => <th key={name} class="spare"><bdi>{name}</bdi></th>)}
+          <th class="end spare">Started</th><th class="end took">Duration</th>
+        </tr>
       </thead>
       <tbody>
-        {rows.map((row, index) => (
-          <tr key={row.id} class={selection?.has(row) ? "chosen" : ""}>
-            <td>
-              {selection && box(`Select ${runTitle(row.id, row.about)}`, selection.has(row), (event, isOn) => {
-                // Shift selects all rows since the previous click.
-                const from = event.shiftKey ? rows.findIndex(({ id }) => id === last.current) : -1;
-                last.current = row.id;
-                selection.select(from < 0 ? [row] : rows.slice(Math.min(from, index), Math.max(from, index) + 1), isOn);
-              })}
-              <RunName id={row.id} about={row.about} />
-              {row.stands && <span class="reason narrow"><bdi class="short">{sentence(row.stands)}</bdi></span>}
-            </td>
-            <td><a class="plain" href={to("runs", { status: row.status })}><Status of={shownStatus(row.status, row.stands)} /></a></td>
-            <td class="reason">{row.stands && <Reason row={row} stands={row.stands} />}</td>
-            <td><a class="plain" href={to("runs", { workflow: row.workflow })}><bdi>{row.workflow}</bdi></a></td>
-            <td class="end"><Moment at={row.started} /></td>
-            <td class="end"><Took from={row.started} to={row.ended} /></td>
-            {columns.map((name) => <td key={name} class="spare">{row.values[name] && <ValueLink row={row} name={name} />}</td>)}
-          </tr>
-        ))}
+        {lines.map((line) => {
+          const { row } = line;
+          return row ? (
+            <tr key={row.id} class={selection?.has(row) ? "chosen" : ""}>
+              <td>{rowBox(row)}<Title row={row} line={line} /></td>
+              <Cells row={row} columns={columns} />
+            </tr>
+          ) : (
+            <tr key={`children of ${line.id}`}>
+              <td colSpan={6 + columns.length}><span class="family"><Fold line={line} /> <span class="soft">of</span> <RunName id={line.id} about={[]} /></span></td>
+            </tr>
+          );
+        })}
       </tbody>
     </table>
+  );
+}
+
+function Title({ row, line }: { row: Row; line: Line }) {
+  const parent = parentOf(row.id);
+  return (
+    <>
+      <div class={line.isNested ? "run-title nested" : "run-title"}>
+        {parent && <a class="soft" href={to("run", { id: parent })} title={`Child run of ${parent}`} aria-label={`Parent run ${parent}`}><Icon name="child" /></a>}
+        <RunName id={row.id} about={row.about} isOwnId={line.isNested} isBrief />
+        <Fold line={line} />
+      </div>
+      {row.stands && <span class="reason narrow"><bdi class="short">{sentence(row.stands)}</bdi></span>}
+    </>
+  );
+}
+
+/** The button that shows the child runs of a line. It names failures, so that folding hides none. */
+function Fold({ line: { fold } }: { line: Line }) {
+  if (!fold) return null;
+  const failed = fold.rows.filter(({ status }) => status === "ERROR").length;
+  const size = fold.isComplete ? count(fold.rows.length, "child", "children") : `${fold.rows.length}+ children`;
+  return (
+    <button type="button" class="fold" aria-expanded={fold.isOpen} onClick={fold.toggle}>
+      <Icon name="right" />{size}{failed > 0 && <span class="bad"> {failed < fold.rows.length || !fold.isComplete ? `${failed} failed` : "failed"}</span>}
+    </button>
+  );
+}
+
+function Cells({ row, columns }: { row: Row; columns: string[] }) {
+  return (
+    <>
+      <td><a class="plain" href={narrowed({ status: row.status })}><Status of={shownStatus(row.status, row.stands)} /></a></td>
+      <td class="details">{row.stands && <Reason row={row} stands={row.stands} />}</td>
+      <td class="workflow"><a class="plain" href={narrowed({ workflow: row.workflow })} title={row.workflow}><bdi class="short">{row.workflow}</bdi></a></td>
+      {columns.map((name) => <td key={name} class="spare value">{row.values[name] && <ValueLink row={row} name={name} />}</td>)}
+      <td class="end spare"><Moment at={row.started} /></td>
+      <td class="end took"><Took from={row.started} to={row.ended} /></td>
+    </>
   );
 }
 
@@ -69,20 +125,18 @@ export function RunRows({ rows, label, selection, columns = [] }: { rows: Row[];
 function ValueLink({ row, name }: { row: Row; name: string }) {
   const value = row.values[name]!;
   if (value.type === "null") return <span class="soft">nothing</span>;
-  return <a class="plain" href={to("runs", { ...Object.fromEntries(read().fields), before: undefined, [`var.${name}`]: value.text })}><bdi class="short">{value.text}</bdi></a>;
+  return <a class="plain" href={narrowed({ [`var.${name}`]: value.text })} title={value.text}><bdi class="short">{value.text}</bdi></a>;
 }
 
 function Reason({ row, stands }: { row: Row; stands: WaitReason }) {
-  const isFailure = stands.kind === "failure";
+  const text = sentence(stands);
   return (
-    <>
-      {isFailure && (
-        <a class="plain step" href={to("runs", { workflow: row.workflow, status: row.status, step: stands.subject })}>
-          <bdi>{stands.subject}</bdi>
-        </a>
+    <div class="reason">
+      {stands.kind === "failure" && (
+        <a class="plain step" href={narrowed({ workflow: row.workflow, status: row.status, step: stands.subject })}><bdi>{stands.subject}</bdi></a>
       )}
-      <bdi class="short">{sentence(stands)}</bdi>
-      {row.others > 0 && <span class="soft"> and {row.others} more</span>}
-    </>
+      <bdi class="short" title={text}>{text}</bdi>
+      {row.others > 0 && <span class="one-line">and {row.others} more</span>}
+    </div>
   );
 }

@@ -3,6 +3,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { read } from "./address";
 import { useEntering } from "./drafts";
+import { Icon } from "./icons";
 import { Action } from "./parts";
 import { useView, write } from "./server";
 import { stored } from "./stored";
@@ -78,7 +79,7 @@ export function SaveView() {
   };
   return (
     <>
-      <button type="button" class="quiet" onClick={() => open(presentPage())}>Save view</button>
+      <button type="button" class="quiet" onClick={() => open(presentPage())}><Icon name="bookmark" />Save view</button>
       <dialog ref={dialog} aria-label="Save this view" onClose={() => open("")}>
         {page && (
           <form class="start" onSubmit={(event) => event.preventDefault()}>
@@ -93,7 +94,7 @@ export function SaveView() {
             {mine.length + team.length > 0 && (
               <ul class="saved-list" aria-label="All saved views">
                 {mine.map((view) => <li key={`own ${view.name}`}><bdi class="short">{view.name}</bdi><Action act={async () => setOwn(mine.filter((one) => one.name !== view.name))}>Delete</Action></li>)}
-                {team.map((view) => <li key={`team ${view.name}`}><bdi class="short">{view.name}</bdi><Action act={() => write("DeleteSavedView", { name: view.name })} ask="For the whole team?">Delete</Action></li>)}
+                {team.map((view) => <li key={`team ${view.name}`}><bdi class="short">{view.name}</bdi><Action act={() => write("DeleteSavedView", { name: view.name })} ask="Delete it for the whole team?">Delete</Action></li>)}
               </ul>
             )}
           </form>

@@ -100,9 +100,9 @@ async function readContent<T>(reply: Response, advice = ""): Promise<T> {
     if (isLoginError(refusal)) setConnection({ ...connection, needsLogin: true, otherLogin: error === OTHER_LOGIN ? message : "" });
     throw refusal;
   }
-  if (reply.status === TOO_LARGE) throw new ApiError("too large", "This is more than a proxy in front of the server accepts.", TOO_LARGE);
+  if (reply.status === TOO_LARGE) throw new ApiError("too large", "The request is too large for a proxy in front of the server.", TOO_LARGE);
   if (reply.status >= 500) throw new ApiError("unreachable", `The server is not available at the moment (status ${reply.status}).${advice}`);
-  throw new ApiError("unreachable", `Something other than the server has answered (status ${reply.status}). If this lasts, reload the page.${advice}`);
+  throw new ApiError("unreachable", `Something other than the server has answered (status ${reply.status}). If this continues, reload the page.${advice}`);
 }
 
 async function send(address: string, init: RequestInit): Promise<Response> {

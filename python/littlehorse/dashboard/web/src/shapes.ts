@@ -21,6 +21,10 @@ export interface Failures {
   workflow: string; status: string; step: string; failure: string; text: string; cause: string;
   count: number; first: number; last: number; sample: string; acknowledged: { at: number; by: string } | null;
 }
+/** `parents`: the runs that failed only because they waited for these. */
+export interface Incident extends Failures { isCurrent: boolean; parents: Failures[] }
+/** Of the `runs` of a version and later ones, `failed` failed at a step; at least as many, unless `isExact`. */
+export interface VersionShare { version: string; failed: number; runs: number; isExact: boolean }
 
 export interface Queue {
   name: string; title: string; waiting: number; oldest: number | null; workers: { id: string; heardOf: number }[];
@@ -30,7 +34,8 @@ export interface Queue {
 export interface Advice { tone: "bad" | "wait" | "busy" | "good"; text: string }
 
 export interface Now {
-  servers: Advice[]; failed: number; failures: Failures[]; known: Failures[]; exceptions: Failures[]; leftOut: number; days: number; queues: Queue[]; repairs: Repair[];
+  servers: Advice[]; failed: number; failures: Incident[]; share: VersionShare | null; known: Incident[]; exceptions: Incident[];
+  leftOut: number; days: number; queues: Queue[]; repairs: Repair[];
   gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
 }
 

@@ -9,7 +9,7 @@ import { keyOf, subjectOf, title } from "./words";
 
 const TABS: [name: ListName, title: string][] = [["open", "To do"], ["mine", "Mine"], ["done", "Done"]];
 const NOTHING: Record<ListName, string> = {
-  open: "No tasks for you.", mine: "No task is assigned to you.", free: "No task waits to be taken.", done: "No finished tasks yet.",
+  open: "No tasks for you.", mine: "No task is assigned to you.", free: "No task is waiting to be taken.", done: "No finished tasks yet.",
 };
 // A search follows when the user has not typed for this time.
 const PAUSE_MS = 300;

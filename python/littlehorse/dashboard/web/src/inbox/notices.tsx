@@ -21,7 +21,7 @@ export function Outage({ hasData }: { hasData: boolean }) {
       {trouble && (
         <p>
           <strong>{trouble === OFFLINE ? "You are offline." : "The server is not available."}</strong>{" "}
-          {hasData ? `No news since ${clock(asOf)}. What you enter is kept.` : "This page keeps trying."}
+          {hasData ? `Last updated at ${clock(asOf)}. What you enter is kept.` : "This page keeps trying."}
         </p>
       )}
     </div>

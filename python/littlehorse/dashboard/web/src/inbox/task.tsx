@@ -64,7 +64,7 @@ export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
       <details>
         <summary>History</summary>
         <ol class="plain-list">{data.history.map((event, index) => <li key={index}><Moment at={event.time} /> <bdi>{event.text}</bdi></li>)}</ol>
-        {profile.mayReadRuns && <p class="soft"><a href={to("run", { id: data.run })}>Source</a></p>}
+        {profile.mayReadRuns && <p class="soft"><a href={to("run", { id: data.run })}>Open the workflow run</a></p>}
       </details>
     </article>
   );

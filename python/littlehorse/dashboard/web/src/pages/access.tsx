@@ -14,9 +14,10 @@ export function AccessPage() {
   const isOpen = data.principals.some(({ name, rights }) => name === "anonymous" && rights.some(({ may }) => may.includes("everything")));
   return (
     <>
-      <h1>{isOpen ? "Anyone who can reach the server has all rights." : "Access"}</h1>
+      <h1>Access</h1>
+      {isOpen && <p class="notes">Anyone who can reach the server has all rights.</p>}
       <Trouble error={error} />
-      <Section title="Permissions" aside={<span class="soft">this page acts as <bdi>{data.me}</bdi> · <a href={to("login")}>log in</a></span>}>
+      <Section title="Permissions" aside={<span class="soft">you are acting as <bdi>{data.me}</bdi> · <a href={to("login")}>log in</a></span>}>
         <table aria-label="Permissions">
           <thead><tr><th>Principal</th><th>Tenant</th><th>Permissions</th></tr></thead>
           <tbody>

@@ -59,7 +59,7 @@ function CompareRuns({ fields }: { fields: URLSearchParams }) {
         </Section>
       )}
       {data.result && (
-        <Section title={<>First different result: <bdi>{data.result.step}</bdi></>} aside={<span class="soft">apart from ids and numbers</span>}>
+        <Section title={<>First different result: <bdi>{data.result.step}</bdi></>} aside={<span class="soft">ignoring ids and numbers</span>}>
           <div class="beside"><Lines run={one.id} text={data.result.one.text} other={data.result.other.text} /><Lines run={other.id} text={data.result.other.text} other={data.result.one.text} /></div>
         </Section>
       )}
@@ -187,13 +187,13 @@ function Steps({ steps, heads, isMedian }: { steps: ComparedStep[]; heads: [stri
           {side.times > 0 && duration(side.ms)}{!isMedian && side.times > 1 && <span class="soft"> in {count(side.times, "visit")}</span>}
           {side.failed > 0 && <> <span class="bad one-line">{side.failed.toLocaleString("en")} failed</span></>}
         </>
-      ) : <span class="soft">{side ? "none completed" : isMedian ? "not there" : "not reached"}</span>}
+      ) : <span class="soft">{side ? "none completed" : isMedian ? "not in this version" : "not reached"}</span>}
     </td>
   );
   return (
-    <Section title="Steps" aside={<span class="soft">{isMedian ? "median duration of the latest runs" : "duration in total"}, largest difference first</span>}>
+    <Section title="Steps" aside={<span class="soft">{isMedian ? "median duration of the latest runs" : "total duration"}, largest difference first</span>}>
       <table aria-label="Steps" class="compared">
-        <thead><tr><th>Step</th>{heads.map((head) => <th key={head}><bdi>{head}</bdi></th>)}<th class="end"><bdi>{heads[0]}</bdi> is</th></tr></thead>
+        <thead><tr><th>Step</th>{heads.map((head) => <th key={head}><bdi>{head}</bdi></th>)}<th class="end"><bdi>{heads[0]}</bdi> by comparison</th></tr></thead>
         <tbody>{steps.map((step, index) => (
           <tr key={index}><td><bdi>{step.title}</bdi></td>{cell(step.one)}{cell(step.other)}<td class={pace(step) === "slower" ? "end bad" : "end soft"}>{pace(step) ? <>{duration(Math.abs(step.one!.ms - step.other!.ms))} <span class="pace">{pace(step)}</span></> : step.one?.times && step.other?.times ? "similar" : "–"}</td></tr>
         ))}</tbody>

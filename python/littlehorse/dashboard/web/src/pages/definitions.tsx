@@ -23,7 +23,7 @@ export function Definitions({ fields }: { fields: URLSearchParams }) {
       </div>
       {data ? <Trouble error={error} /> : <Waiting error={error} />}
       {kind && <One kind={kind} name={fields.get("name") ?? ""} version={fields.get("version") ?? ""} />}
-      {data && !data.definitions.length && <p class="empty">Nothing is registered{prefix && " under such a name"}.</p>}
+      {data && !data.definitions.length && <p class="empty">Nothing is registered{prefix && " with this prefix"}.</p>}
       <div class="columns">
         {KINDS.map(([kind, title]) => {
           const found = data?.definitions.filter((one) => one.kind === kind) ?? [];

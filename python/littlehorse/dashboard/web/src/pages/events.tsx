@@ -3,7 +3,7 @@
 import { change, to } from "../address";
 import { useDraft } from "../drafts";
 import { Fields } from "../fields";
-import { Action, Ago, Blank, RunName, Section, Short, Trouble } from "../parts";
+import { Action, Ago, Blank, RunName, Section, Short, Took, Trouble } from "../parts";
 import { submit, useView, write } from "../server";
 import { useListView } from "../steady";
 import type { Named, Value } from "../shapes";
@@ -34,12 +34,12 @@ export function EventsPage({ fields }: { fields: URLSearchParams }) {
       <Trouble error={error} />
       {!data.events.length && <p class="empty">No event is registered yet. A workflow that waits for one registers it.</p>}
       {data.events.length > 0 && (
-        <Section title="Runs waiting for an event" aside={isFull(data.waiting) && <span class="soft">the {data.most} longest of each</span>}>
-          {data.waiting.length ? <Waits rows={data.waiting} /> : <p class="soft">No run waits for one.</p>}
+        <Section title="Runs waiting for an event" aside={isFull(data.waiting) && <span class="soft">the {data.most} oldest per event</span>}>
+          {data.waiting.length ? <Waits rows={data.waiting} /> : <p class="soft">No run is waiting for an event.</p>}
         </Section>
       )}
       {data.loose.length > 0 && (
-        <Section title="Events without a matching run" aside={isFull(data.loose) && <span class="soft">the {data.most} oldest of each</span>}>
+        <Section title="Events without a matching run" aside={isFull(data.loose) && <span class="soft">the {data.most} oldest per event</span>}>
           <UnclaimedEvents rows={data.loose} />
         </Section>
       )}
@@ -52,14 +52,14 @@ function Waits({ rows }: { rows: WaitingRun[] }) {
   const hasKeys = rows.some(({ key }) => key);
   return (
     <table aria-label="Runs waiting for an event">
-      <thead><tr><th>Event</th><th>Run</th>{hasKeys && <th>Key</th>}<th class="end">Waiting since</th></tr></thead>
+      <thead><tr><th>Event</th><th>Run</th>{hasKeys && <th>Key</th>}<th class="end">Waiting for</th></tr></thead>
       <tbody>
         {rows.map((row) => (
           <tr key={`${row.run} ${row.event} ${row.since}`}>
             <td><bdi>{row.event}</bdi></td>
             <td><RunName id={row.run} about={row.about} /></td>
             {hasKeys && <td><bdi>{row.key}</bdi></td>}
-            <td class="end"><Ago at={row.since} /></td>
+            <td class="end"><Took from={row.since} to={null} /></td>
           </tr>
         ))}
       </tbody>

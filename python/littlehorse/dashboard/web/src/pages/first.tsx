@@ -44,11 +44,11 @@ export function FirstSteps() {
           <Code text={PROGRAM} name="cafe.py" />
         </li>
         <li>
-          <h3>2. Deploy it, and start a worker</h3>
+          <h3>2. Deploy it and start a worker</h3>
           <Code text={"lh deploy cafe.py\nlh work cafe.py"} name="Commands that deploy" />
           <h3>3. Run it from another terminal</h3>
-          <Code text="lh run order --var drink=tea" name="Command that runs" />
-          <p class="soft">This page then shows the run: each step with its input, its result and its time. Stop the worker or the server at any moment: the run continues when they are back.</p>
+          <Code text="lh runs start order --var drink=tea" name="Command that runs" />
+          <p class="soft">The run then appears here, with the input, result and duration of each step. You can stop the worker or the server at any time: the run continues when they are back.</p>
         </li>
       </ol>
     </Section>

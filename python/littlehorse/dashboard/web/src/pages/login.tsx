@@ -27,12 +27,12 @@ export function LoginPage() {
   return (
     <form class="who" onSubmit={(event) => event.preventDefault()}>
       <h1>Log in</h1>
-      <p class="soft">{hasCode ? "This page acts for the person who started it." : "This server requires a login. You will have your own rights here."}</p>
+      <p class="soft">{hasCode ? "This dashboard uses the permissions of the person who started it." : "Log in to work with your own permissions."}</p>
       {problem && <p class="trouble" role="alert"><bdi>{problem}</bdi></p>}
       {otherLogin && <p class="notes" role="alert"><bdi>{otherLogin}</bdi> <button type="button" onClick={() => location.reload()}>Continue with that login</button></p>}
       {waiting > 0 && <p class="notes">This device has {count(waiting, "unsent answer")}. Log in again as the same person to send {waiting === 1 ? "it" : "them"}.</p>}
       {issuer && <Action isMain act={provider}>{`Log in at ${new URL(issuer).host}`}</Action>}
-      <Entry field={{ name: "token", title: hasCode ? "The code in your terminal" : issuer ? "Or with a token" : "Your token", help: hasCode ? "“lh dashboard” printed it." : "One long word without spaces, like the token of a program.", type: "SECRET", isRequired: true }} value={token} enter={(text) => enter(text ?? "")} />
+      <Entry field={{ name: "token", title: hasCode ? "The code in your terminal" : issuer ? "Or with a token" : "Your token", help: hasCode ? "“lh dashboard” printed it." : "Paste an access token, such as the one that a client program uses.", type: "SECRET", isRequired: true }} value={token} enter={(text) => enter(text ?? "")} />
       <Action isMain={!issuer} act={paste}>{hasCode ? "Log in" : "Log in with the token"}</Action>
     </form>
   );

@@ -22,11 +22,11 @@ export function NotificationsPage() {
   if (!data) return <Blank error={error} />;
   return (
     <>
-      <h1>{data.channels.length ? "Notifications" : "Get a message when something breaks."}</h1>
-      <p class="soft">Each problem causes one message, with a link to the page that shows it.</p>
+      <h1>Notifications</h1>
+      <p class="soft">Get a message when something breaks: one for each problem, with a link to the page that shows it.</p>
       <Trouble error={error} />
       {data.channels.length > 0 && <ul class="cards">{data.channels.map((channel) => <ChannelCard key={channel.name} channel={channel} edit={() => edit(channel)} />)}</ul>}
-      <Section title={edited ? <>Change <bdi>{edited.name}</bdi></> : data.channels.length ? "Notify others" : "Where to?"}>
+      <Section title={edited ? <>Change <bdi>{edited.name}</bdi></> : data.channels.length ? "Add another recipient" : "Add a recipient"}>
         <ChannelForm key={edited?.name ?? ""} before={edited} done={() => edit(null)} />
       </Section>
     </>
@@ -78,9 +78,9 @@ function ChannelForm({ before, done }: { before: Channel | null; done: () => voi
     { name: "host", title: "SMTP server", type: "ID", isRequired: true, help: "mail.example.com, with :465 for TLS from the start.", value: value(host) },
     { name: "user", title: "User", type: "ID", isRequired: false, help: "" },
     { name: "password", title: "Password", type: "SECRET", isRequired: false, help: before?.smtp ? "Leave both empty to keep them." : "" },
-    { name: "sender", title: "Sender", type: "ID", isRequired: false, help: "The user, unless you give another address.", value: value(before?.sender) },
+    { name: "sender", title: "Sender", type: "ID", isRequired: false, help: "Defaults to the user.", value: value(before?.sender) },
   ];
-  const hours: FieldSpec[] = [{ name: "quiet", title: "Quiet hours", type: "ID", isRequired: false, help: `Such as 22:00-07:00, in the zone ${zoneName()}. Messages follow afterwards.`, value: value(before?.quiet) }];
+  const hours: FieldSpec[] = [{ name: "quiet", title: "Quiet hours", type: "ID", isRequired: false, help: `For example 22:00-07:00 (${zoneName()}). Messages are held until the quiet hours end.`, value: value(before?.quiet) }];
   const topics = draft.texts.topics === undefined ? before?.topics ?? [] : (draft.texts.topics ?? "").split(",").filter(Boolean);
   const chosen = topics.length ? topics : TOPICS.map(([topic]) => topic);
   const choose = (topic: string, isOn: boolean) =>
@@ -104,7 +104,7 @@ function ChannelForm({ before, done }: { before: Channel | null; done: () => voi
       <Fields fields={where} draft={draft} />
       {isMail && <Fields fields={mail} draft={draft} />}
       <fieldset class="field">
-        <legend>About</legend>
+        <legend>Notify about</legend>
         <div class="choices">{TOPICS.map(([topic, title]) => (
           <label key={topic} class="choice"><input type="checkbox" checked={chosen.includes(topic)} onChange={(event) => choose(topic, event.currentTarget.checked)} /> {title}</label>
         ))}</div>
@@ -114,7 +114,7 @@ function ChannelForm({ before, done }: { before: Channel | null; done: () => voi
         <Action isMain act={save}>{before ? "Save" : "Notify"}</Action>
         {before && <button type="button" onClick={() => { draft.discard(); done(); }}>Cancel</button>}
       </p>
-      {secret && <p class="saved" role="status">The first message follows now. The server signs all of them with this secret, which is shown only now: <code>{secret}</code></p>}
+      {secret && <p class="saved" role="status">The first message is on its way. The server signs every message with this secret, which is shown only once: <code>{secret}</code></p>}
     </form>
   );
 }

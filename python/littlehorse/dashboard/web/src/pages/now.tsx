@@ -1,28 +1,37 @@
 // The start page "Now": current failures, queues without workers, and waiting runs.
 
 import { to } from "../address";
-import { Began, type History, HistoryChart, useHistory } from "../chart";
-import { Action, Ago, Blank, RunName, Section, Took, Trouble } from "../parts";
+import { HistoryChart, useHistory } from "../chart";
+import { useFoldedLines } from "../folding";
+import { Icon } from "../icons";
+import { Ago, Blank, RunName, Section, Took, Trouble } from "../parts";
 import { RunRows, sentence } from "../rows";
-import { write } from "../server";
 import { useListView } from "../steady";
 import { FirstSteps } from "./first";
-import type { Failures, Now, Queue, Repair, Row } from "../shapes";
+import { Causes, incidentSentence } from "./incidents";
+import type { Now, Queue, Repair, Row } from "../shapes";
 import { progress, subject } from "./repair";
 import { AdviceList } from "./servers";
-import { count } from "../text";
+import { count, zone } from "../text";
 
 export function NowPage() {
-  const { data, error } = useListView<Now>("now", {}, 10);
+  const { data, newest, error } = useListView<Now>("now", {}, 10);
   const chart = useHistory();
   const history = chart.data;
+  const recent = useFoldedLines(data?.recent ?? [], { isNewest: true, isSearch: false });
+  zone.use();
   if (!data) return <Blank error={error} />;
+  // Rows keep their place under the pointer, but the headline is always up to date.
+  const { headline, others, isWell } = summary(newest ?? data);
   const isPartial = data.leftOut > 0;
   return (
     <>
       <header class="row">
-        <h1>{headline(data)}</h1>
-        <a class="button" href={to("notifications")}>Notify me</a>
+        <div class="headline">
+          <h1>{isWell && <Icon name="good" />}<bdi>{headline}</bdi></h1>
+          {others.length > 0 && <p class="soft">{others.join(" · ")}</p>}
+        </div>
+        <a class="button" href={to("notifications")}><Icon name="bell" />Notify me</a>
       </header>
       <Trouble error={error} />
       {data.recent.length > 0 && <HistoryChart of={chart} />}
@@ -35,8 +44,8 @@ export function NowPage() {
         </Section>
       )}
       {data.failures.length > 0 && (
-        <Section title="What failed" aside={<span class="soft">by cause, of the last {data.days} days; those of the last hour first</span>}>
-          <Causes history={history} of={data.failures} isPartial={isPartial} />
+        <Section title="What failed" aside={<span class="soft">last {data.days} days, current causes first</span>}>
+          <Causes history={history} of={data.failures} isPartial={isPartial} hasCards />
         </Section>
       )}
       {data.queues.length > 0 && (
@@ -50,7 +59,7 @@ export function NowPage() {
         </Section>
       )}
       {data.exceptions.length > 0 && (
-        <Section title="Ended by an exception" aside={<span class="soft">raised by the workflow on purpose</span>}>
+        <Section title="Ended by an exception" aside={<span class="soft">raised on purpose by the workflow</span>}>
           <Causes history={history} of={data.exceptions} isPartial={isPartial} />
         </Section>
       )}
@@ -63,51 +72,34 @@ export function NowPage() {
         </Section>
       )}
       {data.recent.length ? (
-        <Section title="Latest runs" aside={<a href={to("runs")}>All runs</a>}><RunRows rows={data.recent} label="Latest runs" /></Section>
+        <Section title="Latest runs" aside={<a href={to("runs")}>All runs</a>}><RunRows lines={recent} label="Latest runs" /></Section>
       ) : <FirstSteps />}
     </>
   );
 }
 
-function headline(data: Now): string {
-  const parts = [];
-  if (data.failed) parts.push(`${data.leftOut && data.known.length ? "Up to " : ""}${count(data.failed, "run")} failed`);
-  if (data.queues.length) parts.push(`${count(data.queues.length, "queue has", "queues have")} no worker`);
-  if (parts.length) return `${parts.join(", ")}.`;
-  if (data.servers.length) return "No run failed, but servers need attention.";
-  return data.gaps ? "No problem found so far." : "Everything is fine.";
-}
-
-/** `isPartial`: the server has not examined all failures, so a cause may have more and earlier ones. */
-function Causes({ of, history, isPartial }: { of: Failures[]; history: History | undefined; isPartial: boolean }) {
-  return <ul class="cards">{of.map((group) => <Cause key={`${group.workflow} ${group.step} ${group.failure} ${group.cause}`} group={group} history={history} isPartial={isPartial} />)}</ul>;
-}
-
-function Cause({ group, history, isPartial }: { group: Failures; history: History | undefined; isPartial: boolean }) {
-  const filter = { workflow: group.workflow, status: group.status, step: group.step, cause: group.cause };
-  const acknowledge = () => write("AcknowledgeCause", {
-    wf_spec: group.workflow, status: group.status, step: group.step, failure_name: group.failure, cause: group.cause, withdraw: Boolean(group.acknowledged),
-  });
-  const number = group.count.toLocaleString("en") + (isPartial ? "+" : "");
-  return (
-    <li class={group.status === "ERROR" && !group.acknowledged ? "card bad" : "card"}>
-      <p class="number">{number}</p>
-      <div>
-        <h3><a href={to("run", { id: group.sample })} data-row><bdi>{group.step}</bdi> in <bdi>{group.workflow}</bdi></a></h3>
-        <p class="error"><bdi>{group.text || group.failure}</bdi></p>
-        <p class="soft">
-          {group.acknowledged && <>acknowledged by <bdi>{group.acknowledged.by}</bdi> <Ago at={group.acknowledged.at} />, </>}
-          {isPartial ? <>one <Ago at={group.last} /></> : <Began at={group.first} workflow={group.workflow} history={history} />}
-          {group.count > 1 && <>{!isPartial && <>, last <Ago at={group.last} /></>}, <a href={to("runs", filter)}>all {number}</a></>}
-        </p>
-      </div>
-      <p class="links">
-        <a class="button" href={to("run", { id: group.sample })}>Open the latest</a>
-        {group.count > 1 && group.status === "ERROR" && <a class="button" href={to("repair", filter)}>Repair them</a>}
-        {group.status === "ERROR" && <Action act={acknowledge}>{group.acknowledged ? "Undo" : "Acknowledge"}</Action>}
-      </p>
-    </li>
-  );
+/** Returns the most important problem as a sentence, and the other ones in a few words each. */
+function summary(data: Now): { headline: string; others: string[]; isWell?: boolean } {
+  const [main] = data.failures;
+  const [queue] = [...data.queues].sort((one, other) => other.waiting - one.waiting);
+  const upTo = data.leftOut > 0 ? "up to " : "";
+  const parents = data.failures.flatMap((one) => one.parents).reduce((sum, one) => sum + one.count, 0);
+  const besides = parents ? `, not counting ${count(parents, "parent run")} that failed as a result` : "";
+  const failures = data.failed > 0 ? `${upTo}${count(data.failed, "failure")} in the last ${data.days} days${besides}` : "";
+  const queues = queue ? `${count(data.queues.length, "queue")} without a worker` : "";
+  const servers = data.servers.length ? "servers need attention" : "";
+  const rest = (...parts: (string | false)[]) => parts.filter((part) => part !== false && part !== "") as string[];
+  if (main?.isCurrent && main.count >= (queue?.waiting ?? 0)) {
+    const causes = (data.failures.length > 1 || parents > 0) && failures;
+    return { headline: incidentSentence(main, data), others: rest(causes, queues, servers) };
+  }
+  if (queue) {
+    const headline = `${count(queue.waiting, "task is", "tasks are")} waiting for ${queue.title}, which has no worker`;
+    return { headline, others: rest(failures, data.queues.length > 1 && queues, servers) };
+  }
+  if (servers) return { headline: "Servers need attention", others: rest(failures) };
+  if (failures) return { headline: data.leftOut ? "Examining failed runs" : "No new failure in the last hour", others: [failures] };
+  return data.gaps ? { headline: "No problem found so far", others: [] } : { headline: "Everything is fine", others: [], isWell: true };
 }
 
 /** A repair in progress, shown so that no second one is started for the same problem. */
@@ -124,12 +116,12 @@ function RepairRow({ repair }: { repair: Repair }) {
 function AbandonedQueue({ queue }: { queue: Queue }) {
   return (
     <li class="card bad">
-      <p class="number">{queue.waiting}</p>
+      <p class="number">{queue.waiting.toLocaleString("en")}</p>
       <div>
         <h3><a href={to("tasks", { name: queue.name })} data-row><bdi>{queue.title}</bdi></a></h3>
         <p>
-          {count(queue.waiting, "task waits", "tasks wait")}
-          {queue.oldest !== null && <>, the oldest for <Took from={queue.oldest} to={null} /></>}. No worker polls {queue.waiting === 1 ? "it" : "them"}.
+          {count(queue.waiting, "task is waiting", "tasks are waiting")}
+          {queue.oldest !== null && <>, the oldest for <Took from={queue.oldest} to={null} /></>}. No worker is polling this queue.
         </p>
       </div>
     </li>

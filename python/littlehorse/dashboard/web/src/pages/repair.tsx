@@ -5,6 +5,7 @@ import { change, go, to } from "../address";
 import { maskedNames, nodeNames, ValueChanges } from "../correction";
 import { isPoint } from "../diagram";
 import { useDraft } from "../drafts";
+import { flatLines } from "../folding";
 import { Action, Ago, Blank, LongList, RunName, Section, Trouble, Waiting } from "../parts";
 import { RunRows, sentence } from "../rows";
 import { useView, write } from "../server";
@@ -20,15 +21,15 @@ const WORDS: Record<string, Words> = {
   },
   resume: {
     act: "Resume", done: "resumed", trial: "The trial run continues.",
-    results: { good: ["continues", "good"], same: ["still stopped", "bad"], other: ["has failed", "bad"], refused: ["refused", "bad"] },
+    results: { good: ["continues", "good"], same: ["still stopped", "bad"], other: ["failed", "bad"], refused: ["refused", "bad"] },
   },
   stop: {
     act: "Stop", done: "stopped", trial: "The trial run is stopped. It can be resumed.",
-    results: { good: ["stopped", "good"], same: ["still runs", "bad"], other: ["had ended", "wait"], refused: ["refused", "bad"] },
+    results: { good: ["stopped", "good"], same: ["still running", "bad"], other: ["already ended", "wait"], refused: ["refused", "bad"] },
   },
   cancel: {
     act: "Cancel", done: "cancelled", trial: "The trial run is cancelled.",
-    results: { good: ["cancelled", "good"], same: ["not cancelled", "bad"], other: ["had ended", "wait"], refused: ["refused", "bad"] },
+    results: { good: ["cancelled", "good"], same: ["not cancelled", "bad"], other: ["already ended", "wait"], refused: ["refused", "bad"] },
   },
   delete: {
     act: "Delete", done: "deleted", trial: "The trial run is deleted.",
@@ -36,17 +37,17 @@ const WORDS: Record<string, Words> = {
   },
   migrate: {
     act: "Migrate", done: "migrated", trial: "The trial run follows the plan.",
-    results: { good: ["migrated", "good"], same: ["not migrated", "bad"], other: ["has failed", "bad"], refused: ["refused", "bad"] },
+    results: { good: ["migrated", "good"], same: ["not migrated", "bad"], other: ["failed", "bad"], refused: ["refused", "bad"] },
   },
   rerun: {
     act: "Repeat", done: "repeated", trial: "The new run of the trial has passed the step.",
-    results: { good: ["repeated", "good"], same: ["has failed", "bad"], other: ["other error", "bad"], refused: ["refused", "bad"] },
+    results: { good: ["repeated", "good"], same: ["failed", "bad"], other: ["other error", "bad"], refused: ["refused", "bad"] },
   },
 };
 // A newer server may have further actions.
 const OTHER_WORDS: Words = {
   act: "Change", done: "changed", trial: "The trial has succeeded.",
-  results: { good: ["changed", "good"], same: ["unchanged", "bad"], other: ["has failed", "bad"], refused: ["refused", "bad"] },
+  results: { good: ["changed", "good"], same: ["unchanged", "bad"], other: ["failed", "bad"], refused: ["refused", "bad"] },
 };
 // The choices for runs of a status, the default first.
 const CHOICES: Record<string, string[]> = {
@@ -98,7 +99,7 @@ export function SelectionActions({ rows, clear }: { rows: Row[]; clear: () => vo
         );
       })}
       {rows.length === 2 && <a class="button" href={to("compare", { one: rows[0]!.id, other: rows[1]!.id })}>Compare</a>}
-      {rows.length > 0 && <button type="button" class="quiet" onClick={clear}>Select none</button>}
+      {rows.length > 0 && <button type="button" class="quiet" onClick={clear}>Clear selection</button>}
     </div>
   );
 }
@@ -112,7 +113,7 @@ export function subject({ workflow }: Repair): string {
 export function progress(repair: Repair): string {
   const { done } = wordsOf(repair.does);
   const failed = repair.same + repair.other + repair.refused + repair.pending;
-  const state = { tries: "trying one", tried: "waits for you", works: "working", paused: "paused", stopped: "stopped", done: "done" }[repair.state];
+  const state = { tries: "trying one", tried: "waiting for you", works: "working", paused: "paused", stopped: "stopped", done: "done" }[repair.state];
   return `${repair.isIncomplete ? "incomplete" : state}, ${(repair.good - repair.pending).toLocaleString("en")} ${done}${failed ? `, ${failed.toLocaleString("en")} not` : ""}`;
 }
 
@@ -123,7 +124,7 @@ function All() {
     <>
       <h1>Repairs</h1>
       <Trouble error={error} />
-      {!data.repairs.length && <p class="empty">There have been no repairs yet. <a href={to("runs", { status: "ERROR" })}>Runs that failed</a></p>}
+      {!data.repairs.length && <p class="empty">There have been no repairs yet. <a href={to("runs", { status: "ERROR" })}>Show failed runs</a></p>}
       {data.repairs.length > 0 && (
         <table aria-label="Repairs">
           <thead><tr><th>Workflow</th><th>Result</th><th class="spare">Failure</th><th class="end">Started</th></tr></thead>
@@ -181,7 +182,7 @@ function Plan({ filter }: { filter: Record<string, string> }) {
           {does === "rerun" && <RerunPlan filter={filter} button={button} begin={begin} />}
         </section>
       ) : <p class="empty">They may have been repaired already. <a href={to("repair")}>All repairs</a></p>}
-      {data.rows.length > 0 && <RunRows rows={data.rows} label="Runs, newest first" />}
+      {data.rows.length > 0 && <RunRows lines={flatLines(data.rows)} label="Runs, newest first" />}
     </>
   );
 }
@@ -232,7 +233,7 @@ function RepairDetails({ id, all, hasAllResults }: { id: string; all: number; ha
         {data.workflow ? <a href={to("workflow", { name: data.workflow })}><bdi>{data.workflow}</bdi></a> : "of several workflows"}
         {data.step && <> · <bdi>{data.step}</bdi></>}{data.cause && <> · <bdi>{data.cause}</bdi></>}{data.skips && " · the failed step is skipped"}
         {data.plan && <> · plan <bdi>{data.plan}</bdi></>}{data.from && <> · from <bdi>{data.from}</bdi></>}
-        {data.variables.length > 0 && <> with another <bdi>{data.variables.join(", ")}</bdi></>} · started <Ago at={data.created} />
+        {data.variables.length > 0 && <> with a different <bdi>{data.variables.join(", ")}</bdi></>} · started <Ago at={data.created} />
       </p>
       <Trouble error={error} />
       <Controls repair={data} all={all} over={over} />

@@ -27,13 +27,14 @@ export function ServersPage({ fields }: { fields: URLSearchParams }) {
   if (data.alone) return <Alone server={data.alone} advice={data.advice} />;
   return (
     <>
-      <h1 class={data.summary.tone === "bad" ? "bad" : ""}>{headline(data)}</h1>
+      <h1>Servers</h1>
+      <h2 class={data.summary.tone === "bad" ? "bad" : ""}>{headline(data)}</h2>
       <Trouble error={error} />
       <AdviceList of={data.advice} />
       {data.chosen && <One server={data.chosen} />}
-      <Section title="Servers" aside={data.moves.length > 0 && <span class="soft">{count(data.moves.length, "shard moves", "shards move")}, see below</span>}>
+      <Section title="Members" aside={data.moves.length > 0 && <span class="soft">{count(data.moves.length, "shard is moving", "shards are moving")}</span>}>
         <table class="servers" aria-label="Servers">
-          <thead><tr><th>Server</th><th>State</th><th class="spare">Zone</th><th class="end spare">Shards</th><th class="end spare">Leads</th><th class="end" title="Share of its threads that it has used in the last minutes">Load</th><th class="end spare">Data</th><th class="end">Free</th></tr></thead>
+          <thead><tr><th>Server</th><th>State</th><th class="spare">Zone</th><th class="end spare">Shards</th><th class="end spare">Leads</th><th class="end" title="How busy its threads were in the last few minutes">Load</th><th class="end spare">Data</th><th class="end">Free</th></tr></thead>
           <tbody>
             {data.servers.map((server) => (
               <tr key={server.id} class={server.id === data.chosen?.id ? "chosen" : ""}>
@@ -75,7 +76,7 @@ export function ServersPage({ fields }: { fields: URLSearchParams }) {
 /** Says first whether everything works. */
 function headline({ summary, advice }: Cluster): string {
   const isWell = advice.every(({ tone }) => tone === "busy");
-  return { good: isWell ? "All servers work. " : "", wait: "Work continues. ", busy: "", bad: "" }[summary.tone] + summary.text;
+  return { good: isWell ? "All servers are healthy. " : "", wait: "Work continues. ", busy: "", bad: "" }[summary.tone] + summary.text;
 }
 
 export function AdviceList({ of }: { of: Advice[] }) {
@@ -104,7 +105,7 @@ function useEnds(moves: Move[]): Map<string, number> {
 function Moves({ of }: { of: Move[] }) {
   const ends = useEnds(of);
   return (
-    <Section title="Shards that move" aside={<span class="soft">they work meanwhile</span>}>
+    <Section title="Shards that move" aside={<span class="soft">they stay available</span>}>
       <table aria-label="Shards that move">
         <thead><tr><th>Shard</th><th>From</th><th>To</th><th>Progress</th><th class="end spare">Since</th></tr></thead>
         <tbody>
@@ -145,11 +146,12 @@ function Alone({ server: { address, data, free }, advice }: { server: SingleServ
   const isLocal = /^(127\.|localhost:|\[::1\])/.test(address);
   return (
     <>
-      <h1>There is one server. If it fails, work stops until it is back.</h1>
+      <h1>Servers</h1>
+      <h2>There is one server. If it fails, work stops until it is back.</h2>
       <AdviceList of={advice} />
       <p>It stores {data === "0 MiB" ? "less than 1 MiB" : data}, and its disk has {free} of free space.</p>
-      <p>Start two more on other machines. They get the data while this one works, and then work continues if one of the three fails:</p>
-      <pre tabIndex={0}>lh server start --data-dir DIRECTORY --listen HOST:PORT --join <bdi>{isLocal ? "THIS_SERVER" : address}</bdi></pre>
+      <p>For high availability, start two more on other machines. They copy the data while this one keeps running. After that, any one of the three can fail.</p>
+      <pre class="command" tabIndex={0}>lh server start --data-dir DIRECTORY --listen HOST:PORT --join <bdi>{isLocal ? "THIS_SERVER" : address}</bdi></pre>
       <p class="soft">
         HOST:PORT is the address of the new server.{" "}
         {isLocal

@@ -59,9 +59,9 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
 /** Lists all limits, the longest queue first. */
 function Limits({ limits, chosen }: { limits: Limit[]; chosen: string | undefined }) {
   return (
-    <Section title="Limits" aside={<span class="soft">admitted work runs, or waits for a worker</span>}>
+    <Section title="Limits" aside={<span class="soft">admitted work is running or waiting for a worker</span>}>
       <table class="limits" aria-label="Limits">
-        <thead><tr><th>Limit</th><th>Of</th><th class="end">Admitted</th><th class="end spare">Started in the period</th><th class="end">Waiting</th></tr></thead>
+        <thead><tr><th>Limit</th><th>Applies to</th><th class="end">Admitted</th><th class="end spare">Started in the period</th><th class="end">Waiting</th></tr></thead>
         <tbody>
           {limits.map((limit) => (
             <tr key={limit.name} class={limit.name === chosen ? "chosen" : ""}>
@@ -88,7 +88,7 @@ function Values({ limit, values }: { limit: Limit; values: ValueUse[] }) {
   const title = limit.by ? `${limit.name} by ${limit.by}` : limit.name;
   return (
     <Section title={title} aside={<a href={to("tasks")}>Close</a>}>
-      {!values.length && <p class="soft">Nothing runs or waits.</p>}
+      {!values.length && <p class="soft">Nothing is running or waiting.</p>}
       {values.length > 0 && (
         <table aria-label={title}>
           <thead><tr><th>{limit.by || "All"}</th><th class="end">Admitted</th>{limit.startsMax && <th class="end">Started in the period</th>}<th class="end">Waiting</th></tr></thead>
@@ -125,12 +125,12 @@ function One({ task, queue }: { task: Task; queue: QueueWithResults }) {
             <span key={name}>{index > 0 && ", "}<a href={to("workflow", { name })}><bdi>{name}</bdi></a></span>
           )) : "no workflow"}.</p>
           {done + failed > 0 && (
-            <p>In the last hour {count(done + failed, "attempt")}{failed > 0 && <>, of which <span class="bad">{failed.toLocaleString("en")} failed</span></>}.
-              On average one waits {duration(waited ?? 0)} for a worker and takes {duration(worked ?? 0)}.</p>
+            <p>{count(done + failed, "attempt")} in the last hour{failed > 0 && <>, of which <span class="bad">{failed.toLocaleString("en")} failed</span></>}.
+              On average, an attempt waits {duration(waited ?? 0)} for a worker and takes {duration(worked ?? 0)}.</p>
           )}
           {queue.workers.length
             ? <ul class="plain-list">{queue.workers.map((worker) => <li key={worker.id}><bdi>{worker.id}</bdi> <span class="soft">last seen <Ago at={worker.heardOf} /></span></li>)}</ul>
-            : <p class={queue.waiting ? "bad" : "soft"}>No worker polls this task. Start one; waiting tasks are kept.</p>}
+            : <p class={queue.waiting ? "bad" : "soft"}>No worker is polling this queue. Its tasks wait until you start one.</p>}
         </div>
       </div>
     </Section>

@@ -28,15 +28,15 @@ export function WorkflowsPage({ fields }: { fields: URLSearchParams }) {
   const shown = data.workflows.filter(({ name }) => name.toLowerCase().includes(part.toLowerCase()));
   return (
     <>
-      <h1>{data.workflows.length < FILTERED_MIN ? "Workflows" : count(data.workflows.length, "workflow")}</h1>
+      <h1>Workflows{data.workflows.length >= FILTERED_MIN && <span class="total"> {data.workflows.length.toLocaleString("en")}</span>}</h1>
       <Trouble error={error} />
       {data.workflows.length >= FILTERED_MIN && (
         <div class="filters">
           <label>Name contains <input value={part} onInput={(event) => change({ part: event.currentTarget.value })} autocomplete="off" spellcheck={false} /></label>
         </div>
       )}
-      {data.workflows.length > 0 && !shown.length && <p class="empty">No workflow has such a name.</p>}
-      {!data.workflows.length && <p class="empty">No workflow is registered yet. <code>lh deploy</code> registers the one in a Python file.</p>}
+      {data.workflows.length > 0 && !shown.length && <p class="empty">No workflow name contains this text.</p>}
+      {!data.workflows.length && <p class="empty">No workflow is registered yet. <code>lh deploy</code> registers the workflows of a Python file.</p>}
       {shown.length > 0 && (
         <table aria-label="Workflows">
           <thead><tr><th>Name</th><th>Version</th><th class="end spare">Registered</th><th class="end">Running</th><th class="end">Failed in {data.days} days</th><th class="end spare">Runs</th></tr></thead>
@@ -55,7 +55,7 @@ export function WorkflowsPage({ fields }: { fields: URLSearchParams }) {
         </table>
       )}
       {data.schedules.length > 0 && (
-        <Section title="Starts next">
+        <Section title="Upcoming scheduled runs">
           <ul class="waits">
             {data.schedules.map((one) => (
               <li key={one.id}>

@@ -1,0 +1,48 @@
+// Folds the child runs of a list into the line of their ancestor. It uses only the rows that the page already has.
+
+import { useState } from "preact/hooks";
+import type { Row } from "./shapes";
+
+/** `isComplete`: no further child run that matches the filters can be on another page. */
+export interface Fold { rows: Row[]; isComplete: boolean; isOpen: boolean; toggle(): void }
+/** A line of a table. Without `row`, it stands for the children of the run `id`, which is not in the list. */
+export interface Line { id: string; row?: Row | undefined; isNested?: boolean; fold?: Fold }
+
+// Fewer children of a run that is not in the list keep their own lines.
+const ORPHANS_MIN = 3;
+
+/** Returns the id of the parent run; an empty text if there is none. */
+export function parentOf(id: string): string {
+  return id.slice(0, Math.max(0, id.lastIndexOf("_")));
+}
+
+export function flatLines(rows: Row[]): Line[] {
+  return rows.map((row) => ({ id: row.id, row }));
+}
+
+/**
+ * Returns the visible lines. Children start after their parent, so a list that `isNewest` has all children of its runs.
+ * In a list that `isSearch`, children without their parent are what the user is looking for, and stay visible.
+ */
+export function useFoldedLines(rows: Row[], { isNewest, isSearch }: { isNewest: boolean; isSearch: boolean }): Line[] {
+  const [open, set] = useState<string[]>([]);
+  const listed = new Map(rows.map((row) => [row.id, row]));
+  const families = new Map<string, Row[]>();
+  for (const row of rows) {
+    const path = row.id.split("_").map((_, index, parts) => parts.slice(0, index + 1).join("_"));
+    const head = isSearch ? path.find((id) => listed.has(id))! : path[0]!;
+    const family = families.get(head) ?? [];
+    // A family has the place of its last row, which is its head, so that the lines stay in the order of their start.
+    families.delete(head);
+    families.set(head, row.id === head ? family : [...family, row]);
+  }
+  return [...families].flatMap(([id, children]): Line[] => {
+    const row = listed.get(id);
+    if (!children.length) return [{ id, row }];
+    if (!row && children.length < ORPHANS_MIN) return flatLines(children);
+    const isOpen = open.includes(id);
+    const toggle = () => set(isOpen ? open.filter((one) => one !== id) : [...open, id]);
+    const fold = { rows: children, isComplete: isNewest && row !== undefined, isOpen, toggle };
+    return [{ id, row, fold }, ...(isOpen ? flatLines(children).map((line) => ({ ...line, isNested: true })) : [])];
+  });
+}
