@@ -89,7 +89,7 @@ def test_a_wrong_clock_is_reported() -> None:
 def test_a_single_server_is_alone() -> None:
     """It says how to add others."""
     assert texts(view({1: group(1, voters=[1])}, members=0)) == (
-        "This server is alone: start others with --join and its address."
+        "This server is not part of a cluster: start others with --join and its address."
     )
 
 
@@ -102,7 +102,7 @@ def test_a_full_disk_of_a_single_server_is_reported() -> None:
 def test_two_servers_need_a_third_one() -> None:
     """The second one has no vote."""
     cluster = view({1: group(1, voters=[1], learners=[2]), 2: group(1, voters=[1], learners=[2])}, members=2)
-    assert texts(cluster) == "Of two servers, none may fail: start a third one with --join."
+    assert texts(cluster) == "With two servers, neither may fail: start a third one with --join."
 
 
 def test_a_missing_leader_is_reported_first() -> None:
@@ -131,7 +131,7 @@ def test_a_stopped_shard_needs_its_servers(seconds: float) -> None:
         assert f"Server {server} does not answer: start it again with its data" in said
     assert "Runs in shard 1 continue." in said
     assert "`lh cluster recover` on server 1" in said
-    for wrong in ("need not start", "get copies", "lh cluster remove", "it stops when"):
+    for wrong in ("need not start", "take over", "taking over", "lh cluster remove", "it stops when"):
         assert wrong not in said
 
 
@@ -173,9 +173,9 @@ def test_each_state_of_a_server_has_a_name() -> None:
 @pytest.mark.parametrize(
     ("seconds", "sentence"),
     [
-        (530.0, "If it is not back within 9 minutes, other servers get copies of its shards."),
+        (530.0, "If it is not back within 9 minutes, other servers take over its shards."),
         (10.0, "within 1 minute,"),
-        (0.0, "Server 3 has not answered for long: other servers get copies of its shards."),
+        (0.0, "Server 3 has been silent for a long time: other servers are taking over replicas of its shards."),
     ],
 )
 def test_a_silent_server_is_replaced_after_a_while(seconds: float, sentence: str) -> None:

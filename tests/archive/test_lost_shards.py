@@ -108,7 +108,7 @@ def test_shards_continue_from_their_last_replicas(tmp_path: Path) -> None:
         preview = _preview(cluster[0])
         assert "Shard 1 continues from its replica on server 3" in preview
         assert "Shard 2 continues from its replica on server 2" in preview
-        assert "never start with their data again: 4, 5." in preview
+        assert "never be started with their old data: 4, 5." in preview
         run_lh("cluster", "recover-shards", cluster[0].data_dir, "--unsafe", "--yes")
         assert ledger.runs() == {*orders, meanwhile}
         ledger.finish([*orders[4:], meanwhile])
@@ -157,7 +157,7 @@ def test_a_shard_goes_back_to_a_backup(tmp_path: Path, has_pool: bool) -> None:
         options = ("--from", tmp_path / "backup", "--unsafe", "--yes", "--output", "json")
         outcome = lh("cluster", "recover-shards", cluster[0].data_dir, *options)
         assert outcome.returncode == 0, outcome.stderr
-        assert "It has certainly done more" in outcome.stderr
+        assert "Some of its work is certainly lost" in outcome.stderr
         assert json.loads(outcome.stdout)["removedServers"] == [4, 5, 6]
 
         assert ledger.runs() == {*early, *(id for id in late if shard_of(id, SHARDS) == kept)}

@@ -29,7 +29,7 @@ def test_mistakes_are_refused_in_words(tmp_path: Path) -> None:
         for arguments, words in {
             ("backup", "--follow"): "needs a directory",
             ("backup", tmp_path / "data" / "archive", "--follow"): "is inside the data directory",
-            ("restore", tmp_path, tmp_path / "new", "--until", "1m"): "no archive",
+            ("restore", tmp_path, tmp_path / "new", "--until", "1m"): "not an archive",
         }.items():
             failed = lh(*arguments, address=server.address)
             assert failed.returncode != 0
@@ -38,13 +38,13 @@ def test_mistakes_are_refused_in_words(tmp_path: Path) -> None:
         assert str(archive) in run_lh("backup", address=server.address)
         for arguments, words in {
             ("restore", archive, tmp_path / "new"): "--until TIME",
-            ("restore", archive, tmp_path / "new", "--until", "2020-01-01"): "It has every moment from",
+            ("restore", archive, tmp_path / "new", "--until", "2020-01-01"): "It can restore any moment from",
         }.items():
             failed = lh(*arguments)
             assert (failed.returncode, words in failed.stderr) == (1, True), failed.stderr
         run_lh("backup", "--no-follow", address=server.address)
         shown = run_lh("backup", address=server.address)
-        assert "not archived" in shown
+        assert "not being archived" in shown
         assert str(archive) in shown, "its files still have the data"
     finally:
         server.kill()

@@ -95,9 +95,9 @@ def test_servers_get_the_same_moment_as_a_single_one(tmp_path: Path) -> None:
     with pytest.raises(CopyError, match="servers 1 to 4, not 5"):
         restore_member(str(archive), plan, 5, target)
     make_plan(str(tmp_path / "other"), None, tmp_path / "other.plan", 3, 3)
-    with pytest.raises(CopyError, match="is an archive"):
+    with pytest.raises(CopyError, match="is a continuous archive"):
         restore_member(str(archive), tmp_path / "other.plan", 1, target)
-    with pytest.raises(CopyError, match="is damaged, or is no plan"):
+    with pytest.raises(CopyError, match="is damaged, or is not a plan"):
         restore_member(str(archive), next(archive.glob("*/archive.json")), 1, target)
     with pytest.raises(CopyError, match="need 5 servers"):
         make_plan(str(archive), moment_ms, target, 4, 5)

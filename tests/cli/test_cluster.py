@@ -38,5 +38,5 @@ def test_a_move_shows_its_progress() -> None:
 def test_a_single_server() -> None:
     """The output has no table of other servers."""
     result = _result(view({1: group(1, voters=[1])}, members=0))
-    assert "This server is alone" in result.note
+    assert "This server is not part of a cluster" in result.note
     assert len(result.blocks) == 1

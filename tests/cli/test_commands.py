@@ -386,7 +386,7 @@ def test_schedules(canned: CannedServer, lh: Lh) -> None:
         "DeleteScheduledWfRun": Empty(),
     }
     created = lh("schedule order '0 9 * * MON' --id s1 --var count=5 --parent r1")
-    assert "To end it: lh schedules delete s1" in created.out
+    assert "To stop it: lh schedules delete s1" in created.out
     (request,) = canned.requests("ScheduleWf")
     assert (request.id, request.wf_spec_name, request.cron_expression) == ("s1", "order", "0 9 * * MON")
     assert (request.variables["count"], request.parent_wf_run_id) == (VariableValue(int=5), RUN_ID)

@@ -104,7 +104,7 @@ def test_the_current_context_has_the_lowest_precedence(
     assert "Context" not in facts(lh(f"whoami --config-file {plain}"))
     assert "tenantid" not in canned.metadata[-1]
     (home / ".config/littlehorse.config").write_text(plain.read_text())
-    assert lh("context use").out == "No context is chosen now.\n"
+    assert lh("context use").out == "No context is selected now.\n"
     assert facts(lh("whoami"))["Settings"] == f"{home}/.config/littlehorse.config, then defaults"
 
 
@@ -165,7 +165,7 @@ def test_a_broken_context_does_not_hide_the_others(lh: Lh, home: Path) -> None:
     assert rows[3].split()[:2] == ["good", "localhost:2023"]
     assert "cut.config does not name a server: add LHC_API_HOST." in lh("whoami --context cut").err
     (home / ".config/littlehorse.contexts/current").write_text("")
-    assert "current does not say which context is chosen: `lh contexts use` chooses one." in lh("whoami").err
+    assert "current does not name the current context: `lh contexts use` chooses one." in lh("whoami").err
     assert lh("context use good").exit_code == 0
 
 

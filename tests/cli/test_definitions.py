@@ -21,7 +21,7 @@ def test_a_task_def_is_deleted(lh: Lh, canned: CannedServer) -> None:
     assert (result.exit_code, result.out.strip()) == (0, "Deleted TaskDef charge-card")
     assert [request.id for request in canned.requests("DeleteTaskDef")] == [TaskDefId(name="charge-card")]
     canned.replies["SearchTaskRun"] = grpc.StatusCode.PERMISSION_DENIED, "no"
-    assert "Whether work still needs it was not checked" in lh("delete task-def charge-card").out
+    assert "could not check whether any work still needs it" in lh("delete task-def charge-card").out
 
 
 def test_a_version_of_a_wf_spec_is_deleted(lh: Lh, canned: CannedServer) -> None:

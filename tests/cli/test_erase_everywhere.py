@@ -236,5 +236,7 @@ def test_nothing_is_left(audited: ServerProcess, erase: Erase, tmp_path: Path) -
         assert (set(erased["wf_runs"]), erased["mentions"]) == ({*listed["wf_runs"], referred, quoting}, [])
         eventually(lambda: not rpcs_with(ANN, readable_data(call, NOT_STARTED)), "no RPC returns the value")
         assert call("GetWfRun", unrelated).status == model.COMPLETED
-    eventually(lambda: "erased data has left the files" in audited.log(), "the server has compacted its files")
+    eventually(
+        lambda: "erased data has been removed from the files" in audited.log(), "the server has compacted its files"
+    )
     assert files_with_marker(tmp_path) == set()

@@ -59,7 +59,7 @@ def test_whoami_describes_permissions(canned: CannedServer, lh: Lh) -> None:
     assert "anonymous (the server does not know this identity)" in output
     assert "Everybody" not in output
     canned.replies["Whoami"] = Principal(id=PrincipalId(id="anonymous"), global_acls=ServerACLs(acls=[ALL_PERMISSIONS]))
-    assert lh("whoami").out.endswith("\nEverybody who can connect to this server may do everything.\n")
+    assert lh("whoami").out.endswith("\nAnyone who can connect to this server has full access.\n")
 
 
 def test_put_principal(canned: CannedServer, lh: Lh) -> None:

@@ -177,10 +177,10 @@ def test_a_run_is_stopped_resumed_and_deleted(client: Client, real_lh: Lh) -> No
     assert client.stub.GetWfRun(run.id).status == LHStatus.HALTED
     assert "Nobody" not in done(real_lh(f"resume {name}"))
     client.wait(run)
-    assert "It had ended already. Next: " in done(real_lh(f"resume {name}"))
+    assert "It had already ended. Next: " in done(real_lh(f"resume {name}"))
     stopped = done(real_lh(f"stop {name}"))
     assert "COMPLETED" in stopped
-    assert stopped.endswith(f"\n\nIt had ended already. Next: lh runs describe {name}\n")
+    assert stopped.endswith(f"\n\nIt had already ended. Next: lh runs describe {name}\n")
     assert done(real_lh(f"delete wf-run {name}")) == f"Deleted {name}\n"
     check_refused(real_lh(f"get wf-run {name}"), "NOT_FOUND")
     for command in ("stop", "resume", "cancel", "rescue"):
@@ -224,7 +224,7 @@ def test_a_stopped_run_halts_when_its_task_has_ended(client: Client, real_lh: Lh
     """03/E-701: the worker is not interrupted, so the run stays RUNNING until the task ends."""
     task = client.register("weigh", weigh)
     run = client.start(client.deploy("weighs", lambda thread: thread.execute(task, "tea") and None))
-    assert "Nobody had stopped it. Next: " in done(real_lh(f"resume {run.id.id}"))
+    assert "It was not stopped. Next: " in done(real_lh(f"resume {run.id.id}"))
     taken = client.take(task)
     stopped = done(real_lh(f"stop {run.id.id}"))
     assert f"Now      thread 0 stops when its task {task} has ended" in stopped
@@ -401,10 +401,10 @@ def test_two_runs_are_compared(client: Client, real_lh: Lh) -> None:
     text = done(real_lh(f"diff {heavy} {light}"))
     assert f"After {weighing}, {heavy} went to {sending}, because " in text
     assert f"item is kettle in {heavy}, and tea in {light}." in text
-    assert "Both took the same way." in done(real_lh(f"diff {light} {light}"))
+    assert "Both took the same path." in done(real_lh(f"diff {light} {light}"))
     assert json.loads(done(real_lh(f"diff {heavy} {light} -o json")))["parting"]["one"]["step"] == sending
     check_refused(real_lh(f"diff {heavy} none"), "Couldn't find WfRun none.")
-    check_refused(real_lh("diff"), "What to compare?", 2)
+    check_refused(real_lh("diff"), "Name what to compare", 2)
 
 
 def test_the_thread_that_failed_is_rescued(client: Client, real_lh: Lh) -> None:
@@ -557,7 +557,7 @@ def test_the_tree_of_a_run_with_threads_and_failures(client: Client, real_lh: Lh
     ]
     folded = done(real_lh(f"describe wf-run {run.id.id}"))
     assert "entrypoint-ENTRYPOINT" not in folded
-    assert folded.endswith("\n\nSteps that do nothing themselves are hidden (6); --all shows them\n")
+    assert folded.endswith("\n\nStructural steps are hidden (6); --all shows them\n")
     child_id = WfRunId(id="packs-1", parent_wf_run_id=run.id)
     assert client.stub.GetWfRun(child_id).status == LHStatus.COMPLETED
     assert "out good is fine" in done(real_lh(f"describe wf-run {run.id.id}_packs-1"))

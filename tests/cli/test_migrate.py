@@ -48,7 +48,7 @@ def test_one_run_moves_first_then_the_others(real_lh: Lh, tmp_path: Path, monkey
     deploy(real_lh, tmp_path, "one", "thread.sleep(1000)", "thread.sleep(2000)")
     for run in ("a", "b", "c"):
         assert real_lh(f"run parcel --id parcel-{run}").exit_code == 0
-    assert "is already the version to move to" in real_lh("migrate parcel --from 0.0").err
+    assert "is both the source and the target" in real_lh("migrate parcel --from 0.0").err
     deploy(real_lh, tmp_path, "two", "thread.sleep(1000)", "thread.sleep(1500)", "thread.sleep(2000)")
     planned = real_lh("migrate parcel --from 0.0 --plan-only")
     assert "2-sleep-SLEEP  3-sleep-SLEEP" in planned.out

@@ -108,7 +108,7 @@ REFUSED = [
     (VariableType.JSON_OBJ, "{'a': 1}", "double quotes"),
     (VariableType.JSON_OBJ, "{a: 1}", "perhaps because the shell removed them"),
     (VariableType.JSON_OBJ, f'{{"a":{NBSP}1}}', "a space character that JSON does not allow"),
-    (VariableType.JSON_OBJ, '{"a": 1,}', "not JSON from character 9 on"),
+    (VariableType.JSON_OBJ, '{"a": 1,}', "not valid JSON from character 9 on"),
     (VariableType.JSON_OBJ, '{"a": 1, "a": 2}', "the name 'a' twice"),
     (VariableType.JSON_OBJ, '{"a": NaN}', "JSON has no NaN"),
     (VariableType.JSON_OBJ, '{"a": [18446744073709551617]}', "a.0 is 18446744073709551617, which has more than 64"),
@@ -225,7 +225,7 @@ def test_numbers_in_composite_values_keep_their_digits() -> None:
 @pytest.mark.parametrize(
     ("declared", "text", "reason"),
     [
-        (INTS, "1,2", "not JSON from character 2 on"),
+        (INTS, "1,2", "not valid JSON from character 2 on"),
         (INTS, '{"a": 1}', "$ is not an array"),
         (INTS, "[1, 2.5]", "$[1] is '2.5', not a value of type INT"),
         (INTS, "[1.00000000000000000001]", "$[0] is '1.00000000000000000001', not a value of type INT"),

@@ -174,7 +174,7 @@ async def test_parameters_may_have_the_names_of_options(client: AsyncClient) -> 
         ({"timeout": "10m"}, TypeError, "seconds or a timedelta"),
         ({"retries": 2**31}, ValueError, "up to"),
         ({"retries": 1.5}, TypeError, "whole number"),
-        ({"key": 1.5}, TypeError, "a text, an integer or a UUID, not float"),
+        ({"key": 1.5}, TypeError, "a string, an integer or a UUID, not float"),
     ],
 )
 def test_invalid_options_are_named(options: dict[str, Any], error: type[Exception], text: str) -> None:

@@ -190,7 +190,7 @@ def test_a_wrong_start_says_what_to_do(lh_server: Server) -> None:
             client.start(review, key="a", limit=1)
         with pytest.raises(TypeError, match="as in a call of the function"):
             client.start(buy, inputs={"item": None})
-        with pytest.raises(TypeError, match="is no workflow"):
+        with pytest.raises(TypeError, match="is not a workflow"):
             client.start(review.function, "a", 1)
         with pytest.raises(InvalidRequest, match=r"item cannot be sent.*price"):
             client.start(buy, {"name": "tea"})

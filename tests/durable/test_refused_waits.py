@@ -48,7 +48,7 @@ CASES = [
         "    except Exception:\n        pass",
     ),
     (
-        "behind the block",
+        "after the block",
         "async with asyncio.TaskGroup() as group:\n    first = group.create_task(step(1))\n    first.result()  #",
     ),
     ("convert the value", "for it in await asyncio.gather(step(1), return_exceptions=True):\n    await step(it)  #"),

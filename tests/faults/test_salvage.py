@@ -73,7 +73,7 @@ def test_undamaged_data_is_salvaged(data_dirs: DataDirs, tmp_path: Path) -> None
     with contextlib.suppress(AssertionError):
         server.start()
     assert server.process.wait(DEADLINE_SECONDS) != 0
-    assert "restore the whole data directory from a backup, or save what is whole" in server.log()
+    assert "restore the whole data directory from a backup, or save the undamaged data" in server.log()
     outcome = lh("doctor", data_dir, "--salvage", saved)
     assert outcome.returncode == 0, outcome.stdout + outcome.stderr
     lost = {line.removeprefix("lost  WfRun ") for line in outcome.stdout.splitlines() if line.startswith("lost  WfRun")}

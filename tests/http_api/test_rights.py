@@ -134,4 +134,4 @@ def test_a_started_run_is_never_hidden(canned: CannedServer) -> None:
         started = ok(api.post(f"{START}?wait=50"), 201)
         assert (started["run"], "the server stops" in started["problem"]) == ("a", True)
         canned.replies["RunWf"] = outage
-        assert "may have been made" in problem(api.post(START), 503)
+        assert "may still have been made" in problem(api.post(START), 503)

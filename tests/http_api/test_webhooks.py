@@ -213,7 +213,7 @@ def test_once_with_several_processes_and_a_crash(file: Path, tmp_path: Path) -> 
     [
         ('"stripe"\nsecret', '"paypal"\nsecret', "webhook payments: provider must be one of"),
         ("content =", "contents =", "rule 1: there is no key contents"),
-        ('"/data/amount"', '"data.amount"', "is no JSON Pointer"),
+        ('"/data/amount"', '"data.amount"', "is not a JSON Pointer"),
         ('file = "stripe"', 'file = "github"', "hub and payments have the same secret"),
         ('file = "stripe"', 'file = "none"', "none cannot be read"),
         ('file = "stripe"', 'env = "LH_TEST_NOT_SET"', "LH_TEST_NOT_SET has no secret"),

@@ -94,7 +94,7 @@ def test_limits_are_stored_and_deleted(wire: WireClient) -> None:
         (Limit("x", task="charge", priority=3), "would have the same priority"),
         (Limit("x", task="charge"), "no effect"),
         (Limit("x", task="charge", priority="urgency"), "urgency already sets the priority of charge"),
-        (Limit("x", task="charge", fair_by="urgency"), "urgency already says by which value charge takes turns"),
+        (Limit("x", task="charge", fair_by="urgency"), "urgency already sets the value by which charge takes turns"),
     ],
 )
 def test_a_limit_that_cannot_work_is_refused(wire: WireClient, limit: Limit, reason: str) -> None:

@@ -396,7 +396,7 @@ def test_hosts(host: str, server: str) -> None:
         ("LHC_API_HOST", "example.org:2023", "give the host only, example.org, and set LHC_API_PORT to 2023"),
         ("LHC_API_HOST", "example.org/", "give a host"),
         ("LHC_API_HOST", "a b", "several separated by commas"),
-        ("LHC_API_HOST", "a,,b", "one comma each"),
+        ("LHC_API_HOST", "a,,b", "single commas"),
         ("LHC_API_PORT", "", "set it to a port number"),
         ("LHC_API_PORT", "https", "set it to a port number"),
         ("LHC_API_PORT", "70000", "set it to a port number"),

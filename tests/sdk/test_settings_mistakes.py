@@ -30,8 +30,8 @@ def file(tmp_path: Path) -> Path:
         ("LCH_TENANT_ID=acme", "write LHC_TENANT_ID"),
         ("LHW_TENANT_ID=acme", "write LHC_TENANT_ID"),
         ("LHC_COLOUR=red", "LHC_COLOUR in .* has no effect$"),
-        ("LHC_TENANT_ID=acme #shop", "includes the text behind #"),
-        ("LHC_OAUTH_CLIENT_SECRET=top # secret", "includes the text behind #"),
+        ("LHC_TENANT_ID=acme #shop", "includes the text after #"),
+        ("LHC_OAUTH_CLIENT_SECRET=top # secret", "includes the text after #"),
     ],
 )
 def test_mistakes_are_logged(file: Path, line: str, warning: str, caplog: pytest.LogCaptureFixture) -> None:
@@ -79,7 +79,7 @@ def test_an_existing_path_keeps_its_comment(file: Path, caplog: pytest.LogCaptur
     folder.mkdir()
     file.write_text(f"LHC_CA_CERT={folder}\n")
     assert read_settings_file(file) == {"LHC_CA_CERT": str(folder)}
-    assert "includes the text behind #" in caplog.text
+    assert "includes the text after #" in caplog.text
 
 
 def test_the_command_line_shows_the_warning(file: Path) -> None:

@@ -72,7 +72,7 @@ def test_a_wrong_certificate_of_the_server(
             ours.issue("other", "server", host="other.test"),
             ours,
             "TLS",
-            "is for another name than the one in LHC_API_HOST",
+            "is for a different name than the one in LHC_API_HOST",
         ),
         (None, ours, "TLS", "it does not speak TLS there: set LHC_API_PROTOCOL to PLAINTEXT"),
         (good, ours, "PLAINTEXT", "It may have stopped, or it may need TLS: set LHC_API_PROTOCOL to TLS"),

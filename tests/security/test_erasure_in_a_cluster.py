@@ -72,5 +72,9 @@ def test_a_server_without_run_shards_erases_after_its_return(tmp_path: Path) -> 
             (remains / "000099.sst").write_bytes(values["run-0"])
         erase(servers, next(server for server in servers.servers if server is not spare), list(values))
         spare.start()
-        eventually(lambda: "erased data has left the files" in spare.log(), "it has compacted its log", JOIN_SECONDS)
+        eventually(
+            lambda: "erased data has been removed from the files" in spare.log(),
+            "it has compacted its log",
+            JOIN_SECONDS,
+        )
         eventually(lambda: not files_with(values["run-0"], tmp_path), "the value has left all files", JOIN_SECONDS)

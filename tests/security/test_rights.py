@@ -193,7 +193,7 @@ def test_a_wrong_certificate_is_reported_at_the_start(tmp_path: Path, monkeypatc
 
 def test_the_log_warns_about_unlimited_permissions(server: ServerProcess) -> None:
     """The warning is logged until `anonymous` has lost its permissions. Secrets are never logged."""
-    warning = "Anybody with a valid token may do everything"
+    warning = "Anyone with a valid token has full access"
     assert warning in server.log()
     with Callers(server.address) as callers:
         callers.lock()

@@ -43,7 +43,7 @@ def test_errors_do_not_stop_the_scrubber(monkeypatch: pytest.MonkeyPatch, caplog
     watch.start()
     eventually(lambda: all(disk.looks > 1 for disk in disks), "all of them are read on the second day")
     watch.stop()
-    assert "too many open files; its tables are looked at again tomorrow" in caplog.text
+    assert "too many open files; its tables will be checked again tomorrow" in caplog.text
     assert "it is damaged" in caplog.text
 
 

@@ -220,7 +220,7 @@ def test_a_dead_collector_is_logged_once(
             server.wait_for_counts(0, 0, 6)
             assert not [it for it in server.server.lifecycle.status().problems if "collector" in it]
     [warning] = [line for line in caplog.messages if "collector" in line]
-    assert f"the collector at {address} does not take spans" in warning
+    assert f"the collector at {address} does not accept spans" in warning
     assert "refused" in warning
     assert "secret" not in warning
 

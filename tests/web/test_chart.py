@@ -59,7 +59,9 @@ def test_the_pods_work_together(helm: Helm, tmp_path: Path) -> None:
         server.environment["LHS_LISTENERS"] = re.sub(r"\d+", "0", server.environment["LHS_LISTENERS"])
         try:
             server.start()
-            port = eventually(lambda: re.search(r":(\d+) \(TLS, callers are known by token", server.log()), "its port")
+            port = eventually(
+                lambda: re.search(r":(\d+) \(TLS, callers are identified by token", server.log()), "its port"
+            )
             [container] = objects(manifest)["Deployment", "orders-web"]["spec"]["template"]["spec"]["containers"]
             environment = {row["name"]: files.get(row["value"], row["value"]) for row in container["env"]}
             environment |= trust | {"LHC_API_HOST": "127.0.0.1", "LHC_API_PORT": port[1]}

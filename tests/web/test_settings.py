@@ -34,7 +34,7 @@ URL = "--dashboard-url https://flows.example/"
         (f"--dashboard-client-id lh {TOKENS}", "needs both --oauth-issuer and --dashboard-client-id"),
         (f"--dashboard-client-secret s {ISSUER}", "needs both --oauth-issuer and --dashboard-client-id"),
         (f"--dashboard-client-id lh {ISSUER} --listeners A:1", "needs a listener with tokens"),
-        ("--dashboard-tls-key key.pem", "need each other"),
+        ("--dashboard-tls-key key.pem", "must be given together"),
         ("--dashboard-tls-cert missing.pem --dashboard-tls-key missing.key", "cannot be read: No such file"),
         (f"--dashboard-tls-cert {__file__} --dashboard-tls-key {__file__}", "are not a certificate and its key"),
     ],

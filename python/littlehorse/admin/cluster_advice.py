@@ -32,7 +32,7 @@ class Advice:
 def summary(cluster: ClusterView) -> Advice:
     """Returns whether work continues, and how many servers may fail."""
     if not cluster.servers:
-        return Advice("busy", "This server is alone: start others with --join and its address.")
+        return Advice("busy", "This server is not part of a cluster: start others with --join and its address.")
     leaderless = cluster.leaderless_shards
     if stopped := cluster.stopped_shards:
         silent = cluster.silent_voters(stopped)
@@ -47,7 +47,7 @@ def summary(cluster: ClusterView) -> Advice:
             "servers.",
         )
     if len(cluster.servers) == 2:
-        return Advice("wait", "Of two servers, none may fail: start a third one with --join.")
+        return Advice("wait", "With two servers, neither may fail: start a third one with --join.")
     critical = [shard for shard, spare in cluster.spare_servers.items() if spare <= 0]
     if not critical:
         spare = min(cluster.spare_servers.values())
@@ -102,10 +102,10 @@ def server_state(cluster: ClusterView, server: int) -> Advice:
 
 def _about_moving_runs(cluster: ClusterView) -> Iterator[Advice]:
     for wanted in (report.wanted_shards for report in cluster.reports.values() if report.wanted_shards):
-        yield Advice("busy", f"The servers are getting {wanted} shards. Work continues.")
+        yield Advice("busy", f"The cluster is growing to {wanted} shards. Work continues.")
     for move in (report.run_move for report in cluster.reports.values() if report.HasField("run_move")):
         size = size_text(move.moved_bytes)
-        yield Advice("busy", f"Runs move from shard {move.source} to shard {move.target}: {size} have arrived.")
+        yield Advice("busy", f"Runs are moving from shard {move.source} to shard {move.target}: {size} have arrived.")
 
 
 def _about_stopped_shards(cluster: ClusterView) -> Iterator[Advice]:
@@ -121,7 +121,9 @@ def _about_stopped_shards(cluster: ClusterView) -> Iterator[Advice]:
     recovery = f", or stop all servers and use `lh cluster recover` on server {complete[0]}" if complete else ""
     if METADATA not in stopped:
         recovery = f", or use `lh cluster recover-shards`{recovery}"
-    yield Advice("wait", f"Only if the data of the silent servers are lost for good, restore a backup{recovery}.")
+    yield Advice(
+        "wait", f"If the data of the silent servers is permanently lost, and only then, restore a backup{recovery}."
+    )
 
 
 def _about_silent_servers(cluster: ClusterView) -> Iterator[Advice]:
@@ -146,14 +148,14 @@ def _about_silent_servers(cluster: ClusterView) -> Iterator[Advice]:
             left = _minutes(seconds_left[server])
             yield Advice(
                 "bad",
-                f"Server {server} does not answer: start it again. If it is not back within {left}, other servers get "
-                "copies of its shards.",
+                f"Server {server} does not answer: start it again. If it is not back within {left}, other servers "
+                "take over its shards.",
             )
         else:
             yield Advice(
                 "bad",
-                f"Server {server} has not answered for long: other servers get copies of its shards. If it is lost, "
-                f"remove it with `lh cluster remove {server}`.",
+                f"Server {server} has been silent for a long time: other servers are taking over replicas of its "
+                f"shards. If it is lost, remove it with `lh cluster remove {server}`.",
             )
 
 
@@ -232,8 +234,8 @@ def _about_replicas(cluster: ClusterView) -> Iterator[Advice]:
         for delay in report.delays.returned:
             yield Advice(
                 "busy",
-                f"Server {delay.server} is back after a long silence. It gets shards again in "
-                f"{_minutes(delay.seconds)} if it stays.",
+                f"Server {delay.server} is back after a long silence. It will be given shards again in "
+                f"{_minutes(delay.seconds)} if it stays up.",
             )
 
 

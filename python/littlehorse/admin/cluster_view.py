@@ -233,5 +233,5 @@ class ClusterView:
         if not self.is_up_to_date(shard, server):
             return None, f"server {server} receives the latest changes"
         if len(group.planned) % 2 == 0:
-            return None, f"server {server} has the data, and votes when there is one more copy"
+            return None, f"server {server} has the data, and will vote once there is one more replica"
         return None, "nearly complete"

@@ -32,7 +32,7 @@ def explain(error: grpc.RpcError, address: str) -> str:
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
         return f"The server at {address} did not answer in time: try again."
     if code is grpc.StatusCode.UNIMPLEMENTED:
-        return f"{details or 'The server does not know this call'}: the server may be older than this command line."
+        return f"{details or 'The server does not support this call'}: the server may be older than this command line."
     return f"{details or 'The server gave no reason'} ({code.name}){_advice(code, details)}"
 
 

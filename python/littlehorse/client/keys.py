@@ -33,7 +33,7 @@ def key_text(key: Key) -> str:
         return str(key)
     if isinstance(key, int) and not isinstance(key, bool):
         return str(int(key))
-    raise TypeError(f"A key is a text, an integer or a UUID, not {type(key).__name__}: convert it to a text")
+    raise TypeError(f"A key must be a string, an integer or a UUID, not {type(key).__name__}: convert it to a string")
 
 
 def new_id(key: Key | None) -> str:
@@ -49,7 +49,7 @@ def id_of_key(key: Key) -> str:
     """
     key = key_text(key)
     if not key:
-        raise ValueError("The key is empty: give a text that identifies the run, or None for a new run each time")
+        raise ValueError("The key is empty: give a string that identifies the run, or None for a new run each time")
     if len(key) <= LONGEST_KEPT and _VALID.fullmatch(key):
         return key
     digest = hashlib.sha256(key.encode(errors="surrogatepass")).hexdigest()[:_HASH_DIGITS]

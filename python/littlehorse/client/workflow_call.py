@@ -22,7 +22,7 @@ def workflow_name(workflow: AnyWorkflow) -> str:
     if isinstance(workflow, str):
         return workflow
     if not isinstance(workflow, WorkflowDefinition):
-        raise TypeError(f"{workflow!r} is no workflow: give the name of one, or a function with @workflow")
+        raise TypeError(f"{workflow!r} is not a workflow: give the name of one, or a function with @workflow")
     return workflow.name
 
 

@@ -109,7 +109,7 @@ class ClientSettings:
         if len(listed) == 1:
             return [f"{self._checked_host(hosts)}:{self._port()}"]
         if not all(listed):
-            raise self.wrong(API_HOST, "separate several hosts by one comma each")
+            raise self.wrong(API_HOST, "separate hosts with single commas")
         return [self._listed_address(host) for host in listed]
 
     def _listed_address(self, host: str) -> str:

@@ -10,8 +10,8 @@ _MEANINGS = (
     ("WRONG_VERSION_NUMBER", "it does not speak TLS there: set LHC_API_PROTOCOL to PLAINTEXT, or name another port"),
     ("certificate has expired", "its certificate has expired"),
     ("certificate is not yet valid", "its certificate is not valid yet, or the clock of this machine is behind"),
-    ("not in peer certificate", "its certificate is for another name than the one in LHC_API_HOST"),
-    ("Hostname Verification", "its certificate is for another name than the one in LHC_API_HOST"),
+    ("not in peer certificate", "its certificate is for a different name than the one in LHC_API_HOST"),
+    ("Hostname Verification", "its certificate is for a different name than the one in LHC_API_HOST"),
     ("CERTIFICATE_VERIFY_FAILED", "its certificate is not signed by an authority in LHC_CA_CERT"),
     ("BAD_SIGNATURE", "its certificate is not signed by an authority in LHC_CA_CERT"),
     (

@@ -104,10 +104,10 @@ def parse_starts(text: str) -> tuple[int, int]:
     """Returns number and period (ms) of a text such as "10/1m" or "10/m". Raises ValueError."""
     found = _STARTS.fullmatch(text.replace(" ", ""))
     if found is None:
-        raise ValueError(f"{text!r} is no number of starts in a period: write it like 10/1m, with ms, s, m, h or d")
+        raise ValueError(f"{text!r} is not a number of starts per period: write it like 10/1m, with ms, s, m, h or d")
     count, period_ms = int(found[1]), int(found[2] or 1) * _UNITS[found[3]]
     if not count or not period_ms:
-        raise ValueError(f"With {text!r}, nothing could ever start, or all at once: give numbers above 0")
+        raise ValueError(f"With {text!r}, either nothing could start or everything could: give numbers above 0")
     return count, period_ms
 
 

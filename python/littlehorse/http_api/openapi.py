@@ -40,12 +40,12 @@ PROBLEMS = {
     413: "The body, or what it would make of the run, is too large",
     415: "The body does not have the type application/json, or is compressed",
     421: "The web process does not answer to this host name",
-    422: "The values do not fit, or their key was used with other values",
+    422: "The values are invalid, or their key was used with other values",
     429: "A quota is used up, or the server is overloaded: repeat the request after Retry-After",
     501: "The server has an earlier release",
     502: "The server has failed",
-    503: "The server is unavailable or busy; a change may have been made nevertheless",
-    504: "The server did not answer in time; a change may have been made nevertheless",
+    503: "The server is unavailable or busy; the change may still have been made",
+    504: "The server did not answer in time; the change may still have been made",
 }
 _HEADERS = {
     TENANT_HEADER: {"type": "string", "pattern": f"^{TENANT_PATTERN}$"},

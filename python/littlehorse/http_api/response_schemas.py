@@ -27,7 +27,7 @@ WAIT: dict[str, Schema] = {
         "type": "number",
         "minimum": 0,
         "maximum": WAIT_SECONDS_MAX,
-        "description": "Seconds to wait for the end of the run. After that time, the response has its present state.",
+        "description": "Seconds to wait for the end of the run. After that, the response has the run's current state.",
     }
 }
 PAGE: dict[str, Schema] = {
@@ -84,7 +84,7 @@ def run_schema(result: Schema, **others: Schema) -> Schema:
             "ended": TIME,
             "result": result,
             "is_masked": described(BOOLEAN, "The run has completed, but only tasks get its result"),
-            "variables": described({"type": "object"}, "Of a completed workflow of the builder without a result"),
+            "variables": described({"type": "object"}, "For a completed builder workflow without a result"),
             "reasons": described(array_of(reason), "What the run waits for, or why it has failed"),
             "omitted_reasons": {"type": "integer"},
             "failure": reference("Failure"),
@@ -102,7 +102,7 @@ COMPONENTS: dict[str, Schema] = {
         {"type": TEXT, "title": TEXT, "status": {"type": "integer"}, "detail": TEXT},
         {
             "pointer": described(TEXT, "JSON Pointer to the invalid part of the body"),
-            "run": described(TEXT, "Id of the run that is concerned"),
+            "run": described(TEXT, "Id of the affected run"),
             "failure": reference("Failure"),
         },
     ),

@@ -30,7 +30,7 @@ _STATUS_BY_CODE = {
     grpc.StatusCode.DEADLINE_EXCEEDED: 504,
 }
 _STATUS_BY_CLASS: dict[type, int] = {NotFound: 404, Conflict: 409, InvalidRequest: 422}
-_MAY_HAVE_EFFECT = "A change may have been made nevertheless; one with an Idempotency-Key is safe to repeat"
+_MAY_HAVE_EFFECT = "The change may still have been made; a request with an Idempotency-Key is safe to repeat"
 _ENCODER = json.JSONEncoder(allow_nan=False, separators=(",", ":"))
 
 

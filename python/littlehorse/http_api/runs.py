@@ -190,8 +190,8 @@ OPERATIONS = [
         {200: ("A page of runs, without results and reasons", schemas.page_of("runs", _RUN))},
         query={
             "status": schemas.STATUS,
-            "earliest": schemas.described(schemas.TIME, "Only runs that started then or later"),
-            "latest": schemas.described(schemas.TIME, "Only runs that started then or before"),
+            "earliest": schemas.described(schemas.TIME, "Only runs that started at or after this time"),
+            "latest": schemas.described(schemas.TIME, "Only runs that started at or before this time"),
             **schemas.PAGE,
         },
         query_prefix=_VARIABLE,
@@ -232,7 +232,7 @@ OPERATIONS = [
         "POST",
         "/runs/{run}/cancel",
         "cancel_run",
-        "Cancel a run with its child runs; 409 if it has ended otherwise",
+        "Cancel a run with its child runs; 409 if it has already ended in another way",
         _cancel,
         {200: ("The run, which is RUNNING as long as its `finally` blocks run", _RUN)},
         body=record_schema(

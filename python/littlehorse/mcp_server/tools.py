@@ -76,11 +76,11 @@ class Tools:
         try:
             run = await self._client.start(name, key=key, inputs=values)
         except (Unreachable, TimedOut) as error:
-            hint = f"The run may have started nevertheless. Repeat the call with {KEY} {key!r}: it starts no second run"
+            hint = f"The run may still have started. Repeat the call with {KEY} {key!r}: it starts no second run"
             raise type(error)(f"{error.message}. {hint}" if KEY not in workflow.inputs else error.message) from error
         state = await self._state_after_waiting(run)
         if not run.is_new:
-            state["note"] = f"This run had already been started with the {KEY} {key!r}. Its inputs are those of then."
+            state["note"] = f"This run had already been started with the {KEY} {key!r}. It keeps its original inputs."
         return state
 
     async def wait_for_run(self, run: RunId) -> State:
@@ -100,8 +100,8 @@ class Tools:
         variables: Annotated[
             dict[str, Any] | None, Field(description="only runs whose variables have these values now, by name")
         ] = None,
-        earliest: Annotated[datetime | None, Field(description="only runs that started then or later")] = None,
-        latest: Annotated[datetime | None, Field(description="only runs that started then or before")] = None,
+        earliest: Annotated[datetime | None, Field(description="only runs that started at or after this time")] = None,
+        latest: Annotated[datetime | None, Field(description="only runs that started at or before this time")] = None,
         limit: Limit = 20,
         bookmark: Annotated[str | None, Field(description="`next_bookmark` of the previous page")] = None,
     ) -> State:

@@ -87,7 +87,7 @@ class DurableAgent(WorkflowDefinition[..., Any]):
         if not workflow_name:
             raise ValueError("The agent has no name: give it one, as in Agent(..., name='support')")
         if not NAME.fullmatch(workflow_name):
-            raise ValueError(f"{workflow_name!r} is no name for a workflow: use letters, digits and inner hyphens")
+            raise ValueError(f"{workflow_name!r} is not a valid workflow name: use letters, digits and inner hyphens")
         functions = [toolset.tools for toolset in agent.toolsets if isinstance(toolset, FunctionToolset)]
         known = tuple(sorted({name for tools_by_name in functions for name in tools_by_name}))
         if unknown := (tools or {}).keys() - set(known):

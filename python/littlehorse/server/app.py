@@ -142,7 +142,8 @@ def _dashboard(server: Server, config: ServerConfig) -> contextlib.AbstractConte
         return supervising(settings)
     if config.dashboard != "off":
         logger.info(
-            "There is no dashboard: the server knows its callers by certificates only, and browsers do not show it any"
+            "There is no dashboard: the server identifies callers only by client certificates, which browsers cannot "
+            "present to it"
         )
     return contextlib.nullcontext()
 

@@ -55,7 +55,7 @@ class StoreScrubber:
                     # The store has recorded the damage. This pass skips the rest of it.
                     logger.error("%s", error)
                 except OSError as error:
-                    logger.warning("%s; its tables are looked at again tomorrow", error)
+                    logger.warning("%s; its tables will be checked again tomorrow", error)
             delay_seconds = INTERVAL_SECONDS
 
     def _read(self, store: Store) -> None:

@@ -65,7 +65,7 @@ READ_AHEAD_MAX = 512
 SCAN_BYTES = 4 << 20
 # Parts of RocksDB's error messages for files that are damaged or missing.
 DAMAGE = ("corruption", "bad table magic", "no such file", "does not exist", "while pread")
-SALVAGE = "save what is whole by `lh doctor DIR --salvage TARGET`"
+SALVAGE = "save the undamaged data with `lh doctor DIR --salvage TARGET`"
 RESTORE = f"restore the whole data directory from a backup, or {SALVAGE}"
 # Files that rocksdict and RocksDB write even when a store is opened for reading: settings and text log.
 WRITTEN_BY_READERS = ("rocksdict-config.json", "LOG")

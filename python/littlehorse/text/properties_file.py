@@ -88,7 +88,7 @@ def _value(key: str, text: str, path: str | Path) -> str:
         text = trimmed(text[: comment.start()])
     if _HASH.search(text):
         _log.warning(
-            "The value of %s in %s includes the text behind #: put the value in quotes, or a comment on its own line",
+            "The value of %s in %s includes the text after #: put the value in quotes, or a comment on its own line",
             key,
             path,
         )

@@ -31,7 +31,7 @@ def open_socket(settings: WebSettings) -> socket.socket | None:
         if candidate != port:
             logger.warning("Port %d is taken, so the dashboard is at %s", port, url_of(listening, settings))
         return listening
-    logger.warning("There is no dashboard until the next start; everything else works")
+    logger.warning("The dashboard is unavailable until the next start; everything else works")
     return None
 
 

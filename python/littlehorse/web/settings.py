@@ -76,7 +76,7 @@ class WebSettings:
         """
         url, certificate, key = (f"{flag_prefix}{name}" for name in ("url", "tls-cert", "tls-key"))
         if (self.certificate is None) != (self.key is None):
-            raise ValueError(f"{certificate} and {key} need each other")
+            raise ValueError(f"{certificate} and {key} must be given together")
         if self.is_published and self.url is None:
             raise ValueError(
                 f"{self.listen} can be reached from other machines, so the dashboard needs {url} https://…, and either "

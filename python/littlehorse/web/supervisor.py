@@ -168,7 +168,7 @@ def supervising(settings: WebSettings) -> Iterator[Supervisor | None]:
             public = "" if settings.url is None else f" and, for browsers, at {settings.url}"
             logger.info("The dashboard is at %s%s", supervisor.url, public)
     except Exception:
-        logger.exception("There is no dashboard until the next start; everything else works")
+        logger.exception("The dashboard is unavailable until the next start; everything else works")
     try:
         yield supervisor
     finally:

@@ -116,7 +116,7 @@ def test_a_tab_does_not_act_for_the_login_of_another_tab(team: Team) -> None:
     team.log_in(other, "bob")
     other.close()
     finish(page, "from Ann")
-    page.get_by_text(f"{team.user('bob')} has logged in in another tab").wait_for()
+    page.get_by_text(f"{team.user('bob')} has logged in from another tab").wait_for()
     page.get_by_text("This device has 1 unsent answer.").wait_for()
     page.unroute("**/api/view/**")
     page.get_by_role("button", name="Continue with that login").click()

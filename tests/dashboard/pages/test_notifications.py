@@ -19,7 +19,7 @@ def test_a_channel_is_set_up_on_the_page(open_page: Callable[..., Any]) -> None:
         page.get_by_label("an unusually long wait").uncheck()
         page.get_by_label("Quiet hours").fill("25:00")
         page.get_by_role("button", name="Notify", exact=True).click()
-        page.get_by_text("write them as 22:00-07:00").wait_for()
+        page.get_by_text("write it as 22:00-07:00").wait_for()
         page.get_by_label("Quiet hours").fill("")
         page.get_by_role("button", name="Notify", exact=True).click()
         page.get_by_text("signs all of them with this secret").wait_for()

@@ -236,6 +236,6 @@ async def test_a_job_checks_its_arguments_and_a_masked_result(tmp_path: Path) ->
     async with serving(module.rate) as client:
         with pytest.raises(InvalidRequest, match=r"pay cannot be sent: .* Bonus would arrive as Pay"):
             await client.run_task(module.rate, module.Bonus(amount=1))
-        with pytest.raises(RunFailed, match=r"masked result .* has had its effect") as failed:
+        with pytest.raises(RunFailed, match=r"masked result .* has already had its effect") as failed:
             await (await client.run_task(module.rate, module.Pay(amount=1))).result(timeout=SECONDS)
     assert "secret" not in str(failed.value)

@@ -52,7 +52,7 @@ def test_entra_id() -> None:
     assert owner(ENTRA, program) == (GROUP, 0, ["worker"], "", False)
     for other, reason in (
         ({"iss": f"https://sts.windows.net/{TENANT}/", "ver": "1.0"}, "its issuer is .https://sts.windows.net"),
-        ({"iss": f"https://login.microsoftonline.com/{OBJECT}/v2.0"}, "of another provider"),
+        ({"iss": f"https://login.microsoftonline.com/{OBJECT}/v2.0"}, "from another provider"),
         ({"aud": "00000003-0000-0000-c000-000000000000"}, "for another application"),
     ):
         with pytest.raises(RpcError, match=reason):

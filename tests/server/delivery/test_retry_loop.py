@@ -92,7 +92,7 @@ def test_existing_receivers_keep_their_signature(scene: Scene) -> None:
     assert not scene.stored().keys() & {"signature", "format"}
     assert scene.put(signature="standard").secret.startswith("whsec_")
     assert scene.put(uses_struct=True).signature == "standard"
-    with pytest.raises(RpcError, match="no signature"):
+    with pytest.raises(RpcError, match="not a signature"):
         scene.put(signature="rsa")
 
 

@@ -29,7 +29,7 @@ def test_each_cause_has_one_message(scene: Scene) -> None:
     """The first message shows that the channel works. The notifier of another server does not repeat what was sent."""
     assert scene.notifier.step() is None
     scene.put()
-    assert scene.run() == ["Notifications from LittleHorse work. There are no problems now."]
+    assert scene.run() == ["Notifications from LittleHorse work. There are no problems at the moment."]
     scene.present = [problem("charge fails")]
     assert scene.run() == ["charge fails"]
     scene.present.append(problem("ship fails"))

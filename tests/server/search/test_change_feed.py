@@ -73,7 +73,7 @@ def test_a_reader_notices_that_a_recovered_shard_has_gone_back(server: FakeServe
     applied = AppliedRecord(term=stored_state.term_after_recovery(3, 0xAB * 1000))
     server.stores[0].entries[stored_state.KEY] = FORMAT + applied.SerializeToString()
     assert change_feed.read(server.services, TENANT, "6.0.0", 10).position == "10-ab.0.0"
-    with pytest.raises(change_feed.PositionExpired, match="a shard recovered"):
+    with pytest.raises(change_feed.PositionExpired, match="its shards was recovered"):
         change_feed.read(server.services, TENANT, "7.0.0", 10)
 
 

@@ -90,7 +90,7 @@ def test_variables_describe_several_listeners() -> None:
         ("", {"LHS_LISTENERS_AUTHENTICATION_MAP": "PLAIN:MTLS"}, "needs PLAIN:MTLS as protocol"),
         ("", {"LHS_LISTENERS_AUTHENTICATION_MAP": "PLAIN:OAUTH"}, "oauth-introspect-url .* is missing"),
         ("--advertised-listeners x:1", {}, "'x:1' is not NAME://HOST:PORT"),
-        ("--listen 0.0.0.0:1 --require-authentication", {}, "anybody who reaches 0.0.0.0:1 could call"),
+        ("--listen 0.0.0.0:1 --require-authentication", {}, "anyone who can reach 0.0.0.0:1 could call"),
     ],
 )
 def test_security_settings_are_never_ignored(arguments: str, variables: dict[str, str], message: str) -> None:
@@ -126,12 +126,12 @@ def test_local_callers_need_no_authentication() -> None:
     ("listener", "expected"),
     [
         (Listener("127.0.0.1:1"), None),
-        (Listener("0.0.0.0:1"), "Anybody who reaches 0.0.0.0:1 may do everything"),
+        (Listener("0.0.0.0:1"), "Anyone who can reach 0.0.0.0:1 has full access"),
         (
             Listener("0.0.0.0:1", name="A"),
             "A:MTLS or A:OAUTH in --listeners-authentication-map to authenticate callers",
         ),
-        (Listener("127.0.0.1:1", authentication="certificate"), "Anybody with a valid certificate may do everything"),
+        (Listener("127.0.0.1:1", authentication="certificate"), "Anyone with a valid certificate has full access"),
     ],
 )
 def test_open_listeners_are_logged(

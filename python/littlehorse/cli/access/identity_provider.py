@@ -48,8 +48,8 @@ class IdentityProvider:
         about = _get(issuer, get_well_known_url(issuer, external=True))
         if str(about.get("issuer")).rstrip("/") != issuer.rstrip("/"):
             raise CliError(
-                f"The provider at {issuer} calls itself {about.get('issuer')}: set LHC_OAUTH_SERVER_URL to that "
-                "address."
+                f"The provider at {issuer} identifies itself as {about.get('issuer')}: set LHC_OAUTH_SERVER_URL to "
+                "that address."
             )
         return cls(issuer, client_id, about)
 

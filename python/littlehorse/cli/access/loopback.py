@@ -80,7 +80,7 @@ class CallbackServer:
         try:
             outcome = self._outcomes.get(timeout=seconds)
         except Empty:
-            raise CliError(f"Nobody logged in within {seconds:.0f} seconds: try again.") from None
+            raise CliError(f"No login was completed within {seconds:.0f} seconds: try again.") from None
         if "code" not in outcome:
             reason = outcome.get("error_description") or outcome.get("error") or "no reason given"
             raise CliError(f"The provider refused the login: {one_line(reason)}.")
@@ -94,7 +94,7 @@ class CallbackServer:
         if address.path == "/":
             return 302, {"Location": self._provider}, "Continue at the provider."
         if address.path != "/callback":
-            return 404, {}, "There is nothing here."
+            return 404, {}, "There is no such page."
         found = {name: values[0] for name, values in parse_qs(address.query).items()}
         if not hmac.compare_digest(found.get("state", "").encode(), self._state.encode()):
             return 400, {}, "This is not the answer to the login that lh started."

@@ -110,9 +110,9 @@ class Contexts:
         try:
             name = read_properties(file, (_CURRENT_KEY,)).get(_CURRENT_KEY)
         except (OSError, ValueError) as error:
-            raise CliError(f"{file} does not say which context is chosen ({error}): {advice}.") from error
+            raise CliError(f"{file} does not name the current context ({error}): {advice}.") from error
         if not name:  # a truncated file must not lead to another server
-            raise CliError(f"{file} does not say which context is chosen: {advice}.")
+            raise CliError(f"{file} does not name the current context: {advice}.")
         return name
 
     def choose(self, name: str | None) -> None:

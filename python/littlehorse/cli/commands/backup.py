@@ -26,9 +26,9 @@ def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh backups create`."""
     parser.description = (
         "Back up the data of the running server. The server writes the backup to DIR on its own machine and checks "
-        "it. Runs continue meanwhile. The backup contains everything that the server acknowledged before the command. "
-        "With --follow, all servers archive their logs in DIR continuously, so that `lh backups restore` can go back "
-        "to any moment."
+        "it. Runs continue in the meantime. The backup contains everything that the server acknowledged before the "
+        "command. With --follow, all servers archive their logs in DIR continuously, so that `lh backups restore` can "
+        "go back to any moment."
     )
     parser.add_argument(
         "directory", metavar="DIR", nargs="?", help="a directory that does not exist yet, or s3://BUCKET/PATH"
@@ -37,14 +37,14 @@ def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--follow",
         action=argparse.BooleanOptionalAction,
-        help="begin or end the continuous archive; it survives restarts of the servers",
+        help="start or stop the continuous archive; it survives restarts of the servers",
     )
     parser.add_argument(
         "--keep",
         type=parse_duration,
         metavar="DURATION",
-        help="how long you keep it, e.g. 14d: `lh erase` reports until when it still has the data of a person. The "
-        "servers delete older parts of an archive, and expired backups in a bucket",
+        help="how long to keep the backup, e.g. 14d. The servers delete expired backups in a bucket and older parts "
+        "of an archive, and `lh erase` reports how long the backup will still hold a person's data",
     )
     parser.add_argument(
         "--data-dir", metavar="DATA_DIR", type=Path, help="back up this data directory of a stopped server instead"
@@ -67,9 +67,9 @@ def add_restore_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh backups restore`."""
     parser.description = (
         "Create a data directory on this machine from a backup, and check it. This needs no running server and leaves "
-        "the backup unchanged. Stop the old server first: otherwise both servers hand out the same tasks. To fill "
-        "several servers, each with its share only, first write a plan: lh backups restore BACKUP PLAN --servers N. "
-        "Then, on each machine: lh backups restore BACKUP DATA_DIR --plan PLAN --server NUMBER."
+        "the backup unchanged. Stop the old server first: otherwise both servers hand out the same tasks. To restore "
+        "a cluster, with each server getting only its own shards, first write a plan: lh backups restore BACKUP PLAN "
+        "--servers N. Then, on each machine: lh backups restore BACKUP DATA_DIR --plan PLAN --server NUMBER."
     )
     parser.add_argument(
         "backup", metavar="BACKUP", help="the directory that `lh backups create` wrote, or s3://BUCKET/PATH"
@@ -106,7 +106,7 @@ def backup(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     if arguments.follow is not None:
         return archive.follow(connection, arguments, is_bucket=is_bucket)
     if arguments.directory is None:
-        raise CliError("Where to? Write lh backups create --data-dir DATA_DIR DIR.", exit_code=2)
+        raise CliError("The destination is missing: lh backups create --data-dir DATA_DIR DIR.", exit_code=2)
     directory = arguments.directory if is_bucket else os.path.abspath(arguments.directory)
     kept_until_ms = 0 if arguments.keep is None else int((time.time() + arguments.keep) * 1000)
     if is_bucket and arguments.data_dir is not None:

@@ -56,7 +56,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     )
     remove_parser.set_defaults(carry_out=remove)
     drain_parser = actions.add_parser(
-        "drain", parents=[output], help="hand over the shards that a server leads, before you stop it"
+        "drain", parents=[output], help="hand over the shards that a server leads, so that you can stop it"
     )
     drain_parser.add_argument("server", metavar="SERVER", type=whole_number, help="number of the server")
     drain_parser.add_argument("--end", action="store_true", help="let the server lead again; a restart does the same")
@@ -84,7 +84,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     shards_parser = actions.add_parser(
         "recover-shards",
         parents=[output],
-        help="restart the shards whose servers are mostly lost, while the others work",
+        help="restart shards that have lost most of their servers, while the others keep working",
     )
     shard_recovery.add_arguments(shards_parser)
     shards_parser.set_defaults(carry_out=shard_recovery.recover)
@@ -146,7 +146,7 @@ def remove(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         has_no_replica,
         f"server {server} is still a member of some shards; the cluster continues to remove it",
     )
-    return _result(cluster, f"Server {server} has left the cluster, and stops. You can delete its data directory.")
+    return _result(cluster, f"Server {server} has left the cluster and is stopping. You can delete its data directory.")
 
 
 def drain(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -170,7 +170,11 @@ def transfer(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         raise CliError(f"There is no shard {shard!r}. The shards are: {', '.join(cluster.shards)}.")
     leader = cluster.leaders[shard]
     if leader not in cluster.servers:
-        raise CliError(f"Shard {shard} has no leader now." if cluster.servers else "This server is alone.")
+        raise CliError(
+            f"Shard {shard} has no leader at the moment."
+            if cluster.servers
+            else "This server is not part of a cluster."
+        )
     settings = replace(connection.settings, address=cluster.servers[leader].addresses[0])
     with Connection(settings) as at_leader:
         reply: TransferShardResponse = at_leader.call_admin(
@@ -188,14 +192,14 @@ def split(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     """Requests a shard that gets half of the runs of another one."""
     cluster = fetch_cluster(connection)
     connection.call_admin("SplitShard", SplitShardRequest(shard=arguments.shard))
-    note = f"A new shard gets half of the runs of shard {arguments.shard}. `lh cluster status` shows how far that is."
+    note = f"A new shard gets half of the runs of shard {arguments.shard}. `lh cluster status` shows the progress."
     return _result(cluster, note)
 
 
 def set_copies(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Changes how many servers store each shard."""
     connection.call_admin("SetCopies", SetCopiesRequest(copies=arguments.value))
-    return _result(fetch_cluster(connection), "Shards move as needed: `lh cluster status` shows how far that is.")
+    return _result(fetch_cluster(connection), "Shards will move as needed: `lh cluster status` shows the progress.")
 
 
 def _wait_until(connection: Connection, is_done: Callable[[ClusterView], bool], timeout_message: str) -> ClusterView:

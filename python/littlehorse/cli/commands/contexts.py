@@ -43,11 +43,11 @@ _ADDRESS = re.compile(r"(?P<host>\[[^\]]+\]|(?:https?://)?[^:/]+|[0-9a-f:]+)(?::
 def add_arguments(parser: argparse.ArgumentParser, form: argparse.ArgumentParser) -> None:
     """Declares the subcommands of `lh contexts`."""
     parser.description = (
-        "A context is a named file of LHC_ settings. Commands without --context use the chosen context, unless the "
+        "A context is a named file of LHC_ settings. Commands without --context use the selected context, unless the "
         "environment names a server. `lh whoami` shows which settings are in use."
     )
     actions = parser.add_subparsers(required=True, metavar="ACTION")
-    adding = actions.add_parser("add", parents=[form], help="keep the settings of a server")
+    adding = actions.add_parser("add", parents=[form], help="save the settings of a server")
     adding.add_argument("name", metavar="NAME", help="a name of your choice for the context")
     adding.add_argument("--address", metavar="HOST[:PORT]", help="address of the server (default: localhost:2023)")
     adding.add_argument(
@@ -62,7 +62,7 @@ def add_arguments(parser: argparse.ArgumentParser, form: argparse.ArgumentParser
     adding.set_defaults(carry_out=add)
     using = actions.add_parser("use", parents=[form], help="choose the context that commands use from now on")
     using.add_argument(
-        "name", metavar="NAME", nargs="?", help="a name from `lh contexts list`; without it, no context is chosen"
+        "name", metavar="NAME", nargs="?", help="a name from `lh contexts list`; omit it to select no context"
     )
     using.set_defaults(carry_out=use)
     actions.add_parser("list", parents=[form], help="list all contexts").set_defaults(carry_out=show_all)
@@ -100,7 +100,7 @@ def use(arguments: argparse.Namespace) -> CommandResult:
     if arguments.name is not None:
         contexts.existing(arguments.name)
     contexts.choose(arguments.name)
-    note = "No context is chosen now." if arguments.name is None else f"Commands now go to {arguments.name}."
+    note = "No context is selected now." if arguments.name is None else f"Commands now go to {arguments.name}."
     names = [name for name in (API_HOST, API_PORT) if os.environ.get(name)]
     if arguments.name is not None and names:
         note += f" This does not apply to this shell, because its environment has {' and '.join(names)}."

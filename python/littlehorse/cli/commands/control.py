@@ -43,14 +43,16 @@ EXAMINED_CHILDREN_MAX = 50
 
 def add_thread_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments that identify a thread of a WfRun."""
-    parser.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
+    parser.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
     parser.add_argument("--thread", type=whole_number, default=0, metavar="N", help="number of the thread (default: 0)")
 
 
 def add_cancel_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs cancel`."""
-    parser.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
-    parser.add_argument("--reason", default="", metavar="TEXT", help="why; the history of the run keeps it")
+    parser.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
+    parser.add_argument(
+        "--reason", default="", metavar="TEXT", help="the reason, which is kept in the history of the run"
+    )
     parser.add_argument("--force", action="store_true", help="do not run the `finally` blocks of a Python workflow")
 
 
@@ -78,9 +80,7 @@ def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.Argum
         subcommand = kinds.add_parser(
             name, parents=[output], help=f"{'an' if kind.name[0] == 'E' else 'a'} {kind.name} that is no longer needed"
         )
-        subcommand.add_argument(
-            "id", nargs="+", metavar=kind.form, help="the id; its parts may be separate or joined with /"
-        )
+        subcommand.add_argument("id", nargs="+", metavar=kind.form, help="the id; separate its parts with / or spaces")
         if name == "task-def":
             subcommand.add_argument("--force", action="store_true", help="even if tasks, runs or schedules need it")
         subcommand.set_defaults(carry_out=definitions.delete, kind=name)
@@ -99,7 +99,7 @@ def stop(connection: Connection, arguments: argparse.Namespace) -> CommandResult
         if if_permitted(lambda: connection.call("SearchWfRun", children).results, otherwise=[]):
             note = f"Its child runs are not stopped; `lh runs search --parent {arguments.wf_run}` lists them\n{note}"
     else:
-        note = f"It had ended already. Next: lh runs describe {arguments.wf_run}"
+        note = f"It had already ended. Next: lh runs describe {arguments.wf_run}"
     return CommandResult(reply, show.wf_run(reply, reason), note)
 
 
@@ -114,7 +114,7 @@ def resume(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         note = f"Thread {others[0]} remains stopped. Next: lh runs resume {arguments.wf_run} --thread {others[0]}"
     elif arguments.thread not in _stopped_threads(before):
         has_ended = _status(before, arguments.thread) in (COMPLETED, ERROR, EXCEPTION)
-        note = f"{'It had ended already' if has_ended else 'Nobody had stopped it'}. {note}"
+        note = f"{'It had already ended' if has_ended else 'It was not stopped'}. {note}"
     return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), note)
 
 
@@ -131,7 +131,7 @@ def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     reply: WfRun = connection.call_admin("CancelWfRun", request)
     notes = [f"Next: lh runs describe {arguments.wf_run}"]
     if reply.status != EXCEPTION:
-        notes[:0] = ["It ends after its `finally` blocks. With --force, it ends at once."]
+        notes[:0] = ["The run will end after its `finally` blocks. With --force, it ends immediately."]
     if arguments.output != "json":
         notes[:0] = if_permitted(lambda: _work_of_children(connection, reply.id), otherwise=list[str]())
     return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), "\n".join(notes))
@@ -170,7 +170,7 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             wf_run_id, thread = origin
         elif origin != given:
             where = f"thread {origin[1]}" if origin[0] == wf_run_id else f"child run {run_name(origin[0])}"
-            note = f"It has skipped the step of thread 0. The failure began in {where}, which remains failed\n{note}"
+            note = f"The step of thread 0 was skipped. The failure began in {where}, which remains failed\n{note}"
     request = RescueThreadRunRequest(
         wf_run_id=wf_run_id,
         thread_run_number=thread,

@@ -30,8 +30,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh dashboard`."""
     parser.description = (
         "Serve the dashboard of the server on this machine until Ctrl-C. The dashboard calls the server with your "
-        "certificate or login. Its page therefore asks for a code that only you see. With --issuer, or for other "
-        "machines, each user logs in instead, and has their own rights."
+        "certificate or login, so it asks for a code that only you can see. With --issuer, or for other machines, "
+        "each user logs in instead, and has their own rights."
     )
     add_web_arguments(parser)
 

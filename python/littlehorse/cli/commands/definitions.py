@@ -103,7 +103,7 @@ def _check_task_def(connection: Connection, name: str) -> str:
     """Raises CliError if work needs the TaskDef. Returns a remark if the caller may not search for such work."""
     work = if_permitted(lambda: work_that_needs(connection, name), otherwise=None)
     if work is None:
-        return ". Whether work still needs it was not checked, because you may not search for that."
+        return ". lh could not check whether any work still needs it, because you are not allowed to search for it."
     if work:
         raise CliError(
             f"The task {name} was not deleted, because work still needs it ({'; '.join(work)}). Let that work finish, "

@@ -25,7 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
 
     def kind(name: str, ids: str, text: str) -> argparse.ArgumentParser:
         parser = kinds.add_parser(name, parents=[output], help=text)
-        parser.add_argument("id", nargs="+", metavar=ids, help="the id; its parts may be separate or joined with /")
+        parser.add_argument("id", nargs="+", metavar=ids, help="the id; separate its parts with / or spaces")
         parser.set_defaults(carry_out=_GETTERS[name])
         return parser
 
@@ -45,7 +45,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         *((name, row.form, row.text, row.get) for name, row in get_kinds.KINDS.items()),
     ):
         simple = kinds.add_parser(name, parents=[output], help=text)
-        simple.add_argument("id", nargs="+", metavar=form, help="the id; its parts may be separate or joined with /")
+        simple.add_argument("id", nargs="+", metavar=form, help="the id; separate its parts with / or spaces")
         simple.set_defaults(carry_out=_by_id(get))
     limit.declare_get(kinds, output)
     schedules = kinds.add_parser("schedule", parents=[output], help="a schedule: which runs it starts, and when")

@@ -31,7 +31,7 @@ from littlehorse.model import (
 )
 
 ANONYMOUS = "anonymous"
-OPEN_TO_ALL = "Everybody who can connect to this server may do everything."
+OPEN_TO_ALL = "Anyone who can connect to this server has full access."
 
 
 def add_put_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -64,7 +64,7 @@ def add_put_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
         metavar="RESOURCE:ACTION",
         help=(
             "e.g. workflow:run, all:read, or workflow:run:order-* for names that begin with order-; repeatable. "
-            "inbox, or inbox:GROUP, is the one right that staff need for their user tasks. "
+            "inbox, or inbox:GROUP, is the only right that staff need for their user tasks. "
             f"Resources: {', '.join(RESOURCES)}; actions: {', '.join(ACTIONS)}"
         ),
     )
@@ -181,7 +181,7 @@ def whoami(connection: Connection, _arguments: argparse.Namespace) -> CommandRes
 
 def _why_anonymous(settings: ConnectionSettings) -> str:
     if settings.has_token:
-        return "nobody has given rights to this identity"
+        return "this identity has not been given any rights"
     if settings.client_cert is None or not settings.is_tls:
         return "the server does not know this identity"
     name = common_name(settings.client_cert.read_bytes())

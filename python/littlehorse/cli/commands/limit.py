@@ -39,7 +39,7 @@ def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
     subject.add_argument("--task", default="", metavar="TASK", help="limit the tasks of this task")
     subject.add_argument("--workflow", default="", metavar="WORKFLOW", help="limit the runs of this workflow")
     limit.add_argument(
-        "--by", metavar="INPUT", help="input (or variable) each of whose values has the following numbers for itself"
+        "--by", metavar="INPUT", help="apply the numbers separately to each value of this input or variable"
     )
     limit.add_argument("--running", metavar="N", type=whole_number, help="how many tasks (or runs) may run at a time")
     limit.add_argument(
@@ -57,13 +57,13 @@ def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
     limit.add_argument(
         "--priority",
         metavar="INPUT|N",
-        help="input of the task that has its priority; for a workflow a variable or a number. The highest comes first",
+        help="the task input that holds the priority, or for a workflow a variable or a number; the highest goes first",
     )
     limit.add_argument(
         "--fair-by",
         default="",
         metavar="INPUT",
-        help="input (or variable) whose values take turns: one with many tasks does not delay the others",
+        help="input (or variable) whose values take turns: a value with many tasks does not delay the others",
     )
     limit.set_defaults(carry_out=put)
 
@@ -77,7 +77,9 @@ def declare_get(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
 
 def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh limits list`."""
-    limits = kinds.add_parser("limits", parents=[output], help="what runs and what waits, by limit or by its values")
+    limits = kinds.add_parser(
+        "limits", parents=[output], help="how much work is running and waiting, per limit or per value"
+    )
     limits.add_argument(
         "name", nargs="?", default="", metavar="NAME", help="name of a limit, to see each of its values"
     )
@@ -117,7 +119,11 @@ def put(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     except ValueError as error:
         raise CliError(f"{error}.", exit_code=2) from error
     reply: Limit = connection.call_admin("PutLimit", limit)
-    return CommandResult(reply, [_table([reply])], _counting([reply]) or "It applies now, also to what waits already.")
+    return CommandResult(
+        reply,
+        [_table([reply])],
+        _counting([reply]) or "The limit is in effect, including for work that is already waiting.",
+    )
 
 
 def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -150,13 +156,16 @@ def list_use(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls DeleteLimit."""
     reply = connection.call_admin("DeleteLimit", DeleteLimitRequest(name=arguments.name))
-    return CommandResult(reply, [], f"Deleted limit {arguments.name}. What waited because of it continues.")
+    return CommandResult(reply, [], f"Deleted limit {arguments.name}. Work that was waiting for it continues.")
 
 
 def _counting(limits: Iterable[Limit]) -> str:
     """Returns a note if the server is still counting for one of the limits."""
     names = ", ".join(limit.name for limit in limits if limit.is_counting)
-    return names and f"The server is still counting what began before {names}. New work waits until it has finished."
+    return (
+        names
+        and f"The server is still counting the work that started before {names}. New work waits until it has finished."
+    )
 
 
 def _table(limits: Iterable[Limit]) -> Table:

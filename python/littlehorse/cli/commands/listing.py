@@ -44,7 +44,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         ("workflow-events", "the events that a run threw", workflow_events),
     ):
         kind = kinds.add_parser(name, parents=[output], help=text)
-        kind.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
+        kind.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
         kind.set_defaults(carry_out=carry_out)
         if name == "node-runs":
             kind.add_argument("--thread", type=whole_number, help="only this thread")

@@ -35,7 +35,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--device",
         action="store_true",
-        help="show a code that you type in a browser on any device (default without a screen)",
+        help="show a code that you type in a browser on any device (the default on a machine without a display)",
     )
     parser.add_argument(
         "--scope",
@@ -58,7 +58,7 @@ def login(arguments: argparse.Namespace) -> CommandResult:
             raise CliError("No login is needed: with LHC_OAUTH_CLIENT_SECRET each command gets a token automatically.")
         raise CliError("The login provider is missing: set LHC_OAUTH_SERVER_URL and LHC_OAUTH_CLIENT_ID.")
     if not settings.is_tls:
-        raise CliError("lh sends a login over TLS only: set LHC_API_PROTOCOL to TLS first.")
+        raise CliError("lh only sends a login over TLS: set LHC_API_PROTOCOL to TLS first.")
     provider = IdentityProvider.discover(settings.login.issuer, settings.login.client_id)
     scope = " ".join(["openid", *arguments.scope])
     if arguments.device or not _has_browser(os.environ):
@@ -84,12 +84,12 @@ def logout(arguments: argparse.Namespace) -> CommandResult:
     try:
         provider = IdentityProvider.discover(found.issuer, found.client_id)
         is_revoked = provider.revoke(token.data.get("refresh_token") or token.token)
-        problem = "" if is_revoked else "The provider offers no way to end a login."
+        problem = "" if is_revoked else "The provider does not support logging out."
     except CliError as error:
         problem = str(error)
     note = "You are logged out."
     if problem:
-        note += f" {problem} So anybody with a copy of the login can use it {expiry_text(token.data)}."
+        note += f" {problem} Anyone with a copy of the login can therefore use it {expiry_text(token.data)}."
     return CommandResult(Struct(), [], note)
 
 
@@ -119,7 +119,7 @@ def _by_code(provider: IdentityProvider, scope: str) -> dict[str, Any]:
         device_code, user_code, address = found["device_code"], found["user_code"], found["verification_uri"]
         delay, deadline = float(found.get("interval", POLL_SECONDS)), time.monotonic() + float(found["expires_in"])
     except (KeyError, TypeError, ValueError) as error:
-        raise CliError(f"The provider at {provider.issuer} did not give a code to type.") from error
+        raise CliError(f"The provider at {provider.issuer} did not return a code to enter.") from error
     _print_status(f"Open {address} in a browser on any device, and type {user_code}")
     while time.monotonic() < deadline:
         time.sleep(delay)

@@ -37,7 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--workflow",
         action="append",
         metavar="NAME",
-        help="offer only this workflow, or with NAME* all whose names begin so; repeatable (default: all)",
+        help="offer only this workflow, or with NAME* all whose names start with NAME; repeatable (default: all)",
     )
     parser.add_argument(
         "--http",

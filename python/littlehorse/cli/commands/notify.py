@@ -37,7 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     )
     actions = parser.add_subparsers(required=True, metavar="ACTION")
     put = actions.add_parser(
-        "put", parents=[output], help="notify a URL or e-mail addresses; the first message follows at once"
+        "put", parents=[output], help="notify a URL or e-mail addresses; a first message is sent immediately"
     )
     put.add_argument("name", metavar="NAME", help="lower-case letters, digits and hyphens")
     put.add_argument("target", metavar="TARGET", help="https://example.com/alerts, or ann@example.com,ops@example.com")
@@ -57,7 +57,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         metavar="TOPICS",
         help=f"only these topics, separated by commas: {', '.join(TOPICS)} (default: all)",
     )
-    put.add_argument("--quiet", default="", metavar="HH:MM-HH:MM", help="send nothing at this time, but afterwards")
+    put.add_argument("--quiet", default="", metavar="HH:MM-HH:MM", help="hold messages back during these hours")
     put.add_argument("--zone", metavar="ZONE", help="time zone, such as Europe/Berlin (default: that of this machine)")
     put.add_argument(
         "--dashboard",
@@ -93,7 +93,7 @@ def put_channel(connection: Connection, arguments: argparse.Namespace) -> Comman
         signature=arguments.signature,
     )
     reply: NotificationChannel = connection.call_admin("PutNotificationChannel", request)
-    text = "The first message follows now. `lh notifications list` shows whether it was accepted."
+    text = "The first message is being sent. `lh notifications list` shows whether it was accepted."
     if reply.sent:
         text = f"Changed notification channel {reply.name}. `lh notifications test {reply.name}` sends a trial message."
     if reply.secret:
@@ -147,7 +147,7 @@ def _with_password(url: str) -> str:
         password = getpass.getpass(f"Password of {user.partition('://')[2]} at {host}: ")
     except (EOFError, OSError) as error:
         raise CliError(
-            "The password of the SMTP user is missing: write it after a colon, or answer the question.", exit_code=2
+            "The password of the SMTP user is missing: add it after a colon, or enter it at the prompt.", exit_code=2
         ) from error
     return f"{user}:{quote(password, safe='')}@{host}"
 

@@ -36,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     kinds = parser.add_subparsers(required=True, metavar="KIND")
 
     event = kinds.add_parser("event", parents=[output], help="an event for one run")
-    event.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
+    event.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
     _add_content(event)
     event.add_argument(
         "--guid", help="id of the event: the server refuses a second event with the same id and other content"
@@ -48,9 +48,9 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     event.set_defaults(carry_out=post_event)
 
     correlated = kinds.add_parser(
-        "correlated-event", parents=[output], help="an event for all runs that wait with its key"
+        "correlated-event", parents=[output], help="an event for all runs that are waiting for its key"
     )
-    correlated.add_argument("key", metavar="KEY", help="the key that runs wait with, e.g. a payment's number")
+    correlated.add_argument("key", metavar="KEY", help="the key that the runs are waiting for, e.g. a payment's number")
     _add_content(correlated)
     correlated.set_defaults(carry_out=post_correlated_event)
 
@@ -100,7 +100,7 @@ def _event_state(connection: Connection, event: ExternalEvent) -> str:
     if run.status in (COMPLETED, ERROR, EXCEPTION):
         status = status_word(LHStatus.Name(run.status))
         return f"Run {name} has ended ({status}), so no step will take the event. {next_step}"
-    return f"Run {name} does not wait for this event now. The event stays until a step takes it. {next_step}"
+    return f"Run {name} is not waiting for this event. The event is kept until a step takes it. {next_step}"
 
 
 def post_correlated_event(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -111,7 +111,7 @@ def post_correlated_event(connection: Connection, arguments: argparse.Namespace)
         content=_content(connection, arguments),
     )
     reply: CorrelatedEvent = connection.call("PutCorrelatedEvent", request)
-    note = "" if reply.external_events else "No run waits for this key now. The event stays until one does."
+    note = "" if reply.external_events else "No run is waiting for this key. The event is kept until one is."
     return CommandResult(reply, show.correlated_event(reply), note)
 
 

@@ -89,7 +89,7 @@ class RunProgress:
 
     def on_interrupt(self) -> None:
         """Prints a note that the run continues after Ctrl-C."""
-        self._write(f"lh no longer waits, but the run continues. Next: lh runs describe {self._name}")
+        self._write(f"Stopped waiting; the run continues. Next: lh runs describe {self._name}")
 
     def _write(self, text: str) -> None:
         if not self._is_silent:

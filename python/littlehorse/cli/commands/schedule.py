@@ -68,7 +68,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
             raise CliError(f"{error.details()} A valid expression is {EXAMPLE}.") from error
         raise
     blocks = show.scheduled_wf_run(reply, _next_start(connection, reply))
-    return CommandResult(reply, blocks, f"To end it: lh schedules delete {reply.id.id}")
+    return CommandResult(reply, blocks, f"To stop it: lh schedules delete {reply.id.id}")
 
 
 def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

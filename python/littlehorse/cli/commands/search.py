@@ -55,7 +55,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     """Declares the kinds of searches."""
     page = argparse.ArgumentParser(add_help=False)
     page.add_argument("--limit", type=whole_number, metavar="N", default=100, help="results per page (default: 100)")
-    page.add_argument("--bookmark", type=_bookmark, help="where the previous page ended", metavar="BASE64")
+    page.add_argument("--bookmark", type=_bookmark, help="continue where the previous page ended", metavar="BASE64")
     span = argparse.ArgumentParser(add_help=False)
     add_span(span)
     kinds = parser.add_subparsers(required=True, metavar="KIND")
@@ -294,7 +294,7 @@ def _with_objects(
 def _result(reply: Any, table: Table) -> CommandResult:
     note = ""
     if reply.HasField("bookmark"):
-        note = f"There are more results; for the next page: --bookmark {base64.b64encode(reply.bookmark).decode()}"
+        note = f"There are more results. For the next page, add --bookmark {base64.b64encode(reply.bookmark).decode()}"
     return CommandResult(reply, [table], note)
 
 

@@ -32,9 +32,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
 
     def action(name: str, text: str) -> argparse.ArgumentParser:
         parser = actions.add_parser(name, parents=[output], help=text)
-        parser.add_argument(
-            "id", nargs="+", metavar="RUN/GUID", help="the id; its parts may be separate or joined with /"
-        )
+        parser.add_argument("id", nargs="+", metavar="RUN/GUID", help="the id; separate its parts with / or spaces")
         parser.set_defaults(carry_out=_ACTIONS[name])
         return parser
 
@@ -49,13 +47,13 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         ("complete", "complete it with the given fields"),
     ):
         filling = action(name, text)
-        filling.add_argument("--user", required=True, help="id of the user who does it")
+        filling.add_argument("--user", required=True, help="id of the user who answers")
         filling.add_argument(
             "--result", action="append", default=[], metavar="FIELD=VALUE", help="a field of the form; repeatable"
         )
         if name == "save":
             filling.add_argument("--override", action="store_true", help="even if it belongs to another user")
-    action("cancel", "cancel it, because nobody needs to do it any more")
+    action("cancel", "cancel it, because it is no longer needed")
     commenting = action("comment", "add a comment")
     commenting.add_argument("--user", required=True, help="id of the author")
     commenting.add_argument("--text", required=True, help="text of the comment")

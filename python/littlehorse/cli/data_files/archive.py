@@ -37,20 +37,22 @@ def follow(connection: Connection, arguments: argparse.Namespace, *, is_bucket: 
         text = (
             "--follow needs a directory: lh backups create DIR --follow"
             if arguments.follow
-            else "--no-follow needs no DIR"
+            else "--no-follow does not take a DIR"
         )
         raise CliError(text, exit_code=2)
     status: ArchiveStatus = connection.call_admin(
         "SetArchive", SetArchiveRequest(directory=directory, kept_seconds=arguments.keep or 0)
     )
     if not directory:
-        return CommandResult(status, [], "The log is not archived any more. The files of the archive stay.")
+        return CommandResult(status, [], "The log is no longer being archived. The existing archive is kept.")
     until = time.monotonic() + FIRST_COPY_SECONDS
     while time.monotonic() < until and not _is_ready(status):
         time.sleep(POLL_SECONDS)
         status = connection.call_admin("GetArchive", GetArchiveRequest())
     if any(server.problem for server in status.servers):
-        return CommandResult(status, _blocks(status), "The servers try again until the cause is fixed.", exit_code=1)
+        return CommandResult(
+            status, _blocks(status), "The servers will keep trying until the cause is fixed.", exit_code=1
+        )
     if not _is_ready(status):
         note = (
             "The servers are still copying their stores: `lh backups list` shows when the first moment can be restored."
@@ -71,7 +73,7 @@ def show(connection: Connection) -> CommandResult:
     note = (
         ""
         if archive.directory
-        else "The log is not archived. To be able to restore any moment: lh backups create DIR --follow"
+        else "The log is not being archived. To be able to restore to any point in time: lh backups create DIR --follow"
     )
     return CommandResult(archive, blocks, note, details=others)
 

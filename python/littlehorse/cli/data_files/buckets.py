@@ -45,7 +45,7 @@ def show(address: str) -> CommandResult:
             continue
         location = repository.address_of(name)
         backups.append(StoredBackup(directory=location, created_ms=it.created_ms, kept_until_ms=it.kept_until_ms))
-    note = "\n".join([*problems, *([f"The parts of the archive reach {moments}."] if moments else [])])
+    note = "\n".join([*problems, *([f"The archive covers the time {moments}."] if moments else [])])
     if not names and not moments:
         note = f"{address} has no complete backup."
     backups = newest_first(backups, lambda backup: backup.created_ms)

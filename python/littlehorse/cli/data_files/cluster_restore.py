@@ -16,18 +16,23 @@ from littlehorse.cli.parser import whole_number
 COPIES_DEFAULT = 3
 USAGE = (
     "Write the plan with `lh backups restore BACKUP PLAN --servers N`, with --until and --copies if you need them. "
-    "Then fill each server with `lh backups restore BACKUP DATA_DIR --plan PLAN --server NUMBER`."
+    "Then restore each server with `lh backups restore BACKUP DATA_DIR --plan PLAN --server NUMBER`."
 )
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments for several servers."""
-    parser.add_argument("--servers", metavar="N", type=whole_number, help="write a plan for so many servers")
+    parser.add_argument("--servers", metavar="N", type=whole_number, help="write a plan for this number of servers")
     parser.add_argument(
-        "--copies", metavar="N", type=whole_number, help=f"servers of each shard in it (default: {COPIES_DEFAULT})"
+        "--copies",
+        metavar="N",
+        type=whole_number,
+        help=f"number of replicas of each shard in the plan (default: {COPIES_DEFAULT})",
     )
     parser.add_argument("--plan", metavar="PLAN", type=Path, help="the file that --servers has written")
-    parser.add_argument("--server", metavar="NUMBER", type=whole_number, help="fill this server of the plan, from 1")
+    parser.add_argument(
+        "--server", metavar="NUMBER", type=whole_number, help="restore this server of the plan; the first is 1"
+    )
 
 
 def is_requested(arguments: argparse.Namespace) -> bool:

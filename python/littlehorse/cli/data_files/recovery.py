@@ -29,9 +29,9 @@ CONFIRMATION_WORD = "recover"
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh cluster recover`."""
     parser.description = (
-        "Turn a stopped server into a server of its own, with all the data that it has, after most servers of its "
-        "cluster are permanently lost. The command says what may be lost, and asks before it changes anything. If you "
-        "can still start the other servers, start them instead: then nothing is lost."
+        "Turn a stopped member of a cluster into a standalone server, with all the data that it has, after most "
+        "servers of its cluster are permanently lost. The command says what may be lost, and asks before it changes "
+        "anything. If you can still start the other servers, start them instead: then nothing is lost."
     )
     parser.add_argument("data_dir", metavar="DATA_DIR", type=Path, help="the --data-dir of the stopped server")
     parser.add_argument("--unsafe", action="store_true", help="required, because acknowledged work may be lost")
@@ -63,7 +63,7 @@ def recover(_connection: Connection, arguments: argparse.Namespace) -> CommandRe
     message = Struct()
     message.update({"directory": str(data_dir), "server": survivor.server})
     return CommandResult(
-        message, [], f"This server is on its own now. Start it without --join: lh server start --data-dir {data_dir}"
+        message, [], f"This is now a standalone server. Start it without --join: lh server start --data-dir {data_dir}"
     )
 
 

@@ -30,9 +30,10 @@ What these shards did after those times is lost. The other shards keep everythin
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh cluster recover-shards`."""
     parser.description = (
-        "Restart the shards whose servers are mostly lost for good, each from its latest surviving replica or from a "
-        "backup. Run it on the machine of any running server. The other shards keep working. The command says what "
-        "may be lost, and asks before it changes anything. If you can still start the lost servers, start them instead."
+        "Restart the shards that have permanently lost most of their servers, each from its latest surviving replica "
+        "or from a backup. Run it on the machine of any running server. The other shards keep working. The command "
+        "says what may be lost, and asks before it changes anything. If you can still start the lost servers, start "
+        "them instead."
     )
     parser.add_argument("data_dir", metavar="DATA_DIR", type=Path, help="the --data-dir of a running server")
     parser.add_argument(
@@ -88,14 +89,16 @@ def describe(preview: dict[str, Any]) -> str:
         source = f"its replica on server {it['server']}" if it["isReplica"] else "the backup"
         lines.append(f"Shard {it['shard']} continues from {source}, as of {time_text(moment)} (entry {it['entry']}).")
         if it["hasLostMessages"]:
-            lines.append("  It has certainly done more: other shards have received later messages.")
+            lines.append("  Some of its work is certainly lost: other shards have received later messages from it.")
         lines += [
             f"  The schedule {name} may repeat one start, and skips its other overdue starts."
             for name in it["schedules"]
         ]
     lines.append(CONSEQUENCES)
     if removed := ", ".join(map(str, preview["removed"])):
-        lines.append(f"  - These servers are removed for good, and must never start with their data again: {removed}.")
+        lines.append(
+            f"  - These servers will be removed permanently, and must never be started with their old data: {removed}."
+        )
     return "\n".join([*lines, ""])
 
 

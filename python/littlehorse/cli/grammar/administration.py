@@ -29,9 +29,9 @@ _DEFINITIONS = (
         Verb("list", "search migration-plan", "list the plans that move runs to another version", "--workflow order"),
         Verb("get", "get migration-plan", "show which steps a plan pairs", "order-to-1"),
     )),
-    Noun("limits", "how many tasks or runs there are at a time", (
+    Noun("limits", "cap concurrency and rates, and set priorities", (
         Verb("put", "put limit", "create or change a limit", "bank --task charge --running 20"),
-        Verb("list", "list limits", "list what runs and what waits, by limit or by its values"),
+        Verb("list", "list limits", "list how much work is running and waiting, per limit or per value"),
         Verb("get", "get limit", "show the rules of a limit, or of all", "bank"),
         Verb("delete", "delete limit", "delete a limit", "bank"),
     )),
@@ -41,8 +41,8 @@ _ACCESS = (
     Verb("login", "login", "log in at the OpenID provider", "--device"),
     Verb("logout", "logout", "end the login"),
     Verb("whoami", "whoami", "show which principal the server sees, and its rights"),
-    Noun("contexts", "keep the settings of several servers", (
-        Verb("add", "context add", "keep the settings of a server", "prod --address prod.example.com --tls"),
+    Noun("contexts", "switch between the settings of several servers", (
+        Verb("add", "context add", "save the settings of a server", "prod --address prod.example.com --tls"),
         Verb("use", "context use", "choose the context that commands use from now on", "prod"),
         Verb("list", "context list", "list all contexts"),
         Verb("remove", "context remove", "delete a context and its login", "prod"),
@@ -70,7 +70,7 @@ _SERVERS = (
     Verb("server", "server", "start a server", "start --data-dir lh-data"),
     Noun("cluster", "show and change the servers of a cluster", (
         Verb("status", "cluster status", "show the servers, which of them lead and which lag behind"),
-        Verb("drain", "cluster drain", "hand over the shards that a server leads, before you stop it", "2"),
+        Verb("drain", "cluster drain", "hand over the shards that a server leads, so that you can stop it", "2"),
         Verb("remove", "cluster remove", "remove a server from the cluster permanently", "2"),
         Verb("transfer", "cluster transfer", "make another server the leader of a shard", "1 --to 2"),
         Verb("split", "cluster split", "add a shard, which gets half of the runs of another one", "1"),
@@ -90,7 +90,7 @@ _SERVERS = (
         Verb("delete", "webhook delete", "delete a webhook", "warehouse"),
     )),
     Noun("notifications", "send new problems to a URL or by e-mail", (
-        Verb("put", "notify put", "create or change a channel; its first message follows at once",
+        Verb("put", "notify put", "create or change a channel; it gets a first message immediately",
              "on-call https://example.com/alerts"),
         Verb("test", "notify test", "send a trial message, and show whether it is accepted", "on-call"),
         Verb("list", "notify list", "list the channels with their latest errors"),

@@ -61,8 +61,8 @@ _EVENTS = Noun("events", "send events to runs, and find them", (
     Verb("search", "search external-event", "find events by name in all runs", "paid --claimed no"),
 ))
 
-_CORRELATED_EVENTS = Noun("correlated-events", "send events to the runs that wait with a key", (
-    Verb("send", "post correlated-event", "send an event to all runs that wait with its key", "invoice-7 paid 9.5"),
+_CORRELATED_EVENTS = Noun("correlated-events", "send events to runs by a correlation key", (
+    Verb("send", "post correlated-event", "send an event to all runs waiting for its key", "invoice-7 paid 9.5"),
     Verb("get", "get correlated-event", "show an event that was sent with a key", "invoice-7/paid"),
     Verb("search", "search correlated-event", "find the events that were sent with a key", "paid --reached no"),
 ))

@@ -86,7 +86,7 @@ def _cause(text: str, error: json.JSONDecodeError) -> str:
             return cause
     if '"' not in text and text[0] in "{[":
         return "it has no quotes, perhaps because the shell removed them: put '…' around the whole value"
-    return f"it is not JSON from character {error.pos + 1} on ({error.msg})"
+    return f"it is not valid JSON from character {error.pos + 1} on ({error.msg})"
 
 
 def _is_json(text: str) -> bool:

@@ -289,11 +289,13 @@ def _instant_ns(local: datetime, zone: tzinfo | None) -> int:
     first, second = _utc(local, zone, fold=0), _utc(local, zone, fold=1)
     if first.astimezone(zone).replace(tzinfo=None) != local:
         shown = first.astimezone(zone)
-        raise _AmbiguousTime(f"does not exist, because clocks are set forward then: did you mean {shown.isoformat()}?")
+        raise _AmbiguousTime(
+            f"does not exist, because the clocks go forward at that time: did you mean {shown.isoformat()}?"
+        )
     if first != second:
         one, other = first.astimezone(zone), second.astimezone(zone)
         raise _AmbiguousTime(
-            f"occurs twice, because clocks are set back then: write {one.isoformat()} or {other.isoformat()}"
+            f"occurs twice, because the clocks go back at that time: write {one.isoformat()} or {other.isoformat()}"
         )
     return _ns(first)
 

@@ -478,7 +478,7 @@ class AsyncClient:
         return [Limit.from_message(limit) for limit in found.limits]
 
     async def delete_limit(self, name: str) -> None:
-        """Deletes a limit. What waited because of it continues. Raises NotFound if there is none."""
+        """Deletes a limit. Work that was waiting for it continues. Raises NotFound if there is none."""
         await self._connection.call_admin("DeleteLimit", DeleteLimitRequest(name=name), CALL_SECONDS, "default")
 
     async def user_task(self, id: str) -> AsyncUserTask:

@@ -33,7 +33,7 @@ _CONVERSION_ERRORS = (SerdeException, TypeError, ValueError, RecursionError)
 class RejectedResult(Unstorable):
     """A result that a task cannot pass on."""
 
-    consequence = "The task has had its effect, and `lh runs rescue` would execute it again"
+    consequence = "The task has already had its effect, and `lh runs rescue` would execute it again"
 
     def __str__(self) -> str:
         return f"{super().__str__()}. {self.consequence}"

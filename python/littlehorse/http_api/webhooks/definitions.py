@@ -175,7 +175,7 @@ def _rule(number: int, table: Any) -> Rule:
         )
         for pointer in (*when, *rule.inputs.values(), rule.key, rule.content or ""):
             if not isinstance(pointer, str) or pointer[:1] not in ("", "/"):
-                raise ValueError(f'{pointer!r} is no JSON Pointer: write "/data/id", or "" for the whole payload')
+                raise ValueError(f'{pointer!r} is not a JSON Pointer: write "/data/id", or "" for the whole payload')
     except ValueError as error:
         raise ValueError(f"rule {number}: {error}") from error
     return rule

@@ -167,7 +167,7 @@ OPERATIONS = [
         "receive_webhook",
         "Deliver a request with the signature of Standard Webhooks, GitHub or Stripe",
         _receive,
-        {200: ("The delivery needs no repetition", schemas.object_of({"outcome": _OUTCOME}, {"run": schemas.TEXT}))},
+        {200: ("The delivery need not be repeated", schemas.object_of({"outcome": _OUTCOME}, {"run": schemas.TEXT}))},
         body={},
         is_signed=True,
     )

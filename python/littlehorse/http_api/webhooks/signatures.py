@@ -51,7 +51,7 @@ def _require_signature(
 ) -> None:
     expected = [encode(hmac.digest(key, content, "sha256")) for key in keys]
     if not any(hmac.compare_digest(each.encode("latin-1"), own) for each in given for own in expected):
-        raise SignatureError("The signature does not match: the secret is another one, or the request was changed")
+        raise SignatureError("The signature does not match: the secret is different, or the request was changed")
 
 
 def _require_recent(timestamp: str, now: float) -> None:

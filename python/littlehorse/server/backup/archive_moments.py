@@ -54,7 +54,7 @@ def all_copies(archive: Path | str) -> list[tuple[Part, StoresCopy]]:
     spans = listed_copies(archive)
     if not spans:
         raise CopyError(
-            f"{archive} is no archive of `lh backups create --follow`, or its first copy is not complete yet."
+            f"{archive} is not an archive made by `lh backups create --follow`, or its first copy is not complete yet."
         )
     return spans
 
@@ -64,7 +64,9 @@ def copies_at(archive: Path | str, until_ms: int) -> list[tuple[Part, StoresCopy
     spans = all_copies(archive)
     usable = [(part, copy) for part, copy in spans if copy.first_ms <= until_ms <= part.manifest.last_ms]
     if all(copy.empty_shard is not None for _, copy in usable):
-        known = f"It has every moment {text}." if (text := _describe(spans)) else "It has no moment yet."
+        known = (
+            f"It can restore any moment {text}." if (text := _describe(spans)) else "It cannot restore any moment yet."
+        )
         raise CopyError(f"{archive} lacks {_text(until_ms)}. {known}")
     _require_one_history(archive, [part for part, _ in usable], until_ms)
     usable.sort(
@@ -83,7 +85,8 @@ def _require_one_history(archive: Path | str, parts: list[Part], until_ms: int) 
         listed = ", ".join(f"{address} (cluster {cluster[:8]})" for address, (cluster, _) in sorted(owners.items()))
         raise CopyError(
             f"{archive} has {_text(until_ms)} both of a server and of a copy, or of several clusters: {listed}. Use "
-            "the address of the part that you want, or move the others away. A part's name says when it was begun."
+            "the address of the part that you want, or move the others away. The name of each part says when it was "
+            "started."
         )
 
 

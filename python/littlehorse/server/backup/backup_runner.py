@@ -211,7 +211,7 @@ class BackupRunner:
         finally:
             log.release()
         if moved := [shard for shard, store in chosen.items() if store is None or stores.get(shard) is not store]:
-            raise CopyError(f"Shard {moved[0]} has moved to another server during the backup: make it again.")
+            raise CopyError(f"Shard {moved[0]} has moved to another server during the backup: repeat the backup.")
         own = stored_identity(str(self._directory.path))
         assert own is not None, "the engine has made one"
         write_member_identity(

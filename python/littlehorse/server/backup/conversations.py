@@ -45,7 +45,7 @@ class Caller:
     def check(self) -> None:
         """Raises CopyError if the caller has left."""
         if self.has_left or time.monotonic() - self.called_at > SILENCE_SECONDS:
-            raise CopyError("The server that has requested it has given up.")
+            raise CopyError("The server that requested it has given up.")
 
     def receive(self) -> Any:
         """Waits for the next message. Raises CopyError."""
@@ -197,7 +197,7 @@ class Conversations:
                 caller.answers.append({"error": error.message if isinstance(error, RpcError) else str(error)})
             except Exception:
                 logger.exception("A procedure for another server has failed")
-                caller.answers.append({"error": "It has failed unexpectedly; its log says why."})
+                caller.answers.append({"error": "It failed unexpectedly; see its log."})
 
         thread = threading.Thread(target=run, name="conversation", daemon=True)
         self._running[id] = caller, thread

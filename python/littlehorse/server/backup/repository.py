@@ -125,7 +125,7 @@ class Repository:
         # A lifecycle rule of the bucket may have deleted a chunk meanwhile.
         present = self._bucket.sizes(folder)
         if any(present.get(chunk) != stored[chunk] for chunk in manifest.chunks):
-            raise CopyError(f"Objects of {self._bucket.address} were deleted during the backup: make it again.")
+            raise CopyError(f"Objects of {self._bucket.address} were deleted during the backup: repeat the backup.")
         self._bucket.put(f"backups/{manifest.name}", seal(asdict(manifest)))
         return manifest
 

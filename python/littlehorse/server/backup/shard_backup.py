@@ -136,7 +136,7 @@ class ShardBackups:
         answers = ask(dict.fromkeys(writers, until_ms)).values()
         run_shards = sum(map(len, writers.values())) - 1
         if any(answer["in_use"] > run_shards for answer in answers):
-            raise CopyError("The cluster has got a new shard during the backup: make it again.")
+            raise CopyError("The cluster gained a shard during the backup: repeat the backup.")
         pieces = [Piece(**answer["piece"]) for answer in answers]
         return PieceIndex(self._cluster.this.cluster.hex(), run_shards, until_ms, pieces)
 

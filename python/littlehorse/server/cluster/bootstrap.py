@@ -2,11 +2,11 @@
 
 ```text
 one of them has data                         join its cluster
-all are there, and none of them has data     the first one in --servers begins a cluster, and the others join it
+all are there, and none of them has data     the first one in --servers starts a cluster, and the others join it
 any other case                               wait, because a server that does not answer may have the data
 ```
 
-With `--join` instead of `--servers`, a server never begins a cluster.
+With `--join` instead of `--servers`, a server never starts a cluster.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ class ClusterSearch:
         """Why this server waits, for `littlehorse.server.monitoring.server_status`."""
 
     def find(self) -> str | None:
-        """Returns HOST:PORT of a member to join, or None if this server begins a cluster. Waits as long as necessary.
+        """Returns HOST:PORT of a member to join, or None if this server starts a cluster. Waits as long as necessary.
 
         Raises StartError if this server cannot listen.
         """
@@ -123,7 +123,9 @@ class ClusterSearch:
                 if (member := self._member(answers)) is not None:
                     return member
                 if self._is_first(answers, own.process) and self._claims(own):
-                    logger.info("no server of %s has data: this one begins a new cluster", ", ".join(self._addresses))
+                    logger.info(
+                        "no server of %s has data: this one is starting a new cluster", ", ".join(self._addresses)
+                    )
                     return None
                 self._report(answers, own.process)
                 threading.Event().wait(ASK_SECONDS * random.uniform(0.5, 1.5))
@@ -135,7 +137,7 @@ class ClusterSearch:
         return next(iter(members), None) if len(clusters) <= 1 else None
 
     def _is_first(self, answers: Mapping[str, Answer], process: str) -> bool:
-        """Returns whether all servers wait, none of them begins a cluster, and this one is the first in the list."""
+        """Returns whether all servers wait, none of them starts a cluster, and this one is the first in the list."""
         waiting = [answer for answer in answers.values() if isinstance(answer, EmptyServer)]
         is_whole = len(waiting) == len(answers) and not any(
             answer.is_beginning and answer.process != process for answer in waiting
@@ -143,7 +145,7 @@ class ClusterSearch:
         return self._may_begin and is_whole and waiting[0].process == process
 
     def _claims(self, own: WaitingListener) -> bool:
-        """Announces that this server begins a cluster, then asks again: of two servers that do this at the same time,
+        """Announces that this server starts a cluster, then asks again: of two servers that do this at the same time,
         because their lists differ, at least one sees the announcement of the other and withdraws its own."""
         own.is_beginning = True
         own.is_beginning = self._is_first(ask_all(self._addresses), own.process)
@@ -169,7 +171,7 @@ class ClusterSearch:
         if silent:
             address, reason = next(iter(silent.items()))
             return (
-                f"this server has no data, and waits for {', '.join(silent)}, which may have them ({address}: {reason})"
+                f"this server has no data, and waits for {', '.join(silent)}, which may have some ({address}: {reason})"
             )
         if not self._may_begin:
             return (
@@ -179,4 +181,4 @@ class ClusterSearch:
         processes = [answer.process for answer in answers.values() if isinstance(answer, EmptyServer)]
         if process not in processes:
             return "this server has no data, and none of the addresses in --servers leads to it: correct the list"
-        return f"this server has no data, and waits until {next(iter(answers))} begins a cluster"
+        return f"this server has no data, and waits until {next(iter(answers))} starts a cluster"

@@ -242,7 +242,7 @@ class Membership:
         if cluster == self.this.cluster.hex():
             return
         reason = (
-            f"This address is that of server {server} of another cluster, whose data are not in this directory, so "
+            f"This address is that of server {server} of another cluster, whose data is not in this directory, so "
             "clients would get wrong answers. To join that cluster, start with a new --data-dir and --join; to run "
             f"beside it, first use `lh cluster remove {server}` there."
         )
@@ -334,8 +334,8 @@ class Membership:
             if entry.number != self.this.number and entry.state not in LEAVING_STATES and entry.addresses
         ]
         self._expel(
-            f"This server was removed from the cluster, which goes on at {', '.join(others) or 'other addresses'}. Its "
-            "machine can join again with a new or empty --data-dir."
+            "This server was removed from the cluster, which is still running at "
+            f"{', '.join(others) or 'other addresses'}. Its machine can join again with a new or empty --data-dir."
         )
 
     def _register(self) -> None:
@@ -352,7 +352,7 @@ class Membership:
         if server not in entries or entries[server].state == SERVER_REMOVED:
             raise RpcError(Code.NOT_FOUND, f"There is no server {server} in the cluster.")
         if not staying:
-            raise invalid(f"Server {server} is the only server: to end it, stop it.")
+            raise invalid(f"Server {server} is the only server: stop it instead.")
         self.members.set_state(server, SERVER_LEAVING)
         self.copy_provider.delete(server)
 

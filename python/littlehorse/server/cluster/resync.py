@@ -122,7 +122,7 @@ class Resync:
             if status.cluster != cluster.this.cluster.hex() or status.server == self._server:
                 raise StartError(f"{address} is not another server of this cluster.")
             if status.run_shards not in (0, len(cluster.replicas.run_stores)):
-                raise StartError(f"{address} has another number of shards until all servers have got the new ones.")
+                raise StartError(f"{address} has a different number of shards until all servers have the new ones.")
             return fetch(
                 member, self._server, atomic_replace.stage(self._data_dir), self._check_cancelled, with_log=False
             )

@@ -68,7 +68,7 @@ def send_mail(
     except (OSError, ValueError) as error:
         reason = (error.strerror if isinstance(error, OSError) else None) or str(error) or type(error).__name__
         raise DeliveryRejected(f"the SMTP server cannot be used: {reason}") from error
-    return f"{_refusal(refused)}; the other recipients have got the message" if refused else ""
+    return f"{_refusal(refused)}; the other recipients received the message" if refused else ""
 
 
 def _connect(server: SplitResult, port: int) -> _PatientData:

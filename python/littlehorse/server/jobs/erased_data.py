@@ -106,5 +106,5 @@ class ErasedDataRemover:
             return 0.0
         self._engine.expire_log(LOG_TIMEOUT_MS)
         self._removed, self._positions = self._removing, None
-        logger.info("erased data has left the files of this server")
+        logger.info("erased data has been removed from the files of this server")
         return PAUSE_SECONDS

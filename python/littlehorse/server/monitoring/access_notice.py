@@ -24,7 +24,7 @@ def log_access(listeners: Sequence[Listener], services: DataServices) -> None:
             return
     except (RpcError, RuntimeError) as error:
         # A busy engine may respond too late. The server works nevertheless.
-        logger.info("the log does not say whether everybody may do everything here: %s", error)
+        logger.info("the log does not say whether everyone has full access: %s", error)
         return
     for listener in listeners:
         if listener.is_open:
@@ -32,11 +32,11 @@ def log_access(listeners: Sequence[Listener], services: DataServices) -> None:
             if listener.name is not None:
                 settings = f"{listener.name}:MTLS or {listener.name}:OAUTH in --listeners-authentication-map"
             logger.warning(
-                "Anybody who reaches %s may do everything; set %s to authenticate callers", listener.address, settings
+                "Anyone who can reach %s has full access; set %s to authenticate callers", listener.address, settings
             )
         elif listener.authentication != NONE:
             logger.warning(
-                "Anybody with a valid %s may do everything at %s; use `lh principals put` to give rights to your "
+                "Anyone with a valid %s has full access at %s; use `lh principals put` to give rights to your "
                 "users, then take them from anonymous",
                 listener.authentication,
                 listener.address,

@@ -50,5 +50,5 @@ def _open(address: str, health: Health) -> HttpServer | None:
 
         return serve(address, health)
     except Exception:  # the server must start even if probes cannot be served
-        logger.exception("There are no probes and metrics until the next start; everything else works")
+        logger.exception("Probes and metrics are unavailable until the next start; everything else works")
         return None

@@ -23,7 +23,9 @@ def serve(address: str, health: Health) -> HttpServer | None:
         http = _Http(host.strip("[]"), int(port), health)
         http.start()
     except (OSError, RuntimeError) as error:  # RuntimeError: no thread can be started
-        logger.warning("There are no probes and metrics until the next start: cannot listen on %s: %s", address, error)
+        logger.warning(
+            "Probes and metrics are unavailable until the next start: cannot listen on %s: %s", address, error
+        )
         return None
     logger.info("probes and metrics are at %s", http.url)
     return http

@@ -21,7 +21,7 @@ METRICS = {
     "lh_problems": ("gauge", "Number of problems that need attention; /status names them"),
     "lh_commands_processed": (
         "counter",
-        "Commands that the server carried out, for run shards (core) and for definitions (metadata)",
+        "Commands that the server has executed, for run shards (core) and for definitions (metadata)",
     ),
     "lh_subcommands_processed": ("counter", "The same commands by kind"),
     "lh_in_memory_task_queue_size": ("gauge", "Tasks that wait for a worker"),
@@ -33,7 +33,7 @@ METRICS = {
     ),
     "lh_log_write_seconds": (
         "histogram",
-        "Duration of each write of the log with its sync, which is the time of the disk",
+        "Duration of each write of the log with its sync, which is the latency of the disk",
     ),
     "lh_log_write_pending_seconds": ("gauge", "Duration so far of the write in progress"),
     "lh_other_disk_space": ("gauge", "The same for another server of the cluster, as this server last heard"),

@@ -158,15 +158,17 @@ def check(channel: NotificationChannel) -> None:
         parse_smtp(channel.smtp)
     unknown = [name for name in channel.topics if name not in list(Topic)]
     if unknown:
-        raise InvalidChannel(f"{unknown[0][:50]!r} is no topic: choose from {', '.join(Topic)}.")
+        raise InvalidChannel(f"{unknown[0][:50]!r} is not a topic: choose from {', '.join(Topic)}.")
     if channel.quiet_hours and not _QUIET_HOURS.fullmatch(channel.quiet_hours):
-        raise InvalidChannel(f"{channel.quiet_hours[:50]!r} are no quiet hours: write them as 22:00-07:00.")
+        raise InvalidChannel(
+            f"{channel.quiet_hours[:50]!r} is not a valid range of quiet hours: write it as 22:00-07:00."
+        )
     if channel.quiet_hours and len(set(channel.quiet_hours.split("-"))) == 1:
-        raise InvalidChannel("The quiet hours begin when they end, so no message would ever be sent.")
+        raise InvalidChannel("The quiet hours start and end at the same time, so no message would ever be sent.")
     try:
         zone_named(channel.time_zone)
     except (KeyError, ValueError, OSError) as error:
-        raise InvalidChannel(f"{channel.time_zone[:50]!r} is no time zone, such as Europe/Berlin.") from error
+        raise InvalidChannel(f"{channel.time_zone[:50]!r} is not a time zone such as Europe/Berlin.") from error
     if channel.dashboard:
         _check_url(channel.dashboard)
 
@@ -217,13 +219,14 @@ def _check_url(url: str) -> None:
 
 def _check_format(channel: NotificationChannel) -> None:
     if channel.format and channel.format not in list(Format):
-        raise InvalidChannel(f"{channel.format[:50]!r} is no format: choose from {', '.join(Format)}.")
+        raise InvalidChannel(f"{channel.format[:50]!r} is not a format: choose from {', '.join(Format)}.")
     if channel.effective_format is Format.PAGERDUTY and not pagerduty_key(channel.target):
         raise InvalidChannel(
-            "PagerDuty needs the integration key of 32 characters: https://events.pagerduty.com/integration/KEY/enqueue."
+            "PagerDuty needs the integration key of 32 characters: "
+            "https://events.pagerduty.com/integration/KEY/enqueue."
         )
 
 
 def _check_address(address: str) -> None:
     if not _ADDRESS.fullmatch(address):
-        raise InvalidChannel(f"{address[:100]!r} is no e-mail address.")
+        raise InvalidChannel(f"{address[:100]!r} is not an e-mail address.")

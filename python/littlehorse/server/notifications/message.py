@@ -38,7 +38,7 @@ class Message:
     def paragraphs(self, problems_max: int = PROBLEMS_MAX) -> list[Paragraph]:
         """Returns the paragraphs of the first problems, and one that counts the others."""
         if not self.described:
-            note = "A person has requested it." if self.is_trial else "There are no problems now."
+            note = "It was requested manually." if self.is_trial else "There are no problems at the moment."
             return [Paragraph((f"{self.title}. {note}",), self.dashboard)]
         shown = list(self.described[:problems_max])
         further = len(self.described) - len(shown)

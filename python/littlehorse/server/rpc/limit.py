@@ -166,7 +166,7 @@ def _expect_right(services: Services, call: Call, limit: Limit, change: Metadata
 def _subject(services: Services, call: Call, limit: Limit) -> dict[str, VariableDef]:
     """Returns the inputs of the TaskDef, or the variables of the WfSpec. Raises INVALID_ARGUMENT if there is none."""
     if bool(limit.task) == bool(limit.workflow):
-        raise invalid("A limit concerns either a task or a workflow: give the name of one of them.")
+        raise invalid("A limit applies to either a task or a workflow: give the name of one of them.")
     if limit.task:
         stored = services.definitions.get(Kind.TASK_DEF, call.tenant, limit.task)
         if stored is None:
@@ -190,7 +190,7 @@ def _check(limit: Limit, values: dict[str, VariableDef]) -> None:
     if limit.priority_by and limit.HasField("priority"):
         raise invalid("The priority is either a number or the name of an input, not both.")
     if limit.priority_by and _type(values[limit.priority_by]) not in (INT, DOUBLE, BOOL):
-        raise invalid(f"{limit.priority_by} cannot be a priority: it is no INT, DOUBLE or BOOL.")
+        raise invalid(f"{limit.priority_by} cannot be a priority: it is not an INT, DOUBLE or BOOL.")
     if limit.task and limit.HasField("priority"):
         raise invalid(
             f"All tasks of {limit.task} would have the same priority: name the input that has it, or give the number "
@@ -207,7 +207,7 @@ def _check_numbers(limit: Limit) -> None:
     if limit.HasField("running") and not limit.running:
         raise invalid("With running = 0, nothing could ever start.")
     if bool(limit.starts) != (limit.period_ms > 0) or limit.period_ms < 0:
-        raise invalid("A number of starts needs the period in which it applies, and the reverse.")
+        raise invalid("A number of starts and its period must be given together.")
     if limit.starts > STARTS_MAX or limit.period_ms > PERIOD_MS_MAX:
         raise invalid(f"A limit can have {STARTS_MAX} starts in a period of up to 366 days: choose a shorter period.")
     if limit.by and not has_numbers(limit):
@@ -244,7 +244,7 @@ def _expect_single(services: Services, call: Call, request: Limit, change: Metad
         if _has_priority(other) and _has_priority(request):
             raise invalid(f"The limit {other.name} already sets the priority of {subject}.")
         if other.fair_by and request.fair_by:
-            raise invalid(f"The limit {other.name} already says by which value {subject} takes turns.")
+            raise invalid(f"The limit {other.name} already sets the value by which {subject} takes turns.")
         change.expects.setdefault(stored.key, stored.version)
 
 

@@ -31,7 +31,7 @@ def choose_signature(services: Services, call: Call, requested: str, before: Rec
     `secret` in another form. Raises INVALID_ARGUMENT, or FAILED_PRECONDITION during an upgrade.
     """
     if requested and requested not in list(Signature):
-        raise invalid(f"{requested[:50]!r} is no signature: choose from {', '.join(Signature)}.")
+        raise invalid(f"{requested[:50]!r} is not a signature scheme: choose from {', '.join(Signature)}.")
     if requested == Signature.STANDARD:
         require_upgraded_servers(services, "The signature of Standard Webhooks")
     if requested:

@@ -120,8 +120,8 @@ def _resolve_start(position: str, requested: ShardPosition | None, retention: Ch
         return ShardPosition(first, retention.copy)
     if requested.copy != retention.copy and requested.number > retention.copy_start:
         raise PositionExpired(
-            "This server was restored from a backup, or a shard recovered to a state, that is older than the position, "
-            f"so the changes in between are missing. Start again with {OLDEST!r} or {NOW!r}."
+            "This server was restored from a backup, or one of its shards was recovered, to a state older than the "
+            f"position, so the changes in between are missing. Start again with {OLDEST!r} or {NOW!r}."
         )
     if requested.number < first:
         raise PositionExpired(

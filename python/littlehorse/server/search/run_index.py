@@ -235,4 +235,4 @@ def _milliseconds(time: Timestamp) -> int:
     try:
         return time.ToMilliseconds()
     except ValueError as error:
-        raise invalid(f"A limit of the search is not a valid time: {error}") from error
+        raise invalid(f"A bound of the search is not a valid time: {error}") from error

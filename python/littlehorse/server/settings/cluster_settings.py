@@ -44,12 +44,11 @@ CLUSTER_SETTINGS: tuple[Setting, ...] = (
     Setting(
         "servers", "HOST:PORT,...", None, parse_addresses, "addresses",
         "Addresses of all servers of a cluster, as clients reach them, the same list for each. A server without data "
-        "joins those that have data. If all are there and none has any, the first one begins a cluster.",
+        "joins those that have data. If all are reachable and none has data, the first one starts a new cluster.",
     ),
     Setting(
         "zone", "NAME", "", str, "name",
-        "The rack or data centre of this server, which can fail as a whole. Servers of all zones lead equally many "
-        "shards.",
+        "The rack or data centre of this server, which can fail as a whole. Each zone leads the same number of shards.",
     ),
     Setting(
         "copies", "N", None, parse_copies, "count",
@@ -59,7 +58,7 @@ CLUSTER_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "replace_after", "SECONDS", str(REPLACE_AFTER_SECONDS), parse_replace_after, "seconds",
-        "With --copies, how long a server may be silent before others get copies of its shards. The value of the "
+        "With --copies, how long a server may be silent before others take over its shards. The value of the "
         "metadata leader applies, so give all servers the same.",
     ),
     Setting(
@@ -68,12 +67,12 @@ CLUSTER_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "peer_advertise", "HOST:PORT", None, parse_address, "address",
-        "Address under which the other servers find that port, if it differs, for example behind a mapped container "
+        "Address at which the other servers reach that port, if it differs, for example behind a mapped container "
         "port. Needs --peer-listen.",
     ),
     Setting(
         "peer_cert", "FILE", None, Path, "PEM file",
-        "The certificate that this server shows to the others.",
+        "The certificate that this server presents to the others.",
     ),
     Setting("peer_key", "FILE", None, Path, "PEM file", "The private key of that certificate, without a password."),
     Setting(
@@ -82,7 +81,7 @@ CLUSTER_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "peer_plain_text", "on/off", "off", parse_switch, "switch; the flag alone means on",
-        "Let servers talk without certificates, in a network that only they use: anybody who reaches the port can "
+        "Let servers talk without certificates, in a network that only they use: anyone who can reach the port can "
         "read and change everything.",
     ),
 )  # fmt: skip

@@ -58,7 +58,7 @@ CONFIG = Setting(
 SETTINGS: tuple[Setting, ...] = (
     Setting(
         "data_dir", "DIR", "lh-data", Path, "directory",
-        "The directory with all data that must survive.", {"LHS_STATE_DIR": str},
+        "Directory for all persistent data.", {"LHS_STATE_DIR": str},
     ),
     Setting(
         "listen", "HOST:PORT", "127.0.0.1:2023", parse_address, "address",
@@ -72,19 +72,19 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "shards", "N", None, parse_shards, "count",
-        "Number of slices that runs are divided into, at least. A greater number than before adds shards, and runs "
-        "move there while they continue; all servers of a cluster need the same. Unset = the number of threads.",
+        "Minimum number of shards that runs are divided into. Raising it adds shards, and runs move to them without "
+        "interruption. Use the same value on all servers of a cluster. Unset = the number of threads.",
         {"LHS_CLUSTER_PARTITIONS": str},
     ),
     Setting(
         "split", "on/off", "on", parse_switch, "switch",
-        "Servers add shards by themselves: without --shards one for each thread, and one for a shard that stores more "
-        "than 20 GB. With --copies, also as many as give each server a shard.",
+        "Add shards automatically: one per thread if --shards is unset, one whenever a shard exceeds 20 GB and, with "
+        "--copies, enough to give every server a shard.",
     ),
     Setting(
         "threads", "N", None, parse_threads, "count",
-        "Number of threads that shards and connections are spread over. More threads than shards gain little. Unset = "
-        "half of the processors that the process may use, at least 1.",
+        "Number of threads that shards and connections are spread over. More threads than shards bring little "
+        "benefit. Unset = half of the processors that the process may use, at least 1.",
     ),
     Setting(
         "memory_limit", "SIZE", None, parse_bytes, "bytes",
@@ -93,7 +93,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "max_connections", "N", "10000", parse_connections, "count",
-        "The server refuses connections above this number. Each takes some 30 KB and an open file; the system may "
+        "The server refuses connections above this number. Each takes about 30 KB and an open file; the system may "
         "allow fewer.",
     ),
     Setting(
@@ -102,13 +102,13 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "drain_seconds", "SECONDS", "5", parse_seconds, "seconds",
-        "How long calls in progress may continue after SIGTERM before the server ends them. The rest of the stop "
-        "takes a moment more, and Docker kills after 10 seconds.",
+        "How long calls in progress may continue after SIGTERM before the server ends them. Shutdown takes a moment "
+        "longer than this, and Docker kills the process after 10 seconds.",
     ),
     DASHBOARD,
     Setting(
         "health", "HOST:PORT", None, parse_address_or_off, "address",
-        "Address for probes and Prometheus, which need no login there, or off. Unset = port 1822 of the host in "
+        "Address for probes and Prometheus, or off. It requires no login. Unset = port 1822 of the host in "
         "--listen; any free port if --listen has port 0.",
         {"LHS_HEALTH_SERVICE_PORT": legacy_variables.address_of_port},
     ),
@@ -118,7 +118,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "log_file", "FILE", None, Path, "file",
-        "File for the log, instead of standard error. After SIGHUP the server opens it again, as logrotate needs.",
+        "File for the log, instead of standard error. The server reopens it on SIGHUP, for logrotate.",
     ),
     Setting(
         "log_format", "FORMAT", "text", parse_log_format, "text or json",
@@ -126,17 +126,17 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "audit_log", "FILE", None, Path, "file",
-        "File for the audit log: who changed definitions, identities and runs by hand, and whom the server refused, "
-        "as lines of JSON. After SIGHUP the server opens it again.",
+        "File for the audit log: who changed definitions, identities and runs by hand, and which calls the server "
+        "refused, as lines of JSON. The server reopens it on SIGHUP.",
     ),
     Setting(
         "trace_url", "TEMPLATE", None, parse_trace_url, "URL",
         "Address of the page that shows a trace, with {trace_id} in place of its id. The dashboard links to it. The "
-        "standard variables of OpenTelemetry switch traces on.",
+        "standard OpenTelemetry variables enable tracing.",
     ),
     Setting(
         "movable_clock", "on/off", "off", parse_switch, "switch; the flag alone means on",
-        "For tests: anybody who reaches the server may move its clock ahead. A data directory whose clock was moved "
+        "For tests: anyone who can reach the server may move its clock ahead. A data directory whose clock was moved "
         "opens only with this flag.",
     ),
     CONFIG,

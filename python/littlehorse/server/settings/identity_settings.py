@@ -47,7 +47,7 @@ IDENTITY_SETTINGS: tuple[Setting, ...] = (
     Setting("tls_key", "FILE", None, Path, "PEM file", "The private key of that certificate, without a password."),
     Setting(
         "client_ca", "FILE", None, Path, "PEM file",
-        "Clients must show a certificate that one of these authorities signed; its common name is their principal.",
+        "Clients must present a certificate that one of these authorities signed; its common name is their principal.",
         {"LHS_CA_CERT": str},
     ),
     Setting(
@@ -72,7 +72,7 @@ IDENTITY_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "oauth_client_secret", "SECRET", None, str, "text",
-        "The server's password there. Everybody on the machine can see command lines: use the variable or a file.",
+        "The server's password there. Everyone on the machine can see command lines: use the variable or a file.",
         {"LHS_OAUTH_CLIENT_SECRET_FILE": content_of},
     ),
     Setting(
@@ -82,7 +82,7 @@ IDENTITY_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "require_authentication", "on/off", "off", parse_switch, "switch; the flag alone means on",
-        "Refuse to start if anybody on another machine could call without authentication.",
+        "Refuse to start if anyone on another machine could call without authentication.",
     ),
     Setting(
         "listeners", "NAME:PORT,...", None, str, "list",

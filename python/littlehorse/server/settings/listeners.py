@@ -58,8 +58,8 @@ class Listener:
         protocol = "plain" if self.certificate is None else "TLS"
         descriptions = {
             NONE: "everybody may call",
-            CERTIFICATE: "callers are known by certificate",
-            TOKEN: "callers are known by token",
+            CERTIFICATE: "callers are identified by certificate",
+            TOKEN: "callers are identified by token",
         }
         return f"{self.address} ({protocol}, {descriptions[self.authentication]})"
 
@@ -79,7 +79,7 @@ def listeners_of(config: ServerConfig) -> Sequence[Listener]:
     open_addresses = [listener.address for listener in found if listener.is_open]
     if config.require_authentication and open_addresses:
         raise ValueError(
-            f"anybody who reaches {' and '.join(open_addresses)} could call without authentication, which "
+            f"anyone who can reach {' and '.join(open_addresses)} could call without authentication, which "
             "--require-authentication forbids; use --client-ca, --oauth-issuer or --oauth-introspect-url, or listen "
             "on 127.0.0.1"
         )

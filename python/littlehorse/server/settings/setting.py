@@ -60,7 +60,7 @@ def parse_bytes(text: str) -> int:
         raise ValueError(f"{text!r} is not a size such as 512MB, 1G or 1.5GiB")
     size = int(Decimal(match[1]) * UNITS[match[2]])
     if size < MEMORY_BYTES_MIN:
-        raise ValueError(f"{text} is too little; the server needs at least {MEMORY_BYTES_MIN >> 20}MiB")
+        raise ValueError(f"{text} is too small; the server needs at least {MEMORY_BYTES_MIN >> 20}MiB")
     return size
 
 

@@ -112,7 +112,7 @@ def _copy(source: Path, target: Path, *, as_backup: bool) -> None:
     identity = engine.stored_identity(str(source))
     if identity is None:
         if any(source.glob("*/archive.json")):
-            raise CopyError(f"{source} is an archive of every moment: choose one with --until TIME.")
+            raise CopyError(f"{source} is a continuous archive: choose a moment with --until TIME.")
         raise CopyError(f"{source} is neither a backup nor the data directory of a server.")
     lock = engine.lock(str(source), shared=True)
     try:
@@ -137,9 +137,9 @@ def _refuse_member(directory: DataDir) -> None:
         is_alone, _ = engine.inspect_stopped(str(directory.path), stores)
     if not is_alone:
         raise CopyError(
-            f"{directory.path} belongs to a member of a cluster, whose shards may not fit each other while it is "
-            "stopped. Back up a running server with `lh backups create DIR`. If the cluster cannot run any more, see "
-            "`lh cluster recover --help`."
+            f"{directory.path} belongs to a member of a cluster, whose shards may be inconsistent with each other "
+            "while it is stopped. Back up a running server with `lh backups create DIR`. If the cluster can no longer "
+            "run, see `lh cluster recover --help`."
         )
 
 

@@ -81,6 +81,6 @@ def _problems_of(path: Path, owner: int) -> Iterator[str]:
     elif file_stat.st_mode & needed != needed and owner != ROOT:
         yield f"cannot be read and written by its owner, user {owner}"
     if not os.access(path, os.R_OK):
-        yield f"cannot be read by user {os.geteuid()}, who asks"
+        yield f"cannot be read by user {os.geteuid()}, who runs this command"
     elif not os.access(path, os.W_OK) and not is_read_only(path):
-        yield f"cannot be written by user {os.geteuid()}, who asks"
+        yield f"cannot be written by user {os.geteuid()}, who runs this command"

@@ -52,7 +52,7 @@ class SignedTokens:
             raise rejected_token("Token is not a signed JWT: send the ID token, or an access token for this server")
         header, claims = parts
         if not self._names_issuer(claims):
-            raise rejected_token(f"Token is of another provider: its issuer is {_quoted(claims.get('iss'))}")
+            raise rejected_token(f"Token comes from another provider: its issuer is {_quoted(claims.get('iss'))}")
         self._verify_signature(token, header)
         if str(header.get("typ", "jwt")).lower() not in TYPES or "events" in claims:
             raise rejected_token("Token is neither an access token nor an ID token")
@@ -116,7 +116,7 @@ def _check_times(claims: Claims, now: float) -> int:
     """Returns the expiry of a token that is valid now."""
     expires_at, not_before = claims.get("exp"), claims.get("nbf", 0)
     if not _is_time(expires_at) or not _is_time(not_before):
-        raise rejected_token("Token cannot be used: it has no valid expiry or beginning")
+        raise rejected_token("Token cannot be used: it has no valid expiry or start time")
     if expires_at <= now:
         raise rejected_token("Token is not active: it has expired")
     if not_before > now + CLOCK_LEEWAY_SECONDS:

@@ -109,7 +109,7 @@ def _fetch_keys(issuer: str) -> list[Key]:
     """Returns the provider's keys for signatures. Raises FetchError."""
     about = _get(f"{issuer.rstrip('/')}/.well-known/openid-configuration", "its discovery document")
     if str(about.get("issuer")).rstrip("/") != issuer.rstrip("/"):
-        raise FetchError(f"calls itself {str(about.get('issuer'))[:200]!r}, which differs from --oauth-issuer")
+        raise FetchError(f"identifies itself as {str(about.get('issuer'))[:200]!r}, which differs from --oauth-issuer")
     address = about.get("jwks_uri")
     if not isinstance(address, str) or not is_trusted_url(address):
         raise FetchError("names no address with https for its keys (jwks_uri)")

@@ -60,7 +60,7 @@ class SpanExporter:
         self._thread.join(STOP_SECONDS)
         if self._thread.is_alive():
             self._is_abandoned = True
-            logger.warning("the last spans are lost: the collector has not taken them within %g s", STOP_SECONDS)
+            logger.warning("the last spans are lost: the collector did not accept them within %g s", STOP_SECONDS)
 
     def samples(self) -> list[Sample]:
         """Returns the metrics."""
@@ -117,4 +117,4 @@ class SpanExporter:
         if time.monotonic() >= self._next_warning:
             self._next_warning = time.monotonic() + WARNING_INTERVAL_SECONDS
             address = self._settings.collector.address
-            logger.warning("the collector at %s does not take spans: %s", address, reason, exc_info=bug)
+            logger.warning("the collector at %s does not accept spans: %s", address, reason, exc_info=bug)

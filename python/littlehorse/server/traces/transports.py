@@ -125,7 +125,7 @@ def _rejected(answer: bytes) -> tuple[int, str]:
         partial_success = _fields(_fields(answer).get(1, b""))
         return int(partial_success.get(1, 0)), _one_line(partial_success.get(2, b"").decode(errors="replace"))
     except (DecodeError, TypeError, ValueError, AttributeError) as error:
-        raise ExportFailed("its answer is not one of OTLP", may_retry=False) from error
+        raise ExportFailed("its response is not valid OTLP", may_retry=False) from error
 
 
 def _fields(message: bytes) -> dict[int, Any]:

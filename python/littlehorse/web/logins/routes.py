@@ -66,7 +66,7 @@ class LoginRoutes:
         if found is not None and expected is not None and unquote(expected.strip('"')) != found.name:
             found = self._identify_again(self._cookie(request))
             if found is not None:
-                raise RequestError(401, "other login", f"{found.name} has logged in in another tab of this browser.")
+                raise RequestError(401, "other login", f"{found.name} has logged in from another tab of this browser.")
         if found is None:
             what = "Enter the code that `lh dashboard` shows." if self._server.code else "Log in first."
             raise RequestError(401, "UNAUTHENTICATED", what)
@@ -111,7 +111,7 @@ class LoginRoutes:
             cookies = [cookie(self._cookie_name, session, login.page_url)]
             cookies += [self._problem_cookie("", login.page_url)] if self._cookie(request, "-problem") else []
         except (RequestError, grpc.RpcError) as error:
-            problem = str(error) if isinstance(error, RequestError) else f"The login has failed: {error.details()}"
+            problem = str(error) if isinstance(error, RequestError) else f"The login failed: {error.details()}"
             logger.warning("A browser is not logged in: %r", problem)
             cookies = [self._problem_cookie(problem, login.page_url)]
         finished = cookie(f"{self._cookie_name}-login-{state}", "", login.callback, seconds=0)

@@ -44,7 +44,7 @@ def test_silent_members_are_problems() -> None:
     servers.finder.find(0)
     servers.finder.find(PROBLEM_AFTER_SECONDS)
     two, three = servers.finder.problems
-    assert "server 2 (two:1) was started without its data and has begun another cluster" in two
+    assert "server 2 (two:1) was started without its data and has started another cluster" in two
     assert "server 3 (three:1) does not respond" in three
     assert servers.found == {}
 

@@ -126,7 +126,7 @@ def _result(job: BulkJob) -> CommandResult:
         ("Shards", f"{parts} of {job.total_subprocesses} done"),
     ]
     is_done = job.status == BULK_JOB_COMPLETED
-    note = "" if is_done else f"The server continues the job. To see its progress: lh bulk-jobs show {job.id.id}"
+    note = "" if is_done else f"The job continues in the background. To see its progress: lh bulk-jobs show {job.id.id}"
     return CommandResult(job, [FieldList(facts)], note)
 
 

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs migrate`."""
     parser.description = (
-        "Move running runs from an old version of their workflow to another one. Steps with the same purpose "
-        "correspond. The server moves one run first and waits; `lh repairs continue` has it move the others."
+        "Move open runs from one version of their workflow to another. Steps are matched by what they do. The server "
+        "moves one run first and waits; `lh repairs continue` moves the rest."
     )
     parser.add_argument("wf_spec", metavar="WORKFLOW", help="name of the workflow")
     parser.add_argument("--from", dest="old", required=True, type=_version, metavar="VERSION", help="e.g. 0.1")
@@ -49,7 +49,7 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     new = get_wf_spec(connection, arguments.wf_spec, *(arguments.new or (None, None)))
     if old.id == new.id:
         version = f"{old.id.major_version}.{old.id.revision}"
-        raise CliError(f"Workflow {old.id.name} {version} is already the version to move to.")
+        raise CliError(f"Workflow {old.id.name} {version} is both the source and the target of the migration.")
     try:
         migration = fetch_migration(connection.call, old, new, dict(arguments.step))
     except ValueError as error:

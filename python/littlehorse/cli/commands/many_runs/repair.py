@@ -41,14 +41,14 @@ ACTIONS = {
     "rescue": "run the failed step of runs again, or continue after it",
     "resume": "let stopped runs continue",
     "stop": "stop runs that are running or wait for a limit",
-    "cancel": "end runs for good, with their child runs",
+    "cancel": "end runs permanently, with their child runs",
     "delete": "delete runs that have ended",
     "rerun": "run runs that have ended again from a step, with the results of the earlier steps",
 }
 # Subcommand -> the state that it sets, and its help text.
 ORDERS = {
-    "try": ("tries", "treat one more run, and wait for your decision again"),
-    "continue": ("works", "treat all other runs, too"),
+    "try": ("tries", "try one more run, then wait for your decision again"),
+    "continue": ("works", "apply the repair to all remaining runs"),
     "pause": ("paused", "leave the other runs as they are for now"),
     "end": ("done", "leave the other runs as they are, and end the repair"),
 }
@@ -75,8 +75,9 @@ RESULTS_OF = {
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the subcommands."""
     parser.description = (
-        "Treat all runs that match a filter. The server treats one of them first and waits; `lh repairs continue` has "
-        "it treat the others. It then works at a limited rate, and stops when a run fails again with the same error."
+        "Apply one action to all runs that match a filter. The server tries it on one run and waits; `lh repairs "
+        "continue` applies it to the rest. The server then works at a limited rate, and stops if a run fails again "
+        "with the same error."
     )
     actions = parser.add_subparsers(required=True, metavar="ACTION")
     for does, text in ACTIONS.items():
@@ -113,7 +114,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             "--ended-since",
             type=earliest,
             metavar="TIME",
-            help="only runs that failed or ended since then, however old",
+            help="only runs that failed or ended since this time, whenever they started",
         )
     if does == "rescue":
         parser.add_argument("--skip", action="store_true", help="continue after the failed step")
@@ -125,7 +126,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             "--set",
             action="append",
             metavar="NAME=VALUE",
-            help="another value from that step on; repeatable (`--var` selects the runs)",
+            help="a new value to use from that step on; repeatable (`--var` selects the runs)",
         )
     unused = dict.fromkeys(("failure", "cause", "status", "step", "set"))
     parser.set_defaults(carry_out=create, does=does, skip=False, **unused)
@@ -191,8 +192,9 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     result = create_and_try(connection, request)
     if starts_others:
         warning = (
-            f"Runs of {request.wf_spec} wait for a limit, and begin in the place of cancelled ones. If they should "
-            f"end too, cancel them first: lh repairs cancel {request.wf_spec} --status starting, with the same filters"
+            f"Runs of {request.wf_spec} are waiting for a limit, and will start in place of the cancelled ones. If "
+            f"they should end too, cancel them first: lh repairs cancel {request.wf_spec} --status starting, with the "
+            "same filters"
         )
         return replace(result, note=f"{warning}\n{result.note}")
     return result
@@ -301,14 +303,17 @@ def _next_step_hint(repair: Repair) -> str:
     if repair.is_ended_early:
         return "The repair was ended before it had examined all runs."
     if state == "done" and repair.does == "migrate" and count_left_behind(repair):
-        return "Not all runs had moved. The same `lh runs migrate` finds those that are still on the old version."
+        return (
+            "Some runs were not moved. Repeating the same `lh runs migrate` finds those that are still on the old "
+            "version."
+        )
     if state == "done":
         return "" if repair.results else NOTHING
     if state in ("tried", "paused"):
         return f"Next: lh repairs continue {id}"
     if state == "stopped":
         return f"Fix the cause, then: lh repairs try {id}"
-    return f"The server continues the repair. To see its progress: lh repairs show {id}"
+    return f"The repair continues in the background. To see its progress: lh repairs show {id}"
 
 
 def _time(repair: Repair) -> str:

@@ -39,13 +39,13 @@ def add_set_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
     variable = kinds.add_parser(
         "variable", parents=[output], help="a variable of a run that has failed, was stopped or is running"
     )
-    variable.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
+    variable.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
     variable.add_argument("name", metavar="NAME", help="name of the variable")
     value = variable.add_mutually_exclusive_group(required=True)
     value.add_argument("value", nargs="?", metavar="VALUE", help="the new value; lists and objects as JSON")
     value.add_argument("--null", action="store_true", help="set it to NULL")
     variable.add_argument(
-        "--thread", type=whole_number, default=0, metavar="N", help="thread that has declared it (default: 0)"
+        "--thread", type=whole_number, default=0, metavar="N", help="the thread that declares it (default: 0)"
     )
     variable.set_defaults(carry_out=set_variable)
 
@@ -62,7 +62,11 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
         "workflow, or THREAD:POSITION for one round of a loop",
     )
     parser.add_argument(
-        "--var", action="append", default=[], metavar="NAME=VALUE", help="another value from that step on; repeatable"
+        "--var",
+        action="append",
+        default=[],
+        metavar="NAME=VALUE",
+        help="a new value to use from that step on; repeatable",
     )
 
 
@@ -98,7 +102,7 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
     request = SetVariableRequest(wf_run_id=wf_run.id, thread_run_number=arguments.thread, name=arguments.name)
     request.value.CopyFrom(VariableValue() if arguments.null else _value(connection, wf_run, arguments))
     variable: Variable = connection.call_admin("SetVariable", request)
-    note = "Steps that begin from now on use it"
+    note = "Steps that start from now on use the new value"
     if wf_run.status == ERROR:
         note = f"Next: lh runs rescue {arguments.wf_run}"
     elif wf_run.status == HALTED:

@@ -35,11 +35,11 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     """Declares the arguments of `lh runs describe`."""
     kinds = parser.add_subparsers(required=True, metavar="KIND")
     run = kinds.add_parser("wf-run", parents=[output], help="threads, steps, attempts and failures of a run")
-    run.add_argument("wf_run", metavar="RUN", help="id of the run; for a child run PARENT_CHILD")
+    run.add_argument("wf_run", metavar="RUN", help="id of the run (PARENT_CHILD for a child run)")
     run.add_argument(
         "--all",
         action="store_true",
-        help="also show steps that do nothing themselves (entrypoint, NOP, exit), or all source of a Python workflow",
+        help="also show structural steps (entrypoint, NOP, exit), or the whole source of a Python workflow",
     )
     run.add_argument(
         "--archived",
@@ -68,7 +68,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         count = data.left_out + len(data.archived)
         notes.append(f"{data.left_out} older archived threads are not shown; --archived {count} shows all of them")
     if tree.folded:
-        notes.append(f"Steps that do nothing themselves are hidden ({tree.folded}); --all shows them")
+        notes.append(f"Structural steps are hidden ({tree.folded}); --all shows them")
     if history.HasField("origin"):
         origin = history.origin
         step = origin.node_name if story.program is None else node_title(origin.node_name)

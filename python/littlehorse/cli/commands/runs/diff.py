@@ -32,12 +32,15 @@ from littlehorse.text.run_ids import run_name
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs diff`."""
     parser.description = (
-        "Say in words what differs between two runs. With --archive, say which definitions and runs changed "
-        "between two moments. This needs no server, but temporary space for two copies of its data."
+        "Describe the differences between two runs. With --archive, show which definitions and runs changed between "
+        "two points in time; this needs no server, only temporary space for two copies of the data."
     )
     parser.add_argument("one", metavar="RUN", nargs="?", help="id of a run")
     parser.add_argument(
-        "other", metavar="OTHER", nargs="?", help="id of another one; without it, the latest good one of its workflow"
+        "other",
+        metavar="OTHER",
+        nargs="?",
+        help="id of the run to compare it with (default: the latest completed run of the same workflow)",
     )
     parser.add_argument(
         "--archive", metavar="DIR", help="an archive of `lh backups create --follow`, or s3://BUCKET/PATH"
@@ -53,12 +56,15 @@ def diff(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     moments = arguments.first, arguments.last
     if arguments.archive is not None:
         if arguments.first is None or arguments.one:
-            raise CliError("Which moments? Write lh runs diff --archive DIR --from TIME [--until TIME]", exit_code=2)
+            raise CliError(
+                "--archive needs a start time and no run: lh runs diff --archive DIR --from TIME [--until TIME]",
+                exit_code=2,
+            )
         archive = arguments.archive if is_address(arguments.archive) else Path(arguments.archive)
         return compare_moments(archive, arguments.first, arguments.last)
     if moments != (None, None) or not arguments.one:
         raise CliError(
-            "What to compare? lh runs diff RUN OTHER, or lh runs diff --archive DIR --from TIME --until TIME", 2
+            "Name what to compare: lh runs diff RUN OTHER, or lh runs diff --archive DIR --from TIME --until TIME", 2
         )
     return _of_runs(connection, arguments.one, arguments.other)
 
@@ -89,7 +95,9 @@ def _of_runs(connection: Connection, one: str, other: str | None) -> CommandResu
     message = Struct()
     message.update(found)
     if found["other"] is None:
-        raise CliError(f"No other run of {found['one']['workflow']} has completed yet: name one.")
+        raise CliError(
+            f"No other run of {found['one']['workflow']} has completed yet: name the run to compare it with."
+        )
     return CommandResult(message, [Sentences(sentences(found))])
 
 
@@ -102,7 +110,7 @@ def sentences(found: dict[str, Any]) -> list[str]:
         for run in (found["one"], found["other"])
     ]
     if found["parting"] is None:
-        lines.append("Both took the same way" + (", as far as they were compared." if "gaps" in found else "."))
+        lines.append("Both took the same path" + (", as far as they were compared." if "gaps" in found else "."))
     else:
         after = f"After {found['parting']['after']}, " if found["parting"]["after"] else "From the start, "
         lines.append(after + ", and ".join(_side(found["parting"][key]) for key in ("one", "other")) + ".")

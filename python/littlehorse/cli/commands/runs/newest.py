@@ -25,7 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_filters(parser)
     add_span(parser)
     parser.add_argument("--limit", type=whole_number, metavar="N", default=30, help="number of runs (default: 30)")
-    parser.add_argument("--before", default="", metavar="PLACE", help="where the previous list ended")
+    parser.add_argument("--before", default="", metavar="PLACE", help="continue where the previous list ended")
 
 
 def newest_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -50,7 +50,9 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
         )
     message = Struct()
     message.update({"runs": content, "before": place or None})
-    return CommandResult(message, [table], f"There may be older runs; for them: --before={place}" if place else "")
+    return CommandResult(
+        message, [table], f"There may be older runs. To see them, add --before={place}" if place else ""
+    )
 
 
 def _fetch(connection: Connection, search: SearchWfRunRequest, most: int, place: str) -> tuple[list[Any], str]:

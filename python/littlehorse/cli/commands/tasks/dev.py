@@ -41,7 +41,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh dev`."""
     parser.description = (
         "Start a server with its dashboard, deploy a file and run its workers. When a Python file changes, deploy it "
-        "again and restart the workers. Runs stay in the data directory. Ctrl-C ends everything."
+        "again and restart the workers. Runs are kept in the data directory. Press Ctrl-C to stop everything."
     )
     parser.add_argument("source", metavar="FILE.py|MODULE", help="a file or module with workflows and tasks")
     parser.add_argument(

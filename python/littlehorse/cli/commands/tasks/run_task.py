@@ -29,7 +29,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=whole_number,
         default=0,
         metavar="N",
-        help="how often the server retries it after a failure (default: 0)",
+        help="how many times the server retries it after a failure (default: 0)",
     )
     parser.add_argument(
         "--timeout",

@@ -47,7 +47,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh work`."""
     parser.description = (
         "Run workers for the functions of a Python file or module that have @task or are in TASKS, and for those that "
-        "its workflows use. Ctrl-C or SIGTERM ends them after their present tasks, and a second signal at once."
+        "its workflows use. Ctrl-C or SIGTERM stops them after their current tasks; a second signal stops them "
+        "immediately."
     )
     parser.add_argument("source", metavar="FILE.py|MODULE", help="a file or module with the functions of tasks")
     parser.add_argument("--only", action="append", default=[], metavar="TASK", help="only this task; repeatable")
@@ -67,7 +68,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=float,
         default=7.0,
         metavar="SECONDS",
-        help="time for running tasks to finish at the end; others are returned to the server (default: 7)",
+        help="how long running tasks may take to finish at shutdown before they are handed back to the server "
+        "(default: 7)",
     )
     parser.add_argument(
         "--heartbeat-timeout",
@@ -83,7 +85,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="TASK",
-        help="run this function in separate processes, because it computes for long; repeatable",
+        help="run this CPU-heavy function in separate processes; repeatable",
     )
     parser.add_argument("--reload", action="store_true", help="restart when a Python file changes; for development")
     parser.add_argument("--deploy", action="store_true", help="deploy the file first, and again after each reload")
@@ -213,7 +215,7 @@ async def _wait_for_change(reloader: Reloader, has_ended: threading.Event) -> No
     """Returns when a file has changed, or `has_ended` is set."""
     path = await asyncio.to_thread(reloader.wait_for_change, has_ended)
     if path is not None:
-        print(f"{path} has changed. Restarting after the present tasks.", flush=True)
+        print(f"{path} has changed. Restarting after the current tasks.", flush=True)
 
 
 def _handle_stop_signals() -> asyncio.Event:

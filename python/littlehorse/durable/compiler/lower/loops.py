@@ -60,7 +60,7 @@ def _round(code: Lowering, loop: Loop, body: Sequence[ast.stmt]) -> None:
 def _jump(code: Lowering, node: ast.Break | ast.Continue) -> None:
     at = innermost(code, Loop)
     if at < 0:
-        raise code.refusal("a jump cannot leave this block: assign a variable, and test it behind the block")
+        raise code.refusal("a jump cannot leave this block: assign a variable, and test it after the block")
     loop = code.blocks[at]
     assert isinstance(loop, Loop)
     unwind(code, at)
@@ -258,7 +258,7 @@ def _zip(code: Lowering, node: ast.Call, consume: Consumer) -> None:
 
 def _reversed(code: Lowering, node: ast.Call, consume: Consumer) -> None:
     if len(node.args) != 1 or node.keywords or _iterator_of(code, node.args[0]) not in (None, range):
-        raise code.refusal("reversed() takes a list, a tuple, a text, a dict or a range", node)
+        raise code.refusal("reversed() takes a list, a tuple, a string, a dict or a range", node)
     _require_eager(code, node)
     items = _indexable(code, node.args[0])
     last = call("sub", call("len", items.expr), literal(1))

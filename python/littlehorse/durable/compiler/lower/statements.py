@@ -95,7 +95,7 @@ def _return(code: Lowering, node: ast.Return) -> None:
     value = NONE_VALUE if node.value is None else code.value(node.value)
     at = innermost(code, Body)
     if at < 0:
-        raise code.refusal("`return` cannot leave this block: assign a variable, and return behind the block")
+        raise code.refusal("`return` cannot leave this block: assign a variable, and return after the block")
     if innermost(code, Cleanup) > at or (at > 0 and value.expr.may_fail):
         value = code.hold(value, "result")
     unwind(code, at)

@@ -41,7 +41,7 @@ def read(code: Lowering, variable: Variable, node: ast.AST) -> Value:
     assignments = sorted(variable.types if variable.is_shared else reaching - NOT_ASSIGNED)
     if UNBOUND in reaching:
         if not assignments:
-            code.doubts.append(code.refusal(f"{variable.name} has no value here: assign it before", node))
+            code.doubts.append(code.refusal(f"{variable.name} has no value here: assign it first", node))
         _require_value(code, variable)
     type = join(*(variable.types[each] for each in assignments))
     for each in assignments:

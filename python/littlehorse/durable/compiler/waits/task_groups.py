@@ -137,7 +137,7 @@ def _unstructured(code: Lowering, node: ast.Call) -> Value:
 @hooks.method(Kind.TASK)
 def _result(code: Lowering, task: Value, node: ast.Call) -> Value:
     if getattr(node.func, "attr", "") != "result" or node.args or node.keywords or task.type.cls in code.open_groups:
-        raise code.refusal("a workflow can only take the result() of a task, behind the block of its TaskGroup", node)
+        raise code.refusal("a workflow can only take the result() of a task, after the block of its TaskGroup", node)
     number = call("getitem", task.expr, literal(TASK_TAG))
     wait = wf_spec_pb2.WaitForThreadsNode(thread_list=code.assignment(call("list", number)))
     outputs = add_step(code, exclusive(wf_spec_pb2.Node(wait_for_threads=wait)))

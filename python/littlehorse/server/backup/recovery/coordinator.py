@@ -69,13 +69,13 @@ class Coordinator:
     def step(self) -> float:
         """Answers a request, if there is one; returns the seconds to pause."""
         if request := requests.take_request(self._data_dir):
-            response: dict[str, Any] = {"error": "The recovery has failed unexpectedly: the server's log says why."}
+            response: dict[str, Any] = {"error": "The recovery failed unexpectedly; see the server's log."}
             try:
                 response = {"answer": self._answer(request)}
             except CopyError as error:
                 response = {"error": str(error)}
             except RpcError as error:
-                response = {"error": f"The metadata are unavailable: {error.message}"}
+                response = {"error": f"The metadata is unavailable: {error.message}"}
             finally:
                 requests.respond(self._data_dir, request, response)
         return POLL_SECONDS
@@ -84,8 +84,8 @@ class Coordinator:
         """A request without `with_restored` gets the lost shards only, one without `confirmed` a preview."""
         if not self._engine.leader(METADATA_SHARD):
             raise CopyError(
-                "This server reaches no majority of the cluster, which single shards cannot change. Start other "
-                "servers, restore a backup, or see `lh cluster recover --help`."
+                "This server cannot reach a majority of the cluster, and recovering single shards cannot fix that. "
+                "Start other servers, restore a backup, or see `lh cluster recover --help`."
             )
         servers = self._cluster.responding_servers() | {self._cluster.this.number}
         if older := [server for server in sorted(servers) if not self._calls.is_available(server)]:
@@ -102,7 +102,7 @@ class Coordinator:
             if "confirmed" in request:
                 if request["confirmed"] != preview["decision"]:
                     raise CopyError(
-                        "Nothing was changed, because the cluster has changed meanwhile: repeat the command."
+                        "Nothing was changed, because the cluster changed in the meantime: repeat the command."
                     )
                 self._repair(ask, chosen, repairs, renewed)
                 has_parked = any(target not in links for shard in renewed for target, _, _ in links[shard].messages)
@@ -211,7 +211,7 @@ class Coordinator:
         table that releases its parked messages."""
         now = self._survey(ask, survey.servers)
         if (now.lost, now.removed, now.table) != (survey.lost, survey.removed, survey.table):
-            raise CopyError("Nothing was changed, because the cluster has changed meanwhile: repeat the command.")
+            raise CopyError("Nothing was changed, because the cluster changed in the meantime: repeat the command.")
         planned = now.new_servers({shard: it.server for shard, it in chosen.items()})
 
         def evaluate() -> MetadataChange[None]:

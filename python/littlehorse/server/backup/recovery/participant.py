@@ -72,7 +72,7 @@ class Participant:
     def __call__(self, message: Any, caller: Caller) -> None:
         """Executes steps until the caller leaves, which raises CopyError."""
         if not self._lock.acquire(timeout=request.ACCEPT_SECONDS):
-            raise CopyError("It takes part in another recovery.")
+            raise CopyError("It is taking part in another recovery.")
         steps: dict[str, Callable[..., Any]] = {
             step.__name__: step
             for step in (self.survey, self.offer, self.links, self.definitions, self.repair, self.install)

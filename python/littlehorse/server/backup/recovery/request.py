@@ -86,7 +86,7 @@ def _ask(data_dir: Path, request: dict[str, Any]) -> Any:
         if _require_running(data_dir) != process:
             raise CopyError("The server has restarted: repeat the command, which continues what is left.")
         if time.monotonic() > deadline and (folder / "request.json").exists():
-            raise CopyError("The server does not take the request: it is still starting, or has an older release.")
+            raise CopyError("The server does not accept the request: it is still starting, or has an older release.")
     response = json.loads(path.read_text("utf-8"))
     if "error" in response:
         raise CopyError(response["error"])

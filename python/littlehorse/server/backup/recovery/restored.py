@@ -23,7 +23,7 @@ def restore_shards(address: str, cluster: bytes, shards: Collection[int], folder
     scratch.mkdir()
     backup = None if copies else find_origin(address, None, scratch)
     if not own and (backup is None or backup.original != cluster):
-        raise CopyError(f"{address} belongs to another cluster. A restored cluster counts as another one.")
+        raise CopyError(f"{address} belongs to another cluster. A restored cluster counts as a different cluster.")
     for shard in shards:
         origin = _archived(address, cluster, own, shard) if backup is None else replace(backup, until_ms=END_OF_LOG_MS)
         if origin is None or shard not in origin.sources:

@@ -40,7 +40,7 @@ def make_plan(backup: str, until_ms: int | None, path: Path, servers: int, copie
     if copies not in COPIES_ALLOWED:
         raise CopyError(f"A shard can have 3 or 5 copies, not {copies}.")
     if servers < max(copies, VOTERS_MIN):
-        raise CopyError(f"{copies} copies need {copies} servers at least. For one server, leave out --servers.")
+        raise CopyError(f"{copies} copies need {copies} servers or more. For one server, leave out --servers.")
     if os.path.lexists(path):
         raise CopyError(f"{path} already exists: choose a new file for the plan.")
     with data_copy.as_copy_errors(), TemporaryDirectory(prefix=f"{path.name}.", dir=path.parent) as folder:
@@ -135,7 +135,7 @@ def restore_member(backup: str, path: Path, server: int, data_dir: Path) -> tupl
 
 def _fill(backup: str, path: Path, plan: RestorePlan, server: int, target: Path) -> bytes:
     """Writes the stores of a server, and marks the other shards; returns the identity of the original cluster."""
-    other = CopyError(f"{path} was made for another backup than {backup}, or the archive has changed: plan again.")
+    other = CopyError(f"{path} was made for a different backup than {backup}, or the archive has changed: plan again.")
     (target / "shards").mkdir()
     with replay_of(backup, plan.until_ms if plan.is_archive else None, target) as replay:
         origin = replay.origin

@@ -58,9 +58,9 @@ def _backup(address: str, path: Path) -> Origin:
         return Origin(address, cluster, cluster, index.run_shards, index.until_ms, sources)
     identity = engine.stored_identity(str(path))
     if identity is None and any(path.glob("*/archive.json")):
-        raise CopyError(f"{address} is an archive of every moment: choose one with --until TIME.")
+        raise CopyError(f"{address} is a continuous archive: choose a moment with --until TIME.")
     if identity is None or not identity.is_backup:
-        raise CopyError(f"{address} is no backup of `lh backups create`.")
+        raise CopyError(f"{address} is not a backup made by `lh backups create`.")
     sources = dict.fromkeys([*range(identity.run_shards), METADATA_SHARD], BackupDirectory(path, identity.run_shards))
     original = identity.copy_of or identity.cluster
     return Origin(address, identity.cluster, original, identity.run_shards, END_OF_LOG_MS, sources)

@@ -105,4 +105,4 @@ def _opened(path: Path) -> Iterator[zipfile.ZipFile]:
         with zipfile.ZipFile(path) as content:
             yield content
     except (zipfile.BadZipFile, zlib.error, KeyError, TypeError, ValueError) as error:
-        raise CopyError(f"{path} is damaged, or is no plan of `lh backups restore --servers N`.") from error
+        raise CopyError(f"{path} is damaged, or is not a plan made by `lh backups restore --servers N`.") from error

@@ -61,4 +61,4 @@ def replay_of(backup: Path | str, until_ms: int | None, folder: Path) -> Iterato
 def require_all_shards(metadata: AppliedRecord, run_shards: int) -> None:
     """Raises CopyError if the restored metadata use more shards than were restored."""
     if metadata.slot_table.shards > run_shards:
-        raise CopyError("The cluster got a new shard in that very second: choose a moment a second earlier or later.")
+        raise CopyError("The cluster gained a shard in that very second: choose a moment a second earlier or later.")

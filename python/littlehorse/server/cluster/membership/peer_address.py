@@ -80,8 +80,8 @@ class PeerListenConfig:
             )
         if not is_loopback(self.peer_listen) and not self.files and not self.is_plain:
             raise StartError(
-                f"Anybody who reaches {self.peer_listen} could read and change everything: set --peer-cert, --peer-key "
-                "and --peer-ca, or --peer-plain-text if only your servers are in that network.",
+                f"Anyone who can reach {self.peer_listen} could read and change everything: set --peer-cert, "
+                "--peer-key and --peer-ca, or --peer-plain-text if only your servers are in that network.",
                 is_permanent=True,
             )
         return self.peer_listen

@@ -115,7 +115,7 @@ class PeerFinder:
         at = f"server {server} ({next(iter(entry.addresses), 'without an address')})"
         if has_other_cluster:
             return (
-                f"{at} was started without its data and has begun another cluster: start it with an empty directory "
+                f"{at} was started without its data and has started another cluster: start it with an empty directory "
                 "and --join"
             )
         return f"{at} does not respond: start it, or remove it with `lh cluster remove {server}`"

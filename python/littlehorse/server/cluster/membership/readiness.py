@@ -91,7 +91,7 @@ class Readiness:
 
     def _obstacle(self, group: GroupStatus, *, is_needed: bool = False) -> str | None:
         if group.leader == 0:
-            return f"it reaches no leader of shard {group.name}"
+            return f"it cannot reach the leader of shard {group.name}"
         if not (group.is_stored or is_needed):
             return None
         if group.needs_data_copy:
@@ -100,5 +100,5 @@ class Readiness:
             return f"it has no replica of shard {group.name}"
         has_all_voters = group.shard == METADATA_SHARD and len(group.voters) >= METADATA_VOTERS
         if self._this not in group.voters and len(group.members) >= VOTERS_MIN and not has_all_voters:
-            return f"it does not vote yet in shard {group.name}"
+            return f"it is not yet a voter in shard {group.name}"
         return None

@@ -38,7 +38,7 @@ class ServerCalls:
         try:
             return handler(kind.FromString(request)).SerializeToString()
         except DecodeError as error:
-            raise RpcError(Code.INVALID_ARGUMENT, f"This is no {rpc}.") from error
+            raise RpcError(Code.INVALID_ARGUMENT, f"This is not a valid request for {rpc}.") from error
 
 
 def call(

@@ -25,7 +25,7 @@ def split_shard(services: DataServices, name: str) -> None:
                 "Runs are moving to another shard: split this one when `lh cluster status` shows no such move.",
             )
         if table.shards == SHARDS_MAX:
-            raise RpcError(Code.FAILED_PRECONDITION, f"There are {SHARDS_MAX} shards already, which is the limit.")
+            raise RpcError(Code.FAILED_PRECONDITION, f"There are {SHARDS_MAX} shards already, which is the maximum.")
         if owners_of(table).count(int(name)) < 2:
             raise RpcError(Code.FAILED_PRECONDITION, f"Shard {name} is too small to be split.")
         table.wanted_shards, table.split_shard = table.shards + 1, int(name)

@@ -76,7 +76,7 @@ class CopySource:
                 )
             case grpc.StatusCode.UNAVAILABLE:
                 return CopyInterrupted(
-                    f"The connection to {self.address} broke ({details}): the next try begins the copy again."
+                    f"The connection to {self.address} broke ({details}): the next attempt will restart the copy."
                 )
             case _:
                 text = f"{self.address} refused this server: {details}."

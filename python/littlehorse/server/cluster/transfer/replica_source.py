@@ -53,7 +53,7 @@ class ReplicaSource:
         group = self._group(request.shard)
         if request.server not in group.members:
             # Waiting here would occupy a thread that other calls need.
-            raise RpcError(Code.UNAVAILABLE, f"Server {request.server} is no member of shard {request.shard} yet.")
+            raise RpcError(Code.UNAVAILABLE, f"Server {request.server} is not a member of shard {request.shard} yet.")
         # The flush brings the addition of a learner to the store. It needs a majority, which a group may lack until
         # an outdated voter has its copy.
         if request.server not in group.voters:

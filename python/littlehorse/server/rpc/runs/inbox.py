@@ -97,7 +97,7 @@ def _check_request(request: SearchInboxRequest) -> None:
     if len(request.text) > SEARCH_CHARS_MAX:
         raise invalid(f"The text has {len(request.text)} characters; it can have {SEARCH_CHARS_MAX}.")
     if 0 < len(request.bookmark) <= TIMES.size:
-        raise invalid("The bookmark is not one of an inbox.")
+        raise invalid("The bookmark does not come from an inbox.")
 
 
 def _check_scope(profile: CallerProfile, request: SearchInboxRequest) -> None:

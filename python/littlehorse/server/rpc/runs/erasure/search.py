@@ -73,7 +73,7 @@ def _parse_bookmark(text: str) -> tuple[int, bytes]:
     try:
         return int(shard or "0"), bytes.fromhex(position)
     except ValueError as error:
-        raise invalid("bookmark must be that of the previous response.") from error
+        raise invalid("bookmark must come from the previous response.") from error
 
 
 class _Page:
