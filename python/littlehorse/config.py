@@ -125,8 +125,8 @@ class LHConfig:
     def bootstrap_server(self) -> str:
         """`host:port` of the first server to connect to. Raises ValueError if the settings are invalid.
 
-        If LHC_API_HOST lists several, separated by commas, this is the first that accepts connections. When a call
-        fails because the server is unavailable, the next call uses another one.
+        If LHC_API_HOST lists several servers, separated by commas, this is the first that accepts connections. When a
+        call fails because the server is unavailable, the next call uses another one.
         """
         addresses = self.bootstrap_servers
         if len(addresses) == 1:
@@ -331,7 +331,7 @@ class LHConfig:
         return self._shared_channel(server, name, async_channel).new_stub()  # type: ignore[no-any-return]
 
     def channel(self, server: str | None = None, name: str = "default", async_channel: bool = False) -> Any:
-        """Returns the channel that `stub` uses for the same arguments, for RPCs that are no part of the contract."""
+        """Returns the channel that `stub` uses for the same arguments, for RPCs that are not part of the contract."""
         return self._shared_channel(server, name, async_channel)
 
     def _shared_channel(self, server: str | None, name: str, is_async: bool) -> Any:

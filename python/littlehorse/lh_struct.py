@@ -246,7 +246,7 @@ def create_struct_def(
     allowed_updates: StructDefCompatibilityType = StructDefCompatibilityType.NO_SCHEMA_UPDATES,
     timeout: int | None = None,
 ) -> None:
-    """Registers the StructDef of a class. Nested ones must be registered before (PY-22).
+    """Registers the StructDef of a class. Nested ones must be registered first (PY-22).
 
     `timeout` is in seconds. Raises grpc.RpcError if the server rejects the request.
     """

@@ -108,7 +108,7 @@ def sendable(text: str) -> str:
 
 
 def with_escaped_json(value: VariableValue) -> VariableValue:
-    """Escapes the non-ASCII characters of the JSON texts in a value, as published clients do; returns the value.
+    """Escapes the non-ASCII characters of the JSON in a value, as published clients do; returns the value.
 
     The server compares WfSpecs and schedules by their bytes, so another spelling would be a change (PY-51). A text that
     would become too large for the server stays as it is.

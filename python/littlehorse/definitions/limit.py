@@ -22,7 +22,7 @@ _STARTS = re.compile(r"(\d{1,9})/(\d{0,9})(ms|s|m|h|d)")
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """A limit of the tasks of a TaskDef, or of the runs of a workflow. The server applies it to all workers.
+    """A limit on the tasks of a TaskDef, or on the runs of a workflow. The server applies it to all workers.
 
         Limit("bank", task=charge, running=20)
         Limit("customer", task=charge, by="customer", running=3, starts="10/1m")
@@ -35,15 +35,15 @@ class Limit:
         name: Lower-case letters, digits and hyphens.
         task: The function of the task, or the name of its TaskDef.
         workflow: A workflow or its name, in place of `task`. The names below are then variables of the workflow.
-        by: Name of the input each of whose values has `running` and `starts` for itself, such as the customer.
-        running: How many tasks, or runs of the workflow, there may be at a time, in the whole cluster.
+        by: Name of an input, such as the customer. `running` and `starts` then apply to each of its values separately.
+        running: How many tasks, or runs of the workflow, may be active at a time across the cluster.
         starts: How many of them may start in any period, as in "10/1m": at most ten in any sixty seconds. The units are
             ms, s, m, h and d.
         when_full: What happens to a run that would exceed these numbers: it waits (its status is STARTING), it is
             refused (its caller gets an error), or it replaces the oldest one, which ends with the exception `replaced`.
             Tasks always wait.
-        priority: Name of the input that has the priority, which is a number (for a workflow: the variable). For a
-            workflow, it may be the number itself. Higher numbers come first; tasks without a priority have 0.
+        priority: Name of the numeric input (or workflow variable) that holds the priority. For a workflow, it may also
+            be a constant. Higher numbers come first; tasks without a priority have 0.
         fair_by: Name of the input or variable whose values take turns: one customer with many tasks does not delay the
             others.
     """
@@ -60,7 +60,7 @@ class Limit:
     fair_by: str | None = None
 
     def to_message(self) -> admin.Limit:
-        """Returns the message that stores the limit. Raises ValueError for numbers that it cannot contain."""
+        """Returns the message that stores the limit. Raises ValueError for numbers that are out of range."""
         if self.running is not None and not 0 < self.running < 1 << 32:
             raise ValueError(f"running is {self.running}: with less than 1, nothing could ever start")
         if self.when_full not in get_args(WhenFull):

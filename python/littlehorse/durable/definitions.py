@@ -146,8 +146,8 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     """A function with the decorator `task` or `external_task`.
 
     In a deployed workflow, awaiting a call is a step that a worker executes. Any other call runs the function as plain
-    Python, once and without a timeout; a function without `async` runs in a thread. Both pass copies of the arguments
-    and of the result, in the classes of their annotations, and reject the same values.
+    Python, once and without a timeout; a function without `async` runs in a thread. Both pass the arguments and the
+    result by value, converted to their annotated types, and reject the same values.
     """
 
     def __init__(self, function: Callable[..., Any], options: _TaskArguments, is_external: bool) -> None:
@@ -250,7 +250,7 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         return run()
 
     def compile(self) -> CompiledWorkflow:
-        """Returns the WfSpec with all that it needs. Raises CompileError. An agent has a WfSpec of its own instead."""
+        """Returns the WfSpec with everything it needs. Raises CompileError. An agent has its own WfSpec instead."""
         from littlehorse.durable.compiler import compile_workflow  # clients need no compiler
 
         return compile_workflow(self)
@@ -317,13 +317,13 @@ def task(function: Any = None, /, **options: Unpack[_TaskArguments]) -> Any:
 
     Args:
         name: Name of the TaskDef; by default that of the function, with hyphens for underscores.
-        retries: How often the server retries the task after a technical failure or a timeout; 0 by default.
-        backoff: The delay before a retry; by default a second at first, doubling up to ten minutes.
+        retries: How many times the server retries the task after a technical failure or a timeout; 0 by default.
+        backoff: The delay before a retry; by default it starts at one second and doubles, up to ten minutes.
         timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
         heartbeat_timeout: Time after which the attempt of a dead worker times out, or 0 for none. By default 15 seconds
             for an `async` function, and none for one in a thread, which must check `context.cancelled` to have one.
         masked: Parameters whose values only workers may read, and "return" for the result.
-        limits: Limits of this task, such as `Limit("bank", running=20)`. They are stored when it is deployed.
+        limits: Limits on this task, such as `Limit("bank", running=20)`. They are stored when it is deployed.
     """
     define = partial(TaskDefinition[..., Any], options=options, is_external=False)
     return define if function is None else define(function)
@@ -375,11 +375,11 @@ def workflow(function: Any = None, /, **options: Unpack[_WorkflowArguments]) -> 
     Args:
         name: Name of the WfSpec; by default that of the function, with hyphens for underscores.
         masked: Parameters and variables whose values only workers may read, and "return" for the result.
-        searchable: Parameters and variables by whose values runs can be found.
-        retention: How long a run is kept after its end, in seconds or as a timedelta; for ever by default.
-        limits: Limits of its runs, such as `Limit("one-each", by="customer", running=1)`.
-        release: A number that grows with each release of the program, so that an older one cannot deploy its version
-            again; by default LHC_WORKFLOW_RELEASE, if it is set.
+        searchable: Parameters and variables that runs can be searched by.
+        retention: How long a run is kept after it ends, in seconds or as a timedelta; forever by default.
+        limits: Limits on its runs, such as `Limit("one-each", by="customer", running=1)`.
+        release: A number that increases with each release of the program, so that an older one cannot redeploy its
+            version; by default LHC_WORKFLOW_RELEASE, if it is set.
     """
     define = partial(WorkflowDefinition[..., Any], options=options)
     return define if function is None else define(function)

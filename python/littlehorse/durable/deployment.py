@@ -64,7 +64,7 @@ class _Registration(Workflow):
 
 
 class Deployment:
-    """Compiled workflows with all that they use. A listed task replaces one with the same name that they use.
+    """Compiled workflows with everything they use. A listed task replaces one with the same name that they use.
 
     Raises CompileError for a function that has no exact translation, and DeploymentError if two have the same name.
     """
@@ -136,7 +136,7 @@ class Deployment:
 
 
 def deploy(*definitions: AnyDefinition, config: LHConfig | None = None) -> None:
-    """Registers workflows and tasks, with all that they use, as `lh deploy` does. Open runs keep their version.
+    """Registers workflows and tasks, with everything they use, as `lh deploy` does. Open runs keep their version.
 
     Raises CompileError or DeploymentError before anything is registered, and grpc.RpcError if the server refuses.
 

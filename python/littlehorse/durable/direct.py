@@ -94,7 +94,7 @@ class DirectRun(Generic[R]):
         run.send_event("cancel")
         assert await run.result() == "cancelled"
 
-    A workflow that waits for neither needs no DirectRun: await its call.
+    If a workflow waits for neither, you do not need a DirectRun: just await its call.
     """
 
     def __init__(self, call: Coroutine[Any, Any, R]) -> None:
@@ -105,7 +105,7 @@ class DirectRun(Generic[R]):
 
     @property
     def events(self) -> list[tuple[str, Any]]:
-        """Name and content of each event that the workflow has emitted, the oldest first."""
+        """Name and content of each event that the workflow has emitted, oldest first."""
         return list(self._mailbox.emitted)
 
     def send_event(self, name: str, content: Any = None, *, correlation_key: str | None = None) -> None:

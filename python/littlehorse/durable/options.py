@@ -56,7 +56,7 @@ class Backoff:
     maximum: Duration = 600
 
     def to_message(self) -> ExponentialBackoffRetryPolicy:
-        """Returns the policy of the contract. Raises ValueError for numbers that it cannot have."""
+        """Returns the policy of the contract. Raises ValueError for numbers that are out of range."""
         initial_ms = math.ceil(seconds_of(self.initial, "initial delay") * 1000)
         maximum_ms = math.ceil(seconds_of(self.maximum, "maximum delay") * 1000)
         if not 0 < initial_ms <= min(maximum_ms, OPTION_MAX) or not 1 <= self.multiplier < math.inf:

@@ -48,14 +48,14 @@ async def receive(name: str, annotation: type[T], /, *, key: str | None = None) 
 
 
 async def receive(name: str, annotation: Any = None, /, *, key: str | None = None) -> Any:
-    """Waits for an event, and returns its content. Events that arrived earlier count, the oldest first.
+    """Waits for an event, and returns its content. Events that arrived earlier count too, oldest first.
 
         payment = await receive("paid", Payment)
 
     Args:
         name: Name of the event, as in `run.send_event(name, content)`.
         annotation: Type of the content; without it, the content is ignored.
-        key: Waits for `client.send_event(name, key, content)` instead, whose sender needs no id of a run.
+        key: Waits for `client.send_event(name, key, content)` instead, so the sender does not need a run id.
     """
     content = await _mailbox(f"the event {name}").take((name, key))
     return None if annotation is None else _read_event(name, content, annotation)
@@ -69,7 +69,7 @@ def on(name: str, /) -> Callable[[Handler], Handler]:
             nonlocal price
             price = new_price
 
-    The handler runs once for each event, in their order, while the workflow is at an `await`. It cannot await.
+    The handler runs once for each event, in order, while the workflow is at an `await`. It cannot await.
     """
 
     def register(handler: Any) -> Any:
@@ -112,7 +112,7 @@ async def ask(
     Args:
         form: A dataclass whose fields are `str`, `int`, `float` or `bool`. Those with a default are optional.
         user: Id of the user.
-        group: Id of the group, each of whose members can take the task.
+        group: Id of the group, any of whose members can take the task.
         notes: Text that is shown with the form.
         reassign_after: Seconds after which an open task goes to `reassign_to`, with its draft and comments. Without
             that user, it returns to its group this long after each assignment to a user.
@@ -132,12 +132,12 @@ async def emit(name: str, content: object = None, /) -> None:
 
 
 async def each(calls: Iterable[Coroutine[Any, Any, T]], /, *, at_once: int) -> list[T]:
-    """Awaits calls in their order, at most `at_once` at a time, and returns their results in that order.
+    """Awaits calls in order, at most `at_once` at a time, and returns their results in that order.
 
         pages = await each((count_pages(document) for document in documents), at_once=10)
 
-    After the first exception, no further call begins. Those that have begun run to their end, and then that exception
-    is raised. Raises ValueError if `at_once` is less than 1.
+    After the first exception, no further calls start. Those that have started run to completion, and then that
+    exception is raised. Raises ValueError if `at_once` is less than 1.
     """
     listed = list(calls)
     waiting, failures = enumerate(listed), list[Exception]()

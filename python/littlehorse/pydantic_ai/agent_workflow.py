@@ -18,7 +18,7 @@ TIMEOUT_MARGIN_SECONDS = 5
 
 @dataclass(frozen=True)
 class StepOptions:
-    """How a request to the model or a tool call is repeated."""
+    """How a request to the model or a tool call is retried."""
 
     retries: int = 0
     """Number of attempts after the first one."""

@@ -42,7 +42,7 @@ UNSUPPORTED = {
 
 
 class DurableAgent(WorkflowDefinition[..., Any]):
-    """Runs an agent of Pydantic AI as a workflow.
+    """Runs a Pydantic AI agent as a workflow.
 
         support = DurableAgent(Agent("openai:gpt-5.2", name="support", tools=[refund]))
         support.register()
@@ -53,21 +53,21 @@ class DurableAgent(WorkflowDefinition[..., Any]):
     It can be used like a function with `@workflow`: `await support("Where is my order?")` in another workflow starts a
     child run, and anywhere else runs the agent without a server. The parameters are `prompt`, `deps`, `conversation`.
 
-    Each request to the model and each tool call is recorded, so a restart repeats no finished one. A tool that requires
-    an approval waits for a user task. Raises ValueError for an agent without a name or with an unsupported capability,
-    and for options of unknown tools.
+    Each request to the model and each tool call is recorded, so a restart does not repeat finished ones. A tool that
+    requires approval waits for a user task. Raises ValueError for an agent without a name or with an unsupported
+    capability, and for options of unknown tools.
 
     Args:
         agent: The agent. A run can move to another process, so it must keep its state in messages and dependencies.
-        name: Name of the workflow, and beginning of the names of its tasks; by default that of the agent.
+        name: Name of the workflow, and prefix of its task names; by default the agent's name.
         approvers: User group that approves tool calls.
-        model: Options of requests to the model.
-        tool: Options of tool calls.
-        tools: Options of single tools by name, instead of those in `tool`.
+        model: Options for model requests.
+        tool: Options for tool calls.
+        tools: Options for individual tools by name, which override `tool`.
         deps: Converts the input `deps` of a run to the dependencies of the agent. By default, Pydantic converts it to
             the `deps_type` of the agent.
         usage_limits: Limits for the whole conversation.
-        streams: Whether followers of a run see the text of the model while it arrives.
+        streams: Whether followers of a run see the model's text as it arrives.
     """
 
     def __init__(
@@ -103,7 +103,7 @@ class DurableAgent(WorkflowDefinition[..., Any]):
         super().__init__(agent_function(self._settings), {"name": workflow_name})
 
     def compile(self) -> CompiledWorkflow:
-        """Returns the WfSpec with all that it needs, for the deployment of a workflow that awaits this agent."""
+        """Returns the WfSpec with everything it needs, for the deployment of a workflow that awaits this agent."""
         from littlehorse.durable.compiler import CompiledWorkflow  # takes long to import
 
         refuse_excluded_fields(self._settings)

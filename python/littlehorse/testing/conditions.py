@@ -16,12 +16,12 @@ T = TypeVar("T")
 
 
 def until(look: Callable[[], T], what: str = "", seconds: float = SECONDS) -> T:
-    """Calls `look` until it returns something true, and returns that. Raises AssertionError after the time limit.
+    """Calls `look` until it returns something true, and returns that. Raises AssertionError on timeout.
 
     Args:
         look: Called repeatedly, such as `lambda: run.waits_for("approval")`.
         what: Description of the condition, for the error message.
-        seconds: The time limit.
+        seconds: The timeout.
     """
     delays = _delays(seconds)
     while True:
@@ -37,7 +37,7 @@ async def async_until(look: Callable[[], Awaitable[T]], what: str = "", seconds:
     Args:
         look: Called repeatedly, such as `lambda: run.waits_for("approval")`.
         what: Description of the condition, for the error message.
-        seconds: The time limit.
+        seconds: The timeout.
     """
     import asyncio  # slow to import, and pytest loads the plugin in every project
 
@@ -58,7 +58,7 @@ def _delays(seconds: float) -> Iterator[float]:
 
 
 def _next_delay(delays: Iterator[float], what: str, result: object) -> float:
-    """Returns the next delay; raises AssertionError after the time limit."""
+    """Returns the next delay; raises AssertionError on timeout."""
     delay = next(delays, None)
     if delay is None:
         raise AssertionError(

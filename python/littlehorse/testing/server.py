@@ -106,8 +106,8 @@ class Server:
     def workers(self, *definitions: AnyDefinition) -> Workers:
         """Deploys decorated workflows and tasks, and returns their workers for an `async with` block.
 
-        A listed task replaces the one with its name that a workflow uses, e.g. by a fake. Like clients, it connects to
-        the server of the environment, which the fixture `lh_server` sets; see `settings`.
+        A listed task replaces the one with its name that a workflow uses, for example with a fake. Like clients, it
+        connects to the server of the environment, which the fixture `lh_server` sets; see `settings`.
         """
         from littlehorse.config import LHConfig  # gRPC is slow to import
         from littlehorse.durable.deployment import Deployment
@@ -123,7 +123,7 @@ class Server:
         return Workers(deployment.task_functions())
 
     def forget_everything(self) -> None:
-        """Deletes all runs, events, schedules and definitions, so that the server is like a new one."""
+        """Deletes all runs, events, schedules and definitions, leaving the server as good as new."""
         from littlehorse.testing.forgetting import forget_everything  # gRPC is slow to import
 
         forget_everything(self.address)
@@ -178,14 +178,14 @@ class Server:
         seconds: float = 0,
         patience: float | None = None,
     ) -> datetime:
-        """Like `skip`, for use in an event loop. The workers in it continue meanwhile."""
+        """Like `skip`, for use in an event loop. Workers in that loop keep running."""
         import asyncio  # slow to import
 
         by += timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
         return await asyncio.to_thread(self.skip, by, patience=patience)
 
     async def async_skip_to(self, moment: datetime, *, patience: float | None = None) -> datetime:
-        """Like `skip_to`, for use in an event loop. The workers in it continue meanwhile."""
+        """Like `skip_to`, for use in an event loop. Workers in that loop keep running."""
         import asyncio
 
         return await asyncio.to_thread(self.skip_to, moment, patience=patience)

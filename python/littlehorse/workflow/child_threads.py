@@ -58,7 +58,7 @@ class SpawnedThreads:
 
 
 class WaitForThreadsNodeOutput(NodeOutput):
-    """A node that waits for child threads. Its methods handle the failures of single children."""
+    """A node that waits for child threads. Its methods handle the failures of individual children."""
 
     def __init__(self, node_name: str, builder: ThreadGraph) -> None:
         super().__init__(node_name)
@@ -158,7 +158,7 @@ class ChildThreads(ThreadGraph):
         return declared[0] if declared else self.add_variable(name, VariableType.JSON_OBJ)
 
     def raise_again(self) -> None:
-        """Ends a failure handler with its failure. A technical error stays one, so that a rescue retries its step."""
+        """Ends a failure handler with its failure. A technical error remains one, so a rescue retries its step."""
         self.add_node(
             "raise", ExitNode(failure_def=FailureDef(failure_name=RAISE, content=self.failure.to_assignment()))
         )

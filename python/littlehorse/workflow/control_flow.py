@@ -141,7 +141,7 @@ class ControlFlow(ThreadGraph):
         self.continue_from(last_before)
 
     def do_while(self, condition: Any, while_body: ThreadInitializer) -> None:
-        """Repeats `while_body` as long as the condition holds. The condition is checked before each repetition.
+        """Repeats `while_body` as long as the condition holds. The condition is checked before each iteration.
 
         Raises ReferenceError on an inactive thread, and ValueError or TypeError for a body that is not callable or a
         condition that cannot be negated.

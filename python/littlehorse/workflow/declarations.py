@@ -82,7 +82,7 @@ class Declarations(ThreadGraph):
         return ComparatorExpression(left_hand, comparator, right_hand)
 
     def format(self, format: str, *args: Any) -> LHFormatString:
-        """Returns a text whose placeholders `{0}`, `{1}`, ... are replaced when the workflow runs.
+        """Returns a string whose placeholders `{0}`, `{1}`, ... are replaced when the workflow runs.
 
         `{0}` groups the digits of a number and rounds it to three decimals; `{0,exact}` writes it as it is.
         """
@@ -109,7 +109,7 @@ class Declarations(ThreadGraph):
         return LHExpression(base, VariableMutationType.POW, exponent)
 
     def extend(self, lhs: Any, rhs: Any) -> LHExpression:
-        """The array or text `lhs` with `rhs` appended."""
+        """The array or string `lhs` with `rhs` appended."""
         return LHExpression(lhs, VariableMutationType.EXTEND, rhs)
 
     def remove_if_present(self, lhs: Any, rhs: Any) -> LHExpression:

@@ -67,7 +67,7 @@ class Operand(PythonOperators):
         return LHExpression(self, VariableMutationType.POW, exponent)
 
     def extend(self, other: Any) -> LHExpression:
-        """The array or text with `other` appended."""
+        """The array or string with `other` appended."""
         return LHExpression(self, VariableMutationType.EXTEND, typed_like(self, other))
 
     def remove_if_present(self, other: Any) -> LHExpression:
@@ -97,7 +97,7 @@ class Operand(PythonOperators):
         return ComparatorExpression(self, Comparator.NOT_EQUALS, True)
 
     def size(self) -> SizeExpression:
-        """Number of items of the array, or of characters of the text."""
+        """Number of items in the array, or of characters in the string."""
         return SizeExpression(self)
 
     def cast_to(self, target_type: VariableType) -> CastExpression:
@@ -308,7 +308,7 @@ def negated(condition: Any) -> Operand:
 
 
 class LHFormatString(Operand):
-    """A text whose placeholders `{0}`, `{1}`, ... the server replaces."""
+    """A string with placeholders `{0}`, `{1}`, ... that the server fills in."""
 
     def __init__(self, format: str, *args: Any) -> None:
         self.format = format

@@ -92,7 +92,7 @@ _CASE_OF_MESSAGE: dict[type, NodeCase] = {
 
 
 class WorkflowNode:
-    """A node of a thread with its present edges and failure handlers."""
+    """A node of a thread with its current edges and failure handlers."""
 
     def __init__(self, name: str, node_case: NodeCase, sub_node: NodeType) -> None:
         self.name = name

@@ -80,7 +80,7 @@ class Steps(ThreadGraph):
         `task_name` is the name of the TaskDef or the function of the task; a format string, a variable or another
         operand determines the TaskDef at run time. A function is called as in Python, also with keyword arguments;
         TypeError is raised if it does not accept them. Its TaskDef is the one under which it was registered, else
-        `charge-card` for `charge_card`. Options that are None have the defaults of the workflow.
+        `charge-card` for `charge_card`. Options that are None take the workflow's defaults.
         """
         self.check_active()
         call = task_call(task_name, args, named)
@@ -103,7 +103,7 @@ class Steps(ThreadGraph):
         return NodeOutput(self.add_node(label, node), call.result)
 
     def sleep(self, seconds: int | WfRunVariable) -> None:
-        """Waits for some seconds; raises ValueError for a number below 1 or a variable that is not an INT."""
+        """Sleeps for `seconds`; raises ValueError for a number below 1 or a variable that is not an INT."""
         self.check_active()
         _check_int_variable(seconds)
         if isinstance(seconds, timedelta):

@@ -87,7 +87,7 @@ class UserTaskOutput(NodeOutput):
 class UserTasks(ThreadGraph):
     """The methods of a thread for user tasks.
 
-    Methods that schedule something require that the task is the last node (ValueError).
+    Methods that schedule something raise ValueError unless the task is the last node.
     """
 
     def assign_user_task(

@@ -33,9 +33,9 @@ ENTRYPOINT = "entrypoint"
 class Workflow:
     """A named workflow. `entrypoint` builds its first thread; `parent_wf` is the name of its parent WfSpec.
 
-    `release` is a number that grows with each release of the program: the server keeps the version of a newer release
-    when an older one registers the workflow. By default, it is that of the environment (LHC_WORKFLOW_RELEASE), if any.
-    Raises ValueError without a name, and for a release that is not a whole number.
+    `release` is a number that increases with each release of the program: the server keeps the version of a newer
+    release when an older one registers the workflow. By default, it is that of the environment (LHC_WORKFLOW_RELEASE),
+    if any. Raises ValueError without a name, and for a release that is not a whole number.
     """
 
     def __init__(

@@ -15,7 +15,7 @@ class Location(NamedTuple):
 
 
 class CompileError(ValueError):
-    """A workflow that the server could not run exactly as Python does. The message has file, line and a way out.
+    """A workflow that the server cannot run exactly as Python does. The message gives the file, line and a fix.
 
     `callers` are the lines through which the workflow reaches a helper function, outermost first.
     """
