@@ -40,6 +40,8 @@ pub enum Mutant {
     ReportTwice,
     /// A claim sets no deadline.
     TimeoutForgotten,
+    /// A heartbeat is confirmed, but does not postpone the timeout of its attempt.
+    HeartbeatIgnored,
     /// A retry does not wait for its backoff.
     BackoffSkipped,
     /// Runs are evicted although the store lacks their last change.
@@ -155,7 +157,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants that the simulator finds.
-    pub const ALL: [Self; 54] = [
+    pub const ALL: [Self; 55] = [
         Self::AckBeforeSync,
         Self::FailedSyncIgnored,
         Self::TornTailAccepted,
@@ -174,6 +176,7 @@ impl Mutant {
         Self::StartCountedByGrant,
         Self::ReportTwice,
         Self::TimeoutForgotten,
+        Self::HeartbeatIgnored,
         Self::BackoffSkipped,
         Self::DirtyRunEvicted,
         Self::StartTwice,

@@ -88,6 +88,18 @@ pub enum HistoryEvent {
         /// Number of the attempt, from 0.
         attempt: usize,
     },
+    /// A worker has opened a stream whose attempts have a heartbeat timeout, as in a worker session.
+    Session {
+        /// Id of the worker.
+        worker: String,
+    },
+    /// A confirmed heartbeat still permits a worker to continue an attempt.
+    Holding {
+        /// The TaskRun, as in `Delivered`.
+        task: String,
+        /// Number of the attempt.
+        attempt: usize,
+    },
     /// `ReportTask` was sent.
     Report {
         /// Number of the call.

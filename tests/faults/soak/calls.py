@@ -68,6 +68,10 @@ class Caller:
         """Returns the stub of a fixed connection; consecutive indexes lead to different servers."""
         return self._stubs[index % len(self._stubs)]
 
+    def channel_at(self, index: int) -> grpc.aio.Channel:
+        """Returns the channel of `stub_at`."""
+        return self._channels[index % len(self._channels)]
+
     async def close(self) -> None:
         """Closes the connections."""
         for channel in self._channels:

@@ -1,4 +1,7 @@
-"""Simulates task workers: most work correctly; some crash with a task, or report late, twice or wrong results."""
+"""Simulates task workers: most work correctly; some crash with a task, or report late, twice or wrong results.
+
+Half of the streams are worker sessions, and the others use the contract.
+"""
 
 import asyncio
 import random
@@ -18,6 +21,7 @@ from littlehorse.model import (
     VariableValue,
 )
 from tests.faults.soak.calls import RETRY_DELAY_SECONDS, Caller, is_retryable, wait_before_retry
+from tests.faults.soak.session import Session
 from tests.faults.soak.specs import TASK_DEFS, TIMEOUT_SECONDS
 from tests.faults.soak.views import task_name
 
@@ -41,6 +45,7 @@ class Worker:
         self._name = name
         self._rng = rng
         self._background: set[asyncio.Task[None]] = set()
+        self._session: Session | None = None
         self.is_calm = False
 
     async def work(self) -> None:
@@ -63,7 +68,13 @@ class Worker:
 
     async def _serve(self, worker: str) -> None:
         """Serves one stream until it breaks or the worker crashes."""
-        stream = self._caller.stub_at(self._index).PollTask()
+        is_session = self._rng.random() < 0.5
+        stream = (
+            Session(self._caller.channel_at(self._index))
+            if is_session
+            else self._caller.stub_at(self._index).PollTask()
+        )
+        self._session = stream if is_session else None
         try:
             while True:
                 task_def = self._rng.choice(TASK_DEFS)
@@ -84,6 +95,7 @@ class Worker:
                 if response.HasField("result") and not await self._handle(response.result, worker):
                     return
         finally:
+            self._session = None
             stream.cancel()
 
     async def _handle(self, task: ScheduledTask, worker: str) -> bool:
@@ -127,4 +139,10 @@ class Worker:
             report.error.CopyFrom(LHTaskError(type=LHErrorType.TASK_FAILURE, message=token))
         status = TaskStatus.Name(report.status)
         fields = {"task": name, "attempt": task.attempt_number, "status": status, "token": token}
+        if self._session is not None:
+            call = self._caller.recorder.sent("report", **fields)
+            is_acknowledged = await self._session.report(report)
+            self._caller.recorder.answered(call, "ok" if is_acknowledged else "unknown")
+            if is_acknowledged:
+                return
         await self._caller.call_until_known("ReportTask", report, ("report", fields))

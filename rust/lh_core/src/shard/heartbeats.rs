@@ -13,7 +13,9 @@ use std::collections::BTreeMap;
 use lh_machine::{
     Command, HeartbeatAttempt, Reply,
     internal::{ExpireAttempt, TaskAttemptId, TaskAttemptState, command::Kind},
-    key, pb,
+    key,
+    mutants::{self, Mutant},
+    pb,
 };
 use prost::Message;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -76,7 +78,9 @@ impl Heartbeats {
         if counted.expiry.is_some() {
             return TaskAttemptState { is_running: false, heartbeat_timeout_ms: 0, ..found }.encode_to_vec();
         }
-        counted.due_ms = awake_ms + u64::from(found.heartbeat_timeout_ms);
+        if !mutants::is_on(Mutant::HeartbeatIgnored) {
+            counted.due_ms = awake_ms + u64::from(found.heartbeat_timeout_ms);
+        }
         state
     }
 

@@ -2,13 +2,14 @@
 //!
 //! `limits` I23 · `starts` I1-I3 · `searches` I18 · `deletions` I1, I10 · `tasks` I4, I7, I9 · `states` with `edges` I13 and times ·
 //! `threads` handlers, children and stopped runs · `events` I15 · `user_tasks` user tasks · `timers` I10, I11 ·
-//! `liveness` whether everything finishes
+//! `heartbeats` I25 · `liveness` whether everything finishes
 //!
 //! Calls about one run take effect in the order in which they were sent, or never.
 
 mod deletions;
 mod edges;
 mod events;
+mod heartbeats;
 mod limits;
 mod liveness;
 mod searches;
@@ -19,9 +20,13 @@ mod threads;
 mod timers;
 mod user_tasks;
 
-use std::{collections::BTreeMap, fmt, ops::Bound};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    ops::Bound,
+};
 
-use crate::history::{Action, CallOutcome, HistoryEvent, HistoryRecord, RunView};
+use crate::history::{Action, AttemptView, CallOutcome, HistoryEvent, HistoryRecord, RunView, TaskView};
 
 /// An observation that breaks a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +89,8 @@ struct HistoryIndex<'h> {
     retention_ms: BTreeMap<&'h str, i64>,
     /// Outcomes by call, with their lines.
     outcomes: BTreeMap<u64, (usize, CallOutcome)>,
+    /// Workers whose attempts have a heartbeat timeout.
+    sessions: BTreeSet<&'h str>,
     /// Wall time at which the simulation had finished.
     finished_ms: Option<i64>,
 }
@@ -97,6 +104,7 @@ impl<'h> HistoryIndex<'h> {
             specs: BTreeMap::new(),
             retention_ms: BTreeMap::new(),
             outcomes: BTreeMap::new(),
+            sessions: BTreeSet::new(),
             finished_ms: None,
         };
         for (at, line) in lines.iter().enumerate() {
@@ -123,11 +131,20 @@ impl<'h> HistoryIndex<'h> {
                 HistoryEvent::Answered { call, outcome } => {
                     index.outcomes.insert(*call, (at, *outcome));
                 }
+                HistoryEvent::Session { worker } => {
+                    index.sessions.insert(worker);
+                }
                 HistoryEvent::Over => index.finished_ms = Some(line.wall_ms),
                 _ => {}
             }
         }
         index
+    }
+
+    /// Returns whether an attempt with a heartbeat timeout has timed out before its overall timeout.
+    fn has_missed_heartbeats(&self, task: &TaskView, attempt: &AttemptView) -> bool {
+        let is_early = attempt.start_ms.zip(attempt.end_ms).is_some_and(|(start, end)| end < start + task.timeout_ms);
+        attempt.status == "TASK_TIMEOUT" && is_early && self.sessions.contains(attempt.worker.as_str())
     }
 
     /// Returns the actions of operators on a run.
@@ -203,6 +220,7 @@ pub fn check(lines: &[HistoryRecord]) -> Vec<Violation> {
     searches::check(&index, &mut violations);
     deletions::check(&index, &mut violations);
     tasks::check(&index, &mut violations);
+    heartbeats::check(&index, &mut violations);
     limits::check(&index, &mut violations);
     states::check(&index, &mut violations);
     threads::check(&index, &mut violations);

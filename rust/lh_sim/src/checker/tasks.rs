@@ -26,7 +26,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
                 for (number, attempt) in task.attempts.iter().enumerate() {
                     let key = (task.task.as_str(), number);
                     let sent = reports.get(&key).map_or(&[][..], Vec::as_slice);
-                    check_visible(task, number, attempt, sent, observation.lines_before_read, violations);
+                    check_visible(index, task, number, attempt, sent, observation.lines_before_read, violations);
                     check_claimed(
                         task,
                         number,
@@ -84,6 +84,7 @@ fn check_order(task: &TaskView, violations: &mut Vec<Violation>) {
 /// Checks that the result of an attempt was reported, and that a read shows every report that was acknowledged before
 /// the read was sent.
 fn check_visible(
+    index: &HistoryIndex<'_>,
     task: &TaskView,
     number: usize,
     attempt: &AttemptView,
@@ -114,6 +115,7 @@ fn check_visible(
         }
     }
     if attempt.status == "TASK_TIMEOUT"
+        && !index.has_missed_heartbeats(task, attempt)
         && let (Some((_, wall_ms)), Some(start_ms)) = (first, attempt.start_ms)
         && wall_ms < start_ms + task.timeout_ms
     {

@@ -12,7 +12,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
         for observation in observations {
             let Some(view) = observation.view else { continue };
             view.nodes.iter().for_each(|node| sleep(run, node, observation, violations));
-            view.tasks.iter().for_each(|task| attempts(task, observation, violations));
+            view.tasks.iter().for_each(|task| attempts(index, task, observation, violations));
         }
     }
 }
@@ -51,7 +51,7 @@ fn sleep(run: &str, node: &NodeView, observation: &Observation<'_>, violations: 
     }
 }
 
-fn attempts(task: &TaskView, observation: &Observation<'_>, violations: &mut Vec<Violation>) {
+fn attempts(index: &HistoryIndex<'_>, task: &TaskView, observation: &Observation<'_>, violations: &mut Vec<Violation>) {
     let mut ended_ms = None;
     for attempt in &task.attempts {
         if let (Some(ended_ms), Some(schedule_ms)) = (ended_ms, attempt.schedule_ms)
@@ -59,7 +59,7 @@ fn attempts(task: &TaskView, observation: &Observation<'_>, violations: &mut Vec
         {
             report(violations, format!("{} was retried before {} ms: {:?}", task.task, task.backoff_ms, task.attempts));
         }
-        if attempt.status == "TASK_TIMEOUT" {
+        if attempt.status == "TASK_TIMEOUT" && !index.has_missed_heartbeats(task, attempt) {
             let due_ms = attempt.start_ms.map(|start_ms| start_ms + task.timeout_ms);
             if due_ms.is_none_or(|due_ms| {
                 attempt.end_ms.is_none_or(|end_ms| end_ms < due_ms) || due_ms > observation.wall_ms

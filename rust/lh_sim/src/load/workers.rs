@@ -1,4 +1,6 @@
 //! Simulates task workers. Most are correct; some crash with a task, are late, report twice or report falsely.
+//!
+//! Some have a session: their attempts need heartbeats, and they poll for several tasks at once.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,7 +13,7 @@ use tokio::{
 
 use crate::{
     history::{CallOutcome, HistoryEvent},
-    load::clients::call,
+    load::{clients::call, heartbeats},
     random::Random,
     server::ServerProcess,
     simulation::Simulation,
@@ -46,24 +48,36 @@ pub async fn work(simulation: Arc<Simulation>, name: String, mut random: Random)
         let server = simulation.wait_for_server().await;
         let worker = format!("{name}-{number}");
         let (stream, deliveries) = server.runner.dispatcher.open_stream(specs::TENANT);
-        let mut session =
-            WorkerSession { simulation: &simulation, server: &server, worker: &worker, stream, deliveries };
-        session.serve(&mut random).await;
-        session.close();
+        let has_session = random.chance(40);
+        if has_session {
+            simulation.record(HistoryEvent::Session { worker: worker.clone() });
+            server.runner.dispatcher.set_heartbeat_timeout(stream, heartbeats::TIMEOUT.as_millis() as u32);
+        }
+        let mut polling = PollingWorker {
+            simulation: &simulation,
+            server: &server,
+            worker: &worker,
+            stream,
+            deliveries,
+            has_session,
+        };
+        polling.serve(&mut random).await;
+        polling.close();
         sleep(Duration::from_millis(random.within(1..400))).await;
     }
 }
 
 /// A worker with its poll stream.
-struct WorkerSession<'a> {
+struct PollingWorker<'a> {
     simulation: &'a Arc<Simulation>,
     server: &'a Arc<ServerProcess>,
     worker: &'a str,
     stream: u64,
     deliveries: UnboundedReceiver<Delivery>,
+    has_session: bool,
 }
 
-impl WorkerSession<'_> {
+impl PollingWorker<'_> {
     /// Polls and runs tasks until the stream breaks.
     async fn serve(&mut self, random: &mut Random) {
         loop {
@@ -73,7 +87,8 @@ impl WorkerSession<'_> {
                 client_id: self.worker.to_owned(),
                 ..Default::default()
             };
-            if self.server.runner.dispatcher.enqueue(self.stream, request).is_err() {
+            let credits = if self.has_session && random.chance(10) { 2 } else { 1 };
+            if (0..credits).any(|_| self.server.runner.dispatcher.enqueue(self.stream, request.clone()).is_err()) {
                 return;
             }
             match timeout(SWITCH_AFTER, self.deliveries.recv()).await {
@@ -115,10 +130,18 @@ impl WorkerSession<'_> {
         if behavior == WorkerBehavior::Crashes {
             return false;
         }
-        let pause_ms =
-            if behavior == WorkerBehavior::ReportsLate { random.within(1_500..12_000) } else { random.within(1..150) };
+        let pause_ms = random.within(match behavior {
+            WorkerBehavior::ReportsLate => 1_500..12_000,
+            _ if self.has_session && !self.simulation.is_fault_free() => 1..1_500,
+            _ => 1..150,
+        });
+        if self.has_session {
+            // The heartbeats of a late worker may end before its report.
+            let sends_ms = if behavior == WorkerBehavior::ReportsLate { random.within(0..3_000) } else { pause_ms };
+            tokio::spawn(heartbeats::send(self.simulation.clone(), task.clone(), Duration::from_millis(sends_ms)));
+        }
         let reporter = TaskReporter { simulation: self.simulation.clone(), task, worker: self.worker.to_owned() };
-        let is_busy = random.chance(70);
+        let is_busy = !self.has_session && random.chance(70);
         let reporting = reporter.run(behavior, pause_ms, random.fork());
         if is_busy {
             reporting.await;
