@@ -52,6 +52,7 @@ GRPC_KEEPALIVE_TIME_MS = "LHC_GRPC_KEEPALIVE_TIME_MS"
 GRPC_KEEPALIVE_TIMEOUT_MS = "LHC_GRPC_KEEPALIVE_TIMEOUT_MS"
 GRPC_RESOURCE_EXHAUSTED_RETRY = "LHC_GRPC_RESOURCE_EXHAUSTED_RETRY"
 NUM_WORKER_THREADS = "LHW_NUM_WORKER_THREADS"
+WORKER_THREADS_DEFAULT = 8
 TASK_WORKER_ID = "LHW_TASK_WORKER_ID"
 TASK_WORKER_VERSION = "LHW_TASK_WORKER_VERSION"
 
@@ -210,7 +211,7 @@ class LHConfig:
     @property
     def num_worker_threads(self) -> int:
         """Maximum number of concurrent tasks of one worker for each server that it is connected to."""
-        return self._settings.whole_number(NUM_WORKER_THREADS, 8)
+        return self._settings.whole_number(NUM_WORKER_THREADS, WORKER_THREADS_DEFAULT)
 
     @property
     def worker_version(self) -> str:
@@ -359,3 +360,14 @@ class LHConfig:
         """Closes the synchronous channels and those of the running event loop."""
         self.close()
         await self._channels.aclose()
+
+
+_OWN_METHODS = LHConfig.stub, LHConfig.establish_channel
+
+
+def has_own_channels(config: LHConfig) -> bool:
+    """Returns whether the program creates its channels or clients itself, by a subclass or a mock.
+
+    It may intercept the contract, so no call may take another path.
+    """
+    return (getattr(config.stub, "__func__", None), getattr(config.establish_channel, "__func__", None)) != _OWN_METHODS

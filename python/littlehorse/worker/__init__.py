@@ -94,6 +94,18 @@ SESSION_OPEN_SECONDS: float = 5
 SESSION_RETRY_SECONDS: float = 1
 """Delay before the last attempt to open a session with a server that responds to other calls."""
 
+PREFETCH_TASKS: int = 56
+"""Additional tasks that a worker with the default concurrency polls for while its tasks are very short; 0 = none."""
+
+PREFETCH_TASK_SECONDS: float = 0.002
+"""Average duration below which tasks count as very short: about the round trip of a report and a poll."""
+
+PREFETCH_RATE_MIN: float = 300
+"""Tasks per second from which a worker polls in advance. The default concurrency is enough for fewer."""
+
+PREFETCH_WAIT_SECONDS: float = 0.5
+"""Time after which a task that was polled in advance, and has not begun, is handed back."""
+
 PROGRESS_INTERVAL_SECONDS: float = 0.02
 """Delay between two messages with progress. What tasks report meanwhile is sent together."""
 
@@ -116,7 +128,7 @@ USE_SESSION: bool = True
 """Whether workers use a session where the server offers one. Without it, attempts have no heartbeat timeout."""
 
 USE_EXTENSION: bool = True
-"""Whether workers use the extension to poll and report, if it is installed and the connection needs no TLS."""
+"""Whether workers and clients use the extension, if it is installed and the connection needs no TLS."""
 
 from littlehorse.worker.calling.hooks import TaskInfo  # noqa: E402
 from littlehorse.worker.connection import LHConnection  # noqa: E402  # reads the constants above

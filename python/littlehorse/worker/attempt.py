@@ -23,6 +23,9 @@ _log = Log("worker.connection", former="LHConnection")
 class Cancellation(enum.Enum):
     """The reason why the function of an attempt is cancelled. A later member replaces an earlier one."""
 
+    BUSY = "the worker had polled for it in advance, and its other tasks became slow"
+    """The task returns to the server, which gives it to a worker with a free slot."""
+
     STOPPED = "its run was stopped"
     """The task returns to the server, which schedules it again when the run resumes."""
 

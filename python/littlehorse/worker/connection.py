@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.config import LHConfig
+from littlehorse.config import WORKER_THREADS_DEFAULT, LHConfig, has_own_channels
 from littlehorse.connection.trouble import explained
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, ReportTaskRun, ScheduledTask
@@ -27,11 +27,12 @@ from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
 from littlehorse.worker.progress import ProgressSender
 from littlehorse.worker.slots import Slots
 from littlehorse.worker.task import LHTask
-from littlehorse.worker.transport import Transport, has_own_channels, open_transport
+from littlehorse.worker.transport import Transport, open_transport
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
     from littlehorse.worker.session.heartbeats import Heartbeats
+    from littlehorse.worker.session.prefetch import Prefetch
     from littlehorse.worker.session.transport import SessionTransport
 
 
@@ -64,6 +65,8 @@ class LHConnection:
         self._stopped = asyncio.Event()
         self._polling_ended = asyncio.Event()
         self._concurrency = config.num_worker_threads if concurrency is None else concurrency
+        self._may_prefetch = concurrency is None and self._concurrency == WORKER_THREADS_DEFAULT
+        self._prefetch: Prefetch | None = None
         self._slots = Slots(self._concurrency)
         self._work: set[asyncio.Task[None]] = set()
         self._running: dict[asyncio.Task[None], RunningAttempt] = {}
@@ -136,8 +139,9 @@ class LHConnection:
                 work.cancel()
             if self._transport is not None:
                 self._transport.close()
-            if self._heartbeats is not None:
-                self._heartbeats.close()
+            for part in (self._heartbeats, self._prefetch):
+                if part is not None:
+                    part.close()
             if self._watch.session is not None:
                 self._watch.session.release()
             if self._executor is not None:
@@ -147,6 +151,7 @@ class LHConnection:
         """Returns the transport, and lets watches, progress and heartbeats share its session."""
         # Programs that only import this module should not load the administrative messages.
         from littlehorse.worker.session.heartbeats import Heartbeats
+        from littlehorse.worker.session.prefetch import Prefetch
         from littlehorse.worker.session.transport import SessionTransport
         from littlehorse.worker.session.worker_session import WorkerSession
 
@@ -158,6 +163,8 @@ class LHConnection:
         if self._heartbeat_timeout:
             self._heartbeats = Heartbeats(session, self._watch, self._heartbeat_timeout)
         self._session_transport = SessionTransport(session, contract, *parts, self._heartbeat_timeout)
+        if self._may_prefetch and settings.PREFETCH_TASKS:
+            self._prefetch = Prefetch(self._slots, self._concurrency, self._session_transport)
         return self._session_transport
 
     def stop(self) -> None:
@@ -234,7 +241,7 @@ class LHConnection:
         attempt = RunningAttempt(response.result, self._progress, self._watch)
         if self._is_handing_back:
             attempt.cancel(Cancellation.SHUTDOWN)
-        work = asyncio.create_task(self._work_on(attempt))
+        work = asyncio.create_task(self._work_on(attempt, is_extra=len(self._running) >= self._concurrency))
         self._work.add(work)  # asyncio holds only weak references to its tasks
         self._running[work] = attempt
         self._watch.on_received(attempt, polled)
@@ -248,14 +255,17 @@ class LHConnection:
         if self._heartbeats is not None:
             self._heartbeats.remove(work)
 
-    async def _work_on(self, attempt: RunningAttempt) -> None:
+    async def _work_on(self, attempt: RunningAttempt, is_extra: bool) -> None:
         """Executes a task and reports the result. Its slot is released before the report is sent."""
         assert self._client is not None  # the client has delivered the task
         work = attempt.work = asyncio.current_task()
         assert work is not None
         report: ReportTaskRun | None = None
         send: Callable[[ReportTaskRun], Awaitable[None]] = self._report
+        began = None
         try:
+            if self._prefetch is not None:
+                began = await self._prefetch.wait_for_turn(attempt, is_extra)
             if self._watch.needs_confirmation(attempt):
                 await attempt.confirm()
             report = await run_task(self._task, attempt, self._client, self._threads)
@@ -268,6 +278,8 @@ class LHConnection:
         finally:
             attempt.work = None
             del self._running[work]
+            if self._prefetch is not None and began is not None:
+                self._prefetch.end_turn(began)
             self._slots.release()
         while work.cancelling():  # the function has ended, so the cancellation is done
             work.uncancel()

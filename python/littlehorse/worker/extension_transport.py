@@ -1,6 +1,6 @@
 """Polls and reports through the extension, whose thread does the work for each message.
 
-This is the only module of the SDK that imports the extension. Importing it fails if the extension is not installed.
+Importing this module fails if the extension is not installed.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from littlehorse.config import LHConfig
 from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, ReportTaskRun
 from littlehorse.worker.reports import ReportTooLarge
 from littlehorse.worker.slots import Slots
+from littlehorse.worker.transport import extension_settings
 
 _CODES = {code.name.replace("_", "").lower(): code for code in grpc.StatusCode}
 
@@ -32,17 +33,6 @@ class ExtensionError(grpc.RpcError):
         return _CODES.get(name.lower(), grpc.StatusCode.UNKNOWN)
 
 
-def _new_client(server: str, config: LHConfig, poll: bytes) -> TaskWorkerClient:
-    return TaskWorkerClient(
-        server,
-        poll,
-        tenant=config.tenant_id or None,
-        keepalive_ms=config.grpc_keepalive_time_ms,
-        keepalive_timeout_ms=config.grpc_keepalive_timeout_ms,
-        waits_when_exhausted=config.grpc_resource_exhausted_retry,
-    )
-
-
 class ExtensionPipe:
     """Implements the `Pipe` of a session with an HTTP/2 connection of its own. Raises like `ExtensionTransport`.
 
@@ -51,7 +41,7 @@ class ExtensionPipe:
 
     def __init__(self, server: str, config: LHConfig, on_readable: Callable[[], None]) -> None:
         self._loop = asyncio.get_running_loop()
-        self._client = _new_client(server, config, b"")
+        self._client = TaskWorkerClient(server, b"", **extension_settings(config))
         self._client.open_session(round(settings.SESSION_HEARTBEAT_SECONDS * 1000), time.monotonic())
         self._loop.add_reader(self._client.fileno(), on_readable)
 
@@ -96,7 +86,7 @@ class ExtensionTransport:
         self._stream: asyncio.Future[None] | None = None
         self._reports: dict[int, asyncio.Future[None]] = {}
         self._unsent_reports: list[tuple[int, bytes]] = []
-        self._client = _new_client(server, config, poll.SerializeToString())
+        self._client = TaskWorkerClient(server, poll.SerializeToString(), **extension_settings(config))
         self._loop.add_reader(self._client.fileno(), self._receive)
 
     async def serve(self) -> None:

@@ -10,34 +10,34 @@ class Slots:
 
     def __init__(self, count: int) -> None:
         self._free = count
-        self._closed = False
+        self.is_closed = False
         self._waiting: list[asyncio.Future[None]] = []
 
     async def acquire(self) -> bool:
         """Acquires a slot, after waiting for one if necessary. Returns False if the slots are closed."""
-        while self._free == 0 and not self._closed:
+        while self._free <= 0 and not self.is_closed:
             waiter = asyncio.get_running_loop().create_future()
             self._waiting.append(waiter)
             await waiter
-        if self._closed:
+        if self.is_closed:
             return False
         self._free -= 1
         return True
 
     def acquire_free(self) -> int:
         """Acquires all free slots without waiting; returns their number."""
-        count = 0 if self._closed else self._free
+        count = 0 if self.is_closed else max(self._free, 0)
         self._free -= count
         return count
 
     def release(self, count: int = 1) -> None:
-        """Releases slots."""
+        """Releases slots. A negative number removes slots, as soon as they are free."""
         self._free += count
         self._wake()
 
     def close(self) -> None:
         """Prevents further acquisitions."""
-        self._closed = True
+        self.is_closed = True
         self._wake()
 
     def _wake(self) -> None:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.config import LHConfig
+from littlehorse.config import LHConfig, has_own_channels
 from littlehorse.connection.proxies import proxy_of
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, ReportTaskRun
@@ -77,6 +77,11 @@ def can_use_extension(server: str, config: LHConfig) -> bool:
     )
 
 
-def has_own_channels(config: LHConfig) -> bool:
-    """Returns whether the program creates its channels or clients itself. It may intercept the contract."""
-    return type(config).stub is not LHConfig.stub or type(config).establish_channel is not LHConfig.establish_channel
+def extension_settings(config: LHConfig) -> dict[str, Any]:
+    """Returns the keywords with which a connection of the extension is created."""
+    return {
+        "tenant": config.tenant_id or None,
+        "keepalive_ms": config.grpc_keepalive_time_ms,
+        "keepalive_timeout_ms": config.grpc_keepalive_timeout_ms,
+        "waits_when_exhausted": config.grpc_resource_exhausted_retry,
+    }

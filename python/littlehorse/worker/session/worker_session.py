@@ -121,9 +121,13 @@ class WorkerSession:
         poll: PollTaskRequest,
         heartbeat_timeout: float,
         on_responses: Callable[[Iterable[PollTaskResponse]], None],
+        number: int = 0,
     ) -> tuple[int, asyncio.Future[None]]:
-        """Opens a poll stream. Returns its number, and a future for its end, which raises grpc.RpcError."""
-        number, ended = next(self._numbers), self._loop.create_future()
+        """Opens a poll stream. Returns its number, and a future for its end, which raises grpc.RpcError.
+
+        With the `number` of a stream that has ended, it takes over the heartbeats of that stream's attempts.
+        """
+        number, ended = number or next(self._numbers), self._loop.create_future()
         self._streams[number] = _PollStream(on_responses, ended)
         self._request().streams.add(number=number, poll=poll, heartbeat_timeout_ms=round(heartbeat_timeout * 1000))
         return number, ended

@@ -1,0 +1,143 @@
+"""A worker that polls in advance for very short tasks (04/TW-34m), with a real server."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable
+
+import pytest
+
+import littlehorse.worker
+from littlehorse.client import AsyncClient, AsyncRun
+from littlehorse.model import ListTaskRunsRequest, TaskStatus
+from littlehorse.testing import Server
+from littlehorse.testing.plugin import lh_server, lh_server_of_session
+from littlehorse.worker import LHConnection, Workers
+from tests.sdk.worker.runs import SECONDS
+
+__all__ = ["lh_server", "lh_server_of_session"]
+
+EXTRA = 12
+CONCURRENCY = 8
+
+
+class Gate:
+    """A function that is quick, except for the value `slow`. It counts its concurrent calls."""
+
+    def __init__(self) -> None:
+        self.running = self.most = self.slow_calls = 0
+        self.is_open = asyncio.Event()
+
+    async def __call__(self, value: str) -> str:
+        self.running += 1
+        self.most = max(self.most, self.running)
+        if value == "slow":
+            self.slow_calls += 1
+            await self.is_open.wait()
+        self.running -= 1
+        return value
+
+
+@pytest.fixture(autouse=True)
+def any_speed_is_enough(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Prefetching lasts until the test ends it, whatever the speed of the machine."""
+    monkeypatch.setattr(littlehorse.worker, "PREFETCH_TASKS", EXTRA)
+    monkeypatch.setattr(littlehorse.worker, "PREFETCH_RATE_MIN", 0)
+    monkeypatch.setattr(littlehorse.worker, "PREFETCH_TASK_SECONDS", SECONDS)
+    monkeypatch.setattr(littlehorse.worker, "PREFETCH_WAIT_SECONDS", 100 * SECONDS)
+
+
+async def until(condition: Callable[[], object]) -> None:
+    """Waits for a condition."""
+    async with asyncio.timeout(SECONDS):
+        while not condition():  # noqa: ASYNC110  # the worker has no event for it
+            await asyncio.sleep(0.01)
+
+
+async def warm_up(client: AsyncClient, workers: Workers) -> LHConnection:
+    """Gives the worker enough quick tasks to decide; returns its connection."""
+    await workers.ready()
+    for job in await client.start_many(client.task("gate").prepare("quick") for _ in range(EXTRA)):
+        await job.result(timeout=SECONDS)
+    (connection,) = workers._workers["gate"]._connections.values()
+    return connection
+
+
+async def start_slow(client: AsyncClient) -> list[AsyncRun]:
+    """Starts more slow jobs than the worker can hold. They have no retries."""
+    return await client.start_many(client.task("gate").prepare("slow") for _ in range(CONCURRENCY + EXTRA + 3))
+
+
+async def statuses(client: AsyncClient, jobs: list[AsyncRun]) -> list[list[int]]:
+    """Returns the statuses of the attempts of each job, when all have completed."""
+    assert [await job.result(timeout=SECONDS) for job in jobs] == ["slow"] * len(jobs)
+    connection = client._connection
+    requests = [ListTaskRunsRequest(wf_run_id=job.wf_run_id) for job in jobs]
+    found = await connection.call_many("ListTaskRuns", requests)
+    return sorted([attempt.status for attempt in each.results[0].attempts] for each in found)
+
+
+def test_prefetched_tasks_wait_for_their_turn() -> None:
+    """The concurrency holds, and each task runs once."""
+
+    async def work() -> None:
+        async with Workers({"gate": (gate := Gate())}) as workers, AsyncClient() as client:
+            connection = await warm_up(client, workers)
+            jobs = await start_slow(client)
+            await until(lambda: len(connection._running) == CONCURRENCY + EXTRA and gate.running == CONCURRENCY)
+            gate.is_open.set()
+            assert await statuses(client, jobs) == [[TaskStatus.TASK_SUCCESS]] * len(jobs)
+            assert (gate.most, gate.slow_calls) == (CONCURRENCY, len(jobs))
+
+    asyncio.run(work())
+
+
+def test_tasks_after_slow_ones_are_handed_back_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They need no retry, and the worker does not take them again before it has a free slot."""
+
+    async def work() -> None:
+        async with Workers({"gate": (gate := Gate())}) as workers, AsyncClient() as client:
+            connection = await warm_up(client, workers)
+            assert connection._prefetch is not None
+            assert connection._session_transport is not None
+            transport = connection._session_transport
+            await until(lambda: len(transport._pending_polls) == CONCURRENCY + EXTRA)
+            # The function becomes slow while the polls are still at the server.
+            monkeypatch.setattr(littlehorse.worker, "PREFETCH_WAIT_SECONDS", 0.2)
+            monkeypatch.setattr(littlehorse.worker, "PREFETCH_TASK_SECONDS", 0)
+            monkeypatch.setattr(transport, "withdraw_polls", lambda: None)
+            connection._prefetch._review()
+            jobs = await start_slow(client)
+            await until(lambda: not transport._pending_polls and len(connection._work) == gate.running == CONCURRENCY)
+            gate.is_open.set()
+            attempts = Counter(status for job in await statuses(client, jobs) for status in job)
+            assert attempts == {TaskStatus.TASK_SUCCESS: len(jobs), TaskStatus.TASK_FAILED: EXTRA}
+            assert (gate.most, gate.slow_calls) == (CONCURRENCY, len(jobs))
+
+    asyncio.run(work())
+
+
+@pytest.mark.parametrize("reason", ["idle", "explicit concurrency"])
+def test_other_workers_take_only_what_they_can_run(reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A worker that has become idle withdraws its additional polls, and goes on working."""
+    monkeypatch.setattr(littlehorse.worker, "PREFETCH_WAIT_SECONDS", 0.2)
+
+    async def work() -> None:
+        concurrency = None if reason == "idle" else CONCURRENCY
+        async with Workers({"gate": (gate := Gate())}, concurrency=concurrency) as workers, AsyncClient() as client:
+            connection = await warm_up(client, workers)
+            transport, prefetch = connection._session_transport, connection._prefetch
+            assert transport is not None
+            assert (prefetch is None) == (concurrency is not None)
+            await until(
+                lambda: len(transport._pending_polls) == CONCURRENCY and not (prefetch and prefetch._extra_polls)
+            )
+            jobs = await start_slow(client)
+            await until(lambda: gate.running == CONCURRENCY)
+            assert (len(connection._running), len(transport._pending_polls)) == (CONCURRENCY, 0)
+            monkeypatch.setattr(littlehorse.worker, "PREFETCH_TASK_SECONDS", 0)
+            gate.is_open.set()
+            assert await statuses(client, jobs) == [[TaskStatus.TASK_SUCCESS]] * len(jobs)
+
+    asyncio.run(work())
