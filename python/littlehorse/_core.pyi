@@ -448,3 +448,35 @@ class TaskWorkerClient:
         """
     def take(self, /) -> tuple[list[bytes], list[tuple[int, str | None]], str | None]:
         """Returns serialized responses; outcomes of reports (None = success); how the stream ended ("" = no error)."""
+
+@final
+class UnaryClient:
+    """A client's connection to one server without TLS. The parameters are those of `TaskWorkerClient`.
+
+    The result of a call is its serialized response, or the code, message and details of its status and whether a server
+    may have accepted it. Each attempt may take `timeout_s`. ValueError: path, metadata or timeout is invalid.
+    """
+
+    def __new__(
+        cls,
+        server: str,
+        *,
+        tenant: str | None,
+        keepalive_ms: int,
+        keepalive_timeout_ms: int,
+        waits_when_exhausted: bool,
+    ) -> UnaryClient: ...
+    def call_all(
+        self, path: str, messages: list[bytes], metadata: Sequence[tuple[str, str]], timeout_s: float, /
+    ) -> list[bytes | tuple[int, str, bytes, bool]]:
+        """Makes concurrent calls and waits for their results. The exception of a signal handler cancels them."""
+    def start(
+        self, number: int, path: str, message: bytes, metadata: Sequence[tuple[str, str]], timeout_s: float, /
+    ) -> None:
+        """Starts a call, whose result `take` returns with this number."""
+    def cancel(self, /, number: int) -> None:
+        """Cancels a call of `start`; its result may still arrive."""
+    def fileno(self, /) -> int:
+        """Returns a descriptor that is readable while `take` has something to return."""
+    def take(self, /) -> list[tuple[int, bytes | tuple[int, str, bytes, bool]]]:
+        """Returns the results that have arrived."""

@@ -10,6 +10,7 @@ import pytest
 
 from littlehorse.client import Run, Unreachable
 from littlehorse.client.connection import Connection
+from littlehorse.client.waiting import ServerWaits
 from littlehorse.model import COMPLETED, RUNNING, WfRun, WfRunId
 
 READ_SECONDS = 0.0001
@@ -21,6 +22,7 @@ class SimulatedConnection(Connection):
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         super().__init__(None)
+        self.waits = ServerWaits(is_possible=False)
         self.now = 0.0
         self.reads = 0
         self.outage_end = 0.0

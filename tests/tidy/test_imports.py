@@ -20,6 +20,7 @@ NEVER_PYTHON = {
     "littlehorse.cli.commands.backup": ("littlehorse._core", "littlehorse.shard", "rocksdict"),
     "littlehorse.cli.data_files": ("littlehorse._core", "littlehorse.shard", "rocksdict"),
     "littlehorse.worker.extension_transport": ("littlehorse.server", "littlehorse.shard", "rocksdict"),  # workers
+    "littlehorse.client.direct": ("littlehorse.server", "littlehorse.shard", "rocksdict"),  # starts and waits
     "littlehorse.dashboard.__main__": ("littlehorse.server", "littlehorse.shard", "littlehorse._core", "rocksdict"),
     "littlehorse.dashboard": (  # `web` and `http_api` import it
         "littlehorse.web", "littlehorse.http_api", "littlehorse.server", "littlehorse.shard", "littlehorse._core",

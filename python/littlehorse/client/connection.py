@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import grpc
 
-from littlehorse.admin.client import is_admin_rpc, rpc_on
+from littlehorse.admin.client import rpc_on
 from littlehorse.client.errors import (
     ClientError,
     NotAllowed,
@@ -19,8 +20,10 @@ from littlehorse.client.errors import (
     as_client_errors,
     client_error,
 )
+from littlehorse.client.rpcs import AsyncRpcs, Rpcs, direct_channel
+from littlehorse.client.waiting import ServerWaits
 from littlehorse.client_interceptors import retry_delay_seconds, without_retries
-from littlehorse.config import LHConfig
+from littlehorse.config import LHConfig, has_own_channels
 from littlehorse.connection.server_choice import can_try_another
 from littlehorse.connection.trace_context import call_options
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
@@ -35,54 +38,14 @@ CALL_SECONDS = 30.0
 T = TypeVar("T")
 
 
-class _Rpcs:
-    """All RPCs by name. A call that reaches no server, or a read whose server fails, is repeated with another one."""
-
-    def __init__(self, config: LHConfig) -> None:
-        self._config = config
-
-    def __getattr__(self, name: str) -> Callable[..., Any]:
-        def call(request: Any, timeout: float) -> Any:
-            for _ in self._config.bootstrap_servers[1:]:
-                try:
-                    return self._rpc(name)(request, timeout=timeout, **call_options(name))
-                except grpc.RpcError as error:
-                    if not can_try_another(name, error):
-                        raise
-            return self._rpc(name)(request, timeout=timeout, **call_options(name))
-
-        return call
-
-    def _rpc(self, name: str) -> Any:
-        return rpc_on(self._config.channel(), name) if is_admin_rpc(name) else getattr(self._config.stub(), name)
-
-
-class _AsyncRpcs:
-    """Does the same for the running event loop."""
-
-    def __init__(self, config: LHConfig) -> None:
-        self._config = config
-
-    def __getattr__(self, name: str) -> Callable[..., Any]:
-        async def call(request: Any, timeout: float) -> Any:
-            for _ in self._config.bootstrap_servers[1:]:
-                try:
-                    return await self._rpc(name)(request, timeout=timeout, **call_options(name))
-                except grpc.RpcError as error:
-                    if not can_try_another(name, error):
-                        raise
-            return await self._rpc(name)(request, timeout=timeout, **call_options(name))
-
-        return call
-
-    def _rpc(self, name: str) -> Any:
-        if is_admin_rpc(name):
-            return rpc_on(self._config.channel(async_channel=True), name)
-        return getattr(self._config.stub(async_channel=True), name)
-
-
 def _can_try_another(config: LHConfig, rpc: str, error: grpc.RpcError) -> bool:
     return len(config.bootstrap_servers) > 1 and can_try_another(rpc, error)
+
+
+def _note_answers(direct: Any, outcomes: Sequence[Any]) -> None:
+    """Tells the direct channel, if there is one, that the server has answered calls through gRPC."""
+    if direct is not None and outcomes and not isinstance(outcomes[-1], Exception):
+        direct.has_answered = True
 
 
 class Connection:
@@ -91,11 +54,12 @@ class Connection:
     def __init__(self, config: LHConfig | None) -> None:
         self._closes = config is None
         self.config = LHConfig() if config is None else config
+        self.waits = ServerWaits(is_possible=not has_own_channels(self.config))
 
     @property
     def rpcs(self) -> LittleHorseStub:
         """All RPCs of the contract."""
-        return cast("LittleHorseStub", _Rpcs(self.config))
+        return cast("LittleHorseStub", Rpcs(self.config))
 
     def call(self, rpc: Callable[..., T], request: Any, seconds: float = CALL_SECONDS) -> T:
         """Calls an RPC; returns its response. Raises ClientError."""
@@ -104,25 +68,21 @@ class Connection:
 
     def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = CALL_SECONDS) -> list[Any]:
         """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
-        address, method, calls = self.config.bootstrap_server, getattr(self.config.stub(), rpc), []
-        try:
-            with without_retries():
-                for request in requests:
-                    calls.append(method.future(request, timeout=seconds, **call_options(rpc)))
-            errors = [call.exception() for call in calls]
-        except BaseException:
-            for call in calls:
-                call.cancel()
-            raise
+        address, direct = self.config.bootstrap_server, direct_channel(self.config, rpc, is_async=False)
+        if direct is not None and direct.is_ready():
+            results = direct.call_all(rpc, requests, seconds, **call_options(rpc))
+        else:
+            results = self._call_through_grpc(rpc, requests, seconds)
+            _note_answers(direct, results)
         answered, outcomes, is_down = time.monotonic(), [], False
-        for request, call, error in zip(requests, calls, errors, strict=True):
-            if not isinstance(error, grpc.RpcError):
-                outcomes.append(call.result())
+        for request, result in zip(requests, results, strict=True):
+            if not isinstance(result, grpc.RpcError):
+                outcomes.append(result)
                 continue
-            delay = retry_delay_seconds(error) if self.config.grpc_resource_exhausted_retry else None
+            delay = retry_delay_seconds(result) if self.config.grpc_resource_exhausted_retry else None
             # Calls are repeated one by one, so each could wait for the deadline of a silent server.
-            if is_down or (delay is None and not _can_try_another(self.config, rpc, error)):
-                outcomes.append(client_error(error, address))
+            if is_down or (delay is None and not _can_try_another(self.config, rpc, result)):
+                outcomes.append(client_error(result, address))
                 continue
             time.sleep(max(answered + (delay or 0) - time.monotonic(), 0))
             try:
@@ -131,6 +91,19 @@ class Connection:
                 outcomes.append(repeated)
                 is_down = isinstance(repeated, (TimedOut, Unreachable))
         return outcomes
+
+    def _call_through_grpc(self, rpc: str, requests: Sequence[Any], seconds: float) -> list[Any]:
+        """Returns the response or the grpc.RpcError of each request."""
+        method, calls = getattr(self.config.stub(), rpc), []
+        try:
+            with without_retries():
+                for request in requests:
+                    calls.append(method.future(request, timeout=seconds, **call_options(rpc)))
+            return [error if isinstance(error := call.exception(), grpc.RpcError) else call.result() for call in calls]
+        except BaseException:
+            for call in calls:
+                call.cancel()
+            raise
 
     def read(self, rpc: Callable[..., T], id: Any) -> T | None:
         """Returns an object; None if it does not exist or the client may not read it. Raises ClientError."""
@@ -170,6 +143,7 @@ class AsyncConnection:
     def __init__(self, config: LHConfig | None) -> None:
         self._closes = config is None
         self.config = LHConfig() if config is None else config
+        self.waits = ServerWaits(is_possible=not has_own_channels(self.config))
 
     @property
     def address(self) -> str:
@@ -179,7 +153,7 @@ class AsyncConnection:
     @property
     def rpcs(self) -> LittleHorseAsyncStub:
         """All RPCs of the contract, for the running event loop."""
-        return cast("LittleHorseAsyncStub", _AsyncRpcs(self.config))
+        return cast("LittleHorseAsyncStub", AsyncRpcs(self.config))
 
     async def call(self, rpc: Callable[..., Awaitable[T]], request: Any, seconds: float = CALL_SECONDS) -> T:
         """Calls an RPC; returns its response. Raises ClientError."""
@@ -188,7 +162,9 @@ class AsyncConnection:
 
     async def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = CALL_SECONDS) -> list[Any]:
         """Calls an RPC of the contract concurrently; returns the response or the ClientError of each request."""
-        address, method = self.address, getattr(self.config.stub(async_channel=True), rpc)
+        address, direct = self.address, direct_channel(self.config, rpc, is_async=True)
+        is_direct = direct is not None and direct.is_ready()
+        method = partial(direct.start, rpc) if is_direct else getattr(self.config.stub(async_channel=True), rpc)
         calls = [method(request, timeout=seconds, **call_options(rpc)) for request in requests]
 
         async def repeat(position: int) -> None:
@@ -210,6 +186,7 @@ class AsyncConnection:
             for call in calls:
                 call.cancel()
             raise
+        _note_answers(None if is_direct else direct, outcomes)
         await asyncio.gather(*map(repeat, unsent))
         return outcomes
 

@@ -1,8 +1,14 @@
-"""Defines how often a client checks a run: often at first, since most runs are short, and less often later."""
+"""Defines how a client waits for a run: in a call that the server answers at its end, or by checking it repeatedly.
+
+Checks are frequent at first, since most runs are short, and less frequent later.
+"""
 
 from __future__ import annotations
 
 import time
+from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Literal
 
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION
@@ -30,6 +36,38 @@ AWAIT_SECONDS_MIN = 0.1
 
 AWAIT_SECONDS_MAX = 5.0
 """Maximum timeout of one such call, and so the maximum delay until the end of the run is noticed."""
+
+SERVER_WAITS_MAX = 500
+"""Calls of a process that wait in a server at a time. They leave half of a connection's calls for everything else."""
+
+SERVER_WAIT_PAUSE_SECONDS = 30.0
+"""Time without such calls after one has failed: the server may be older, or behind a proxy for the contract alone."""
+
+_free_waits = deque([True] * SERVER_WAITS_MAX)  # a semaphore without a lock, which a fork could leave locked
+
+
+class ServerWaits:
+    """Decides whether a client may call AwaitWfRun. It is thread-safe."""
+
+    def __init__(self, is_possible: bool = True) -> None:
+        self._paused_until = -float("inf") if is_possible else float("inf")
+
+    @contextmanager
+    def permit(self) -> Iterator[bool]:
+        """Yields whether the block may make the call."""
+        try:
+            is_permitted = time.monotonic() >= self._paused_until and _free_waits.pop()
+        except IndexError:
+            is_permitted = False
+        try:
+            yield is_permitted
+        finally:
+            if is_permitted:
+                _free_waits.append(True)
+
+    def pause(self) -> None:
+        """Must be called when a call has failed."""
+        self._paused_until = time.monotonic() + SERVER_WAIT_PAUSE_SECONDS
 
 
 def poll_delay(waiting_since: float) -> float:

@@ -14,6 +14,9 @@ from littlehorse.connection.proxies import proxy_of
 CONNECT_SECONDS = 1.0
 """Time in which a server must accept a connection. Others are tried after it."""
 
+NOT_SENT = "failed to connect"
+"""Beginning of the details of a call that has reached no server."""
+
 
 def first_available(addresses: Sequence[str]) -> str:
     """Returns the first of these servers (HOST:PORT) that accepts a connection; the first one if none does."""
@@ -34,7 +37,7 @@ def can_try_another(rpc: str, error: grpc.RpcError) -> bool:
     if not isinstance(error, (grpc.Call, grpc.aio.AioRpcError)):
         return False
     only_reads = rpc.startswith(("Get", "List", "Search"))
-    was_not_sent = (error.details() or "").startswith("failed to connect")
+    was_not_sent = (error.details() or "").startswith(NOT_SENT)
     return was_not_sent or (only_reads and error.code() is grpc.StatusCode.UNAVAILABLE)
 
 

@@ -11,6 +11,8 @@ from starlette.requests import Request
 
 from littlehorse.admin.client import is_admin_rpc, rpc_on
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
+from littlehorse.client.direct import PATHS, AsyncDirectChannel
+from littlehorse.client.waiting import ServerWaits
 from littlehorse.model import LittleHorseStub
 
 if TYPE_CHECKING:
@@ -26,8 +28,15 @@ class Access(Protocol):
     def tenant(self) -> str:
         """The tenant of requests that name none; empty for the server's default."""
 
+    @property
+    def waits(self) -> ServerWaits:
+        """Decides whether a request may wait for a run in the server."""
+
     def channel(self) -> grpc.aio.Channel:
         """Returns the channel to the server."""
+
+    def direct_channel(self) -> AsyncDirectChannel | None:
+        """Returns the channel for starts and waits; None if the server needs TLS or a proxy."""
 
     async def credentials(self, request: Request) -> Metadata:
         """Returns the caller's token as metadata. Raises RequestError."""
@@ -44,20 +53,24 @@ def _method(channel: Any, name: str) -> Any:
 class _Rpcs:
     """All RPCs by name, with the metadata of a caller."""
 
-    def __init__(self, channel: grpc.aio.Channel, metadata: Metadata) -> None:
-        self._channel = channel
+    def __init__(self, server: Access, metadata: Metadata) -> None:
+        self._server = server
         self._metadata = metadata
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
-        return partial(_method(self._channel, name), metadata=self._metadata)
+        through_grpc = partial(_method, self._server.channel())
+        if name in PATHS and (direct := self._server.direct_channel()) is not None:
+            return partial(direct.call, through_grpc, name, metadata=self._metadata)
+        return partial(through_grpc(name), metadata=self._metadata)
 
 
 class CallerConnection(AsyncConnection):
     """A connection for the classes of `littlehorse.client`. It has no `config`, and repeats no refused call."""
 
-    def __init__(self, channel: grpc.aio.Channel, metadata: Metadata) -> None:
+    def __init__(self, server: Access, metadata: Metadata) -> None:
         self._closes = False
-        self._channel = channel
+        self._server = server
+        self.waits = server.waits
         self.metadata = metadata
         """Token and tenant: everything that determines what the caller may see."""
 
@@ -69,11 +82,11 @@ class CallerConnection(AsyncConnection):
     @property
     def rpcs(self) -> LittleHorseAsyncStub:
         """All RPCs."""
-        return cast("LittleHorseAsyncStub", _Rpcs(self._channel, self.metadata))
+        return cast("LittleHorseAsyncStub", _Rpcs(self._server, self.metadata))
 
     def with_metadata(self, metadata: Metadata) -> CallerConnection:
         """Returns a connection whose calls have further metadata."""
-        return CallerConnection(self._channel, self.metadata + metadata) if metadata else self
+        return CallerConnection(self._server, self.metadata + metadata) if metadata else self
 
     async def call_admin(self, rpc: str, request: Any, seconds: float = CALL_SECONDS, channel: str = "") -> Any:
         """Calls an RPC that is no part of the contract. Raises ClientError."""

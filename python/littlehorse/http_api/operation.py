@@ -58,7 +58,7 @@ class Services:
     def connect(self, credentials: Metadata, tenant: str) -> CallerConnection:
         """Returns a connection with these credentials; without a `tenant`, in that of the web process."""
         tenant = tenant or self.server.tenant
-        return CallerConnection(self.server.channel(), (*credentials, ("tenantid", tenant)) if tenant else credentials)
+        return CallerConnection(self.server, (*credentials, ("tenantid", tenant)) if tenant else credentials)
 
 
 @dataclass(frozen=True)

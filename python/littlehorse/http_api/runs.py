@@ -18,6 +18,7 @@ from littlehorse.catalog.catalog import Catalog
 from littlehorse.catalog.descriptions import outcome, summary, time_text
 from littlehorse.catalog.schemas import jsonable
 from littlehorse.client.asynchronous.run import AsyncRun
+from littlehorse.client.asynchronous.run_end import read_at_end
 from littlehorse.client.errors import InvalidRequest, NotFound
 from littlehorse.client.failures import failure_of
 from littlehorse.client.run_events import ENDED_ID, STREAM_HEADERS, event_stream
@@ -48,8 +49,10 @@ async def wait_for_end(connection: CallerConnection, run: WfRun, seconds: float)
     """Returns the run when it has ended, or as it is after this time."""
     began = time.monotonic()
     while run.status not in ENDS and (remaining := began + seconds - time.monotonic()) > 0:
-        await asyncio.sleep(min(poll_delay(began), remaining))
-        run = await connection.call(connection.rpcs.GetWfRun, run.id)
+        next_check = time.monotonic() + min(poll_delay(began), remaining)
+        run = await read_at_end(connection, run.id, remaining)
+        if run.status not in ENDS:
+            await asyncio.sleep(next_check - time.monotonic())
     return run
 
 

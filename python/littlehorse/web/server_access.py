@@ -6,11 +6,15 @@ import asyncio
 import hmac
 import re
 import time
+from typing import Any
 
 import grpc
 from google.protobuf.empty_pb2 import Empty
 from starlette.requests import Request
 
+from littlehorse.client.direct import AsyncDirectChannel
+from littlehorse.client.waiting import ServerWaits
+from littlehorse.connection.proxies import proxy_of
 from littlehorse.dashboard.response import RequestError
 from littlehorse.dashboard.server_channel import ServerChannel, channel_arguments
 from littlehorse.web.settings import WebSettings
@@ -21,6 +25,13 @@ TOKEN = re.compile(r"[\x21-\x7e]+")
 # A remote server may be restarted with other settings. Each check is a refused call in its audit log.
 CHECK_INTERVAL_SECONDS = 30.0
 CHECK_SECONDS = 10.0
+# Each call names its tenant, and a refusal is the caller's to repeat.
+_DIRECT_SETTINGS: dict[str, Any] = {
+    "tenant": None,
+    "keepalive_ms": 45_000,
+    "keepalive_timeout_ms": 20_000,
+    "waits_when_exhausted": False,
+}
 OPEN_SERVER = (
     "The server accepts calls without a token, so its dashboard does not serve other machines. Start the server with "
     "--oauth-issuer or --oauth-introspect-url."
@@ -48,6 +59,8 @@ class ServerAccess:
         self.shared = ServerChannel(settings.server)
         self._is_published = settings.is_published
         self._channel: grpc.aio.Channel | None = None
+        self._direct_channel: AsyncDirectChannel | None = None
+        self.waits = ServerWaits()
         self._check: asyncio.Future[bool] | None = None
         self._checked_until = 0.0 if self._is_published and not settings.is_server_checked else float("inf")
 
@@ -57,9 +70,15 @@ class ServerAccess:
             address, credentials, options = channel_arguments(self.target)
             if credentials is None:
                 self._channel = grpc.aio.insecure_channel(address, options)
+                if proxy_of(address) is None:
+                    self._direct_channel = AsyncDirectChannel(address, **_DIRECT_SETTINGS)
             else:
                 self._channel = grpc.aio.secure_channel(address, credentials, options)
         return self._channel
+
+    def direct_channel(self) -> AsyncDirectChannel | None:
+        """Returns the channel for starts and waits, after `channel`; None if the server needs TLS or a proxy."""
+        return self._direct_channel
 
     async def credentials(self, request: Request) -> tuple[tuple[str, str], ...]:
         """Returns the metadata with the caller's token, which the server checks. Raises RequestError."""

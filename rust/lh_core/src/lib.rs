@@ -8,7 +8,7 @@
 //!   logging.rs     lines in the server's log          movable_clock.rs  a clock that tests move
 //!   traces/        samples runs, and queues their spans for the export
 //!   engine/        assembles one server; the crate lh_python exposes it to Python
-//!   worker_client/ the client side of Python task workers: needs no server in its process
+//!   worker_client/ the connections of Python workers and clients: needs no server in its process
 //! ```
 #![deny(unsafe_code)]
 

@@ -15,6 +15,7 @@ pub fn apply(state: &mut State, stamp: &Stamp, command: &Command) -> Effects {
     value::select_limit(MachineVersion::from_stamp(stamp));
     let outcome = execute(state, stamp, command, &mut effects);
     outbox::send_pending(state, &mut effects);
+    effects.ended_runs = std::mem::take(&mut state.ended_runs);
     if !state.ended_spans.is_empty() {
         effects.spans = std::mem::take(&mut state.ended_spans);
     }

@@ -24,6 +24,8 @@ pub struct Effects {
     pub thrown_events: Vec<ThrownEvent>,
     /// Keys of runs with a running attempt that is no longer needed, for the workers that watch them.
     pub stopped_runs: Vec<Vec<u8>>,
+    /// Keys of runs that the command has ended or deleted, or changed after their end, for the calls that wait for them.
+    pub ended_runs: Vec<Vec<u8>>,
     /// Running attempts of the command's tenant whose heartbeats the leader must count, unless it does already.
     pub heartbeat_attempts: Vec<HeartbeatAttempt>,
     /// Not executed: WfSpecs, by tenant and name, of which a run was stopped because it looped (03/E-307).

@@ -45,6 +45,6 @@ mod _core {
         },
         logging::init_logging,
         tracer::Tracer,
-        worker_client::TaskWorkerClient,
+        worker_client::{TaskWorkerClient, UnaryClient},
     };
 }

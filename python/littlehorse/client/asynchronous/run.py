@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from littlehorse.admin.admin_pb2 import CancelWfRunRequest, ExceptionDetails, RerunWfRunRequest, SetVariableRequest
 from littlehorse.client.asynchronous.follower import AsyncRunFollower
+from littlehorse.client.asynchronous.run_end import read_at_end
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
-from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
+from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import (
     ClientError,
     Conflict,
@@ -141,8 +142,8 @@ class AsyncRun(Generic[R]):
     async def wait(self, timeout: float | None = None) -> Status:
         """Waits for the end of the run, and returns its final status: COMPLETED, ERROR or EXCEPTION.
 
-        Checks the status often at first and every two seconds later, and continues after a restart of the server.
-        Raises TimedOut with a message that says what the run waits for.
+        The wait continues after a restart of the server. Raises TimedOut with a message that says what the run waits
+        for.
 
         Args:
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
@@ -465,8 +466,8 @@ class AsyncRun(Generic[R]):
                 return
             request.bookmark = page.bookmark
 
-    async def _fetch(self, seconds: float = CALL_SECONDS) -> WfRun:
-        return await self._connection.call(self._connection.rpcs.GetWfRun, self.wf_run_id, seconds)
+    async def _fetch(self) -> WfRun:
+        return await self._connection.call(self._connection.rpcs.GetWfRun, self.wf_run_id)
 
     async def _exception(self) -> ExceptionDetails | None:
         """Returns the Python exception that has ended the run; None if the server does not provide it."""
@@ -488,8 +489,9 @@ class AsyncRun(Generic[R]):
         end = deadline(timeout)
         began = last_response = time.monotonic()
         while True:
+            next_check = min(time.monotonic() + poll_delay(began), end)
             try:
-                run = await self._fetch(min(max(end - time.monotonic(), 1.0), CALL_SECONDS))
+                run = await read_at_end(self._connection, self.wf_run_id, end - time.monotonic())
                 last_response = time.monotonic()
             except Unreachable:
                 if time.monotonic() > min(last_response + OUTAGE_SECONDS_MAX, end):
@@ -499,7 +501,7 @@ class AsyncRun(Generic[R]):
                     return run
                 if time.monotonic() >= end:
                     raise await self._timeout_error(run, "has not ended", timeout)
-            await self._connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))
+            await self._connection.sleep(max(next_check - time.monotonic(), 0))
 
     async def _timeout_error(self, run: WfRun, what: str, timeout: float | None) -> TimedOut:
         reason = reasons(await self._current_story(run))

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from littlehorse.admin.admin_pb2 import CancelWfRunRequest, ExceptionDetails, RerunWfRunRequest, SetVariableRequest
-from littlehorse.client.connection import CALL_SECONDS, Connection
+from littlehorse.client.connection import Connection
 from littlehorse.client.errors import (
     ClientError,
     Conflict,
@@ -28,6 +28,7 @@ from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, id_of_key
 from littlehorse.client.migration import fetch_migration
 from littlehorse.client.synchronous.follower import RunFollower
+from littlehorse.client.synchronous.run_end import read_at_end
 from littlehorse.client.synchronous.user_task import Forms, UserTask
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
@@ -144,8 +145,8 @@ class Run(Generic[R]):
     def wait(self, timeout: float | None = None) -> Status:
         """Waits for the end of the run, and returns its final status: COMPLETED, ERROR or EXCEPTION.
 
-        Checks the status often at first and every two seconds later, and continues after a restart of the server.
-        Raises TimedOut with a message that says what the run waits for.
+        The wait continues after a restart of the server. Raises TimedOut with a message that says what the run waits
+        for.
 
         Args:
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
@@ -463,8 +464,8 @@ class Run(Generic[R]):
                 return
             request.bookmark = page.bookmark
 
-    def _fetch(self, seconds: float = CALL_SECONDS) -> WfRun:
-        return self._connection.call(self._connection.rpcs.GetWfRun, self.wf_run_id, seconds)
+    def _fetch(self) -> WfRun:
+        return self._connection.call(self._connection.rpcs.GetWfRun, self.wf_run_id)
 
     def _exception(self) -> ExceptionDetails | None:
         """Returns the Python exception that has ended the run; None if the server does not provide it."""
@@ -486,8 +487,9 @@ class Run(Generic[R]):
         end = deadline(timeout)
         began = last_response = time.monotonic()
         while True:
+            next_check = min(time.monotonic() + poll_delay(began), end)
             try:
-                run = self._fetch(min(max(end - time.monotonic(), 1.0), CALL_SECONDS))
+                run = read_at_end(self._connection, self.wf_run_id, end - time.monotonic())
                 last_response = time.monotonic()
             except Unreachable:
                 if time.monotonic() > min(last_response + OUTAGE_SECONDS_MAX, end):
@@ -497,7 +499,7 @@ class Run(Generic[R]):
                     return run
                 if time.monotonic() >= end:
                     raise self._timeout_error(run, "has not ended", timeout)
-            self._connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))
+            self._connection.sleep(max(next_check - time.monotonic(), 0))
 
     def _timeout_error(self, run: WfRun, what: str, timeout: float | None) -> TimedOut:
         reason = reasons(self._current_story(run))

@@ -18,7 +18,7 @@ use prost::Message;
 
 use crate::{
     effects::limits,
-    ports::{Clock, RunChange, ShardError, WatchReply, WatchedCommands},
+    ports::{Clock, RunChange, RunChangeKind, ShardError, WatchReply, WatchedCommands},
 };
 
 /// The watched runs of this server. A waiting call costs an entry here and a suspended future, but no thread.
@@ -28,6 +28,8 @@ pub struct RunWatches {
     followed_runs: AtomicUsize,
     /// Number of calls that wait for a stop, roughly: it is corrected by the next cleanup.
     stop_waits: AtomicUsize,
+    /// The same for calls that wait for the end of a run.
+    end_waits: AtomicUsize,
     state: Mutex<WatchState>,
 }
 
@@ -65,6 +67,7 @@ struct WatchedRun {
     followed_ns: Option<u64>,
     followers: Vec<(Position, WatchReply)>,
     stop_waits: Vec<WatchReply>,
+    end_waits: Vec<WatchReply>,
 }
 
 impl Position {
@@ -93,6 +96,7 @@ impl WatchedRun {
             followed_ns: None,
             followers: Vec::new(),
             stop_waits: Vec::new(),
+            end_waits: Vec::new(),
         }
     }
 
@@ -156,7 +160,8 @@ impl RunWatches {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         // Instances of different servers and processes must differ.
         let state = WatchState { last_instance: clock.wall_us().unsigned_abs(), ..WatchState::default() };
-        Self { clock, followed_runs: AtomicUsize::new(0), stop_waits: AtomicUsize::new(0), state: Mutex::new(state) }
+        let [followed_runs, stop_waits, end_waits] = Default::default();
+        Self { clock, followed_runs, stop_waits, end_waits, state: Mutex::new(state) }
     }
 
     fn lock(&self) -> MutexGuard<'_, WatchState> {
@@ -203,6 +208,10 @@ impl RunWatches {
                 run.stop_waits.push(reply);
                 self.stop_waits.fetch_add(1, Relaxed);
             }
+            Some(Kind::End(_)) => {
+                run.end_waits.push(reply);
+                self.end_waits.fetch_add(1, Relaxed);
+            }
             None => drop(reply.send(Err(ShardError::Unavailable("this release does not know the request".to_owned())))),
         }
     }
@@ -213,6 +222,8 @@ impl RunWatches {
             WatchedCommands::All
         } else if self.stop_waits.load(Relaxed) > 0 {
             WatchedCommands::Stops
+        } else if self.end_waits.load(Relaxed) > 0 {
+            WatchedCommands::Ends
         } else {
             WatchedCommands::None
         }
@@ -221,15 +232,19 @@ impl RunWatches {
     /// Notifies the callers that watch these runs.
     pub fn on_runs_changed(&self, changes: Vec<RunChange>) {
         let mut state = self.lock();
-        for RunChange { run_key, is_stop } in changes {
+        for RunChange { run_key, kind } in changes {
             let Some(run) = state.runs.get_mut(&run_key) else { continue };
-            if run.followed_ns.is_some() {
+            // Followers get the other change that the same command causes.
+            if run.followed_ns.is_some() && kind != RunChangeKind::End {
                 run.end.changes += 1;
                 run.notify_followers();
             }
-            if is_stop {
-                run.stop_waits.drain(..).for_each(|reply| drop(reply.send(Ok(Vec::new()))));
-            }
+            let waits = match kind {
+                RunChangeKind::Stop => &mut run.stop_waits,
+                RunChangeKind::End => &mut run.end_waits,
+                RunChangeKind::Other => continue,
+            };
+            waits.drain(..).for_each(|reply| drop(reply.send(Ok(Vec::new()))));
         }
         self.clean_up(&mut state, self.clock.monotonic_ns());
     }
@@ -238,7 +253,7 @@ impl RunWatches {
     pub fn on_leadership_lost(&self, shard: u32) {
         let mut state = self.lock();
         for (_, run) in state.runs.extract_if(|_, run| run.shard == shard) {
-            let waiting = run.followers.into_iter().map(|(_, reply)| reply).chain(run.stop_waits);
+            let waiting = run.followers.into_iter().map(|(_, reply)| reply).chain(run.stop_waits).chain(run.end_waits);
             waiting.for_each(|reply| drop(reply.send(Err(ShardError::NotLeader))));
         }
         self.count(&mut state);
@@ -255,9 +270,10 @@ impl RunWatches {
         state.runs.retain(|_, run| {
             run.followers.retain(|(_, reply)| !reply.is_closed());
             run.stop_waits.retain(|reply| !reply.is_closed());
+            run.end_waits.retain(|reply| !reply.is_closed());
             run.followed_ns.take_if(|at_ns| run.followers.is_empty() && !is_recent(*at_ns, limits::FOLLOWER_TTL));
             let has_progress = !run.progress.is_empty() && is_recent(run.reported_ns, limits::PROGRESS_TTL);
-            run.followed_ns.is_some() || !run.stop_waits.is_empty() || has_progress
+            run.followed_ns.is_some() || !run.stop_waits.is_empty() || !run.end_waits.is_empty() || has_progress
         });
         self.count(state);
     }
@@ -266,6 +282,7 @@ impl RunWatches {
         state.progress_bytes = state.runs.values().map(|run| run.progress_bytes).sum();
         self.followed_runs.store(state.runs.values().filter(|run| run.followed_ns.is_some()).count(), Relaxed);
         self.stop_waits.store(state.runs.values().map(|run| run.stop_waits.len()).sum(), Relaxed);
+        self.end_waits.store(state.runs.values().map(|run| run.end_waits.len()).sum(), Relaxed);
     }
 }
 

@@ -27,6 +27,7 @@ pub enum HotRpc {
     RunRead(RunReadRpc),
     ApplyWorkflowMigrationPlan,
     AssignUserTaskRun,
+    AwaitWfRun,
     AwaitWorkflowEvent,
     CancelUserTaskRun,
     CancelWfRun,
@@ -302,8 +303,9 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 58] = [
+pub const ADMIN_ROUTES: [Route; 59] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
+    row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CancelWfRun", ADMIN_WRITE, Hot(CancelWfRun), grant(AclWorkflow, Run)),
     row("ChangeInboxTask", ADMIN_WRITE, Hot(ChangeInboxTask), grant(AclUserTask, Run)),

@@ -39,4 +39,4 @@ pub use shard::{
     ShardHandle, ShardMessage, StoredReplica,
 };
 pub use slots::SharedSlotTable;
-pub use watches::{RunChange, WatchReply, WatchedCommands};
+pub use watches::{RunChange, RunChangeKind, WatchReply, WatchedCommands};

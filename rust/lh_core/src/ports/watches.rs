@@ -12,7 +12,9 @@ pub type WatchReply = oneshot::Sender<Result<Vec<u8>, ShardError>>;
 pub enum WatchedCommands {
     /// None: no caller watches a run.
     None,
-    /// Those that can stop running tasks.
+    /// Those that end or delete a run.
+    Ends,
+    /// Those as well that can stop running tasks.
     Stops,
     /// All.
     All,
@@ -23,6 +25,17 @@ pub enum WatchedCommands {
 pub struct RunChange {
     /// Key of its record.
     pub run_key: Vec<u8>,
-    /// Whether the command can stop running tasks.
-    pub is_stop: bool,
+    /// What the command has done.
+    pub kind: RunChangeKind,
+}
+
+/// What a command has done to a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunChangeKind {
+    /// It may have stopped running tasks.
+    Stop,
+    /// It has ended or deleted the run, or changed one that had ended.
+    End,
+    /// Anything else.
+    Other,
 }

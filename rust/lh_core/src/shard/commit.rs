@@ -15,7 +15,7 @@ use super::{
 use crate::shard::replication::consensus::{Consensus, EntryId};
 use crate::{
     environment::warn,
-    ports::{EffectExecutor, ReplySender, RunChange, ShardError, SlotLoad, WatchedCommands},
+    ports::{EffectExecutor, ReplySender, RunChange, RunChangeKind, ShardError, SlotLoad, WatchedCommands},
 };
 
 /// The batch that was proposed and is not applied yet.
@@ -215,7 +215,7 @@ impl Leader {
         let mut batch_effects = BatchEffects { replies, ..BatchEffects::default() };
         let (watched, mut changed_runs) = (core.parts.effector.watched_commands(), Vec::new());
         for command in &batch.commands {
-            if watched != WatchedCommands::None {
+            if matches!(watched, WatchedCommands::Stops | WatchedCommands::All) {
                 changed_runs.extend(changed_by(&core.parts.state, command, watched));
             }
             let Some(mut effects) = core.apply(&stamp, command) else { return };
@@ -225,8 +225,10 @@ impl Leader {
             if let (Some(Kind::ReportTask(report)), Some(Ok(_))) = (&command.kind, &effects.reply) {
                 self.heartbeats.on_reported(&command.tenant, report);
             }
-            changed_runs
-                .extend(effects.stopped_runs.iter().map(|key| RunChange { run_key: key.clone(), is_stop: true }));
+            changed_runs.extend(changes(std::mem::take(&mut effects.stopped_runs), RunChangeKind::Stop));
+            if watched != WatchedCommands::None {
+                changed_runs.extend(changes(std::mem::take(&mut effects.ended_runs), RunChangeKind::End));
+            }
             effects.refused_starts.iter().for_each(log_refused_start);
             if !effects.looping_specs.is_empty() {
                 let now_ns = core.parts.clock.monotonic_ns();
@@ -265,7 +267,11 @@ fn changed_by(state: &State, command: &Command, watched: WatchedCommands) -> imp
     );
     let kind = command.kind.as_ref().filter(|_| is_stop || watched == WatchedCommands::All);
     let keys = kind.map_or_else(Vec::new, |kind| behavior(kind).records(state, &command.tenant, 0));
-    keys.into_iter().map(move |run_key| RunChange { run_key, is_stop })
+    changes(keys, if is_stop { RunChangeKind::Stop } else { RunChangeKind::Other })
+}
+
+fn changes(keys: Vec<Vec<u8>>, kind: RunChangeKind) -> impl Iterator<Item = RunChange> {
+    keys.into_iter().map(move |run_key| RunChange { run_key, kind })
 }
 
 /// Logs why a schedule could not start a run, for the operator (07/SC-3).

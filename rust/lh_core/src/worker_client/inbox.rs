@@ -1,4 +1,4 @@
-//! Buffers what a worker client receives, until the event loop takes it in batches.
+//! Buffers what a connection receives, until the event loop takes it in batches.
 
 use std::{
     io::{self, Read, Write},
@@ -11,15 +11,15 @@ use std::{
 
 use bytes::Bytes;
 
-use super::lock;
+use super::{CallError, lock};
 
-/// Outcome of a report.
+/// Outcome of a unary call.
 #[derive(Debug, PartialEq)]
-pub struct ReportOutcome {
-    /// Number with which the report was sent.
+pub struct CallOutcome {
+    /// Number with which the call was started.
     pub number: u64,
-    /// Code and message of the error; `None` = the report was accepted.
-    pub error: Option<String>,
+    /// The serialized response.
+    pub result: Result<Bytes, CallError>,
 }
 
 /// Everything that was received since the last call.
@@ -27,8 +27,8 @@ pub struct ReportOutcome {
 pub struct ReceivedItems {
     /// Serialized responses of the current stream.
     pub responses: Vec<Bytes>,
-    /// Outcomes of finished reports.
-    pub outcomes: Vec<ReportOutcome>,
+    /// Outcomes of finished calls.
+    pub outcomes: Vec<CallOutcome>,
     /// End of the current stream, after these responses: empty = without an error, otherwise code and message.
     pub stream_end: Option<String>,
 }
@@ -92,8 +92,8 @@ impl ReceiveBuffer {
         });
     }
 
-    /// Adds the outcome of a report.
-    pub fn push_outcome(&self, outcome: ReportOutcome) {
+    /// Adds the outcome of a call.
+    pub fn push_outcome(&self, outcome: CallOutcome) {
         self.update(|state| {
             state.batch.outcomes.push(outcome);
             true
@@ -134,11 +134,11 @@ mod tests {
         let stream = inbox.begin_stream();
         inbox.push_response(stream, Bytes::from_static(b"a"));
         inbox.push_response(stream, Bytes::from_static(b"b"));
-        inbox.push_outcome(ReportOutcome { number: 7, error: None });
+        inbox.push_outcome(CallOutcome { number: 7, result: Ok(Bytes::new()) });
         inbox.push_stream_end(stream, String::new());
         let batch = inbox.take();
         assert_eq!(batch.responses, [Bytes::from_static(b"a"), Bytes::from_static(b"b")]);
-        assert_eq!(batch.outcomes, [ReportOutcome { number: 7, error: None }]);
+        assert_eq!(batch.outcomes, [CallOutcome { number: 7, result: Ok(Bytes::new()) }]);
         assert_eq!(batch.stream_end, Some(String::new()));
         assert!((&inbox.read).read(&mut [0]).is_err(), "still readable");
         assert_eq!(inbox.take(), ReceivedItems::default());

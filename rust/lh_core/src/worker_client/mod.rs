@@ -1,13 +1,15 @@
-//! Implements the client side of a Python task worker: an HTTP/2 connection that polls and reports without the
-//! interpreter.
+//! Implements the connections of Python workers and clients: HTTP/2 without the interpreter.
 //!
-//! `inbox` buffers what was received, in batches · `codec` passes serialized messages through, because Python decodes
-//! them
+//! This file polls and reports for a worker · `unary` starts and awaits runs for a client · `caller` has the connection
+//! of both · `inbox` buffers what was received, in batches · `codec` passes serialized messages through, because Python
+//! decodes them
 //!
-//! No call blocks or needs the interpreter: received items go into the inbox, whose socket wakes the event loop.
+//! No call needs the interpreter: received items go into the inbox, whose socket wakes the event loop.
 
+mod caller;
 mod codec;
 mod inbox;
+mod unary;
 
 use std::{
     io,
@@ -20,43 +22,20 @@ use bytes::Bytes;
 use http::uri::PathAndQuery;
 use lh_proto::admin::WorkerSessionRequest;
 use prost::Message;
-use tokio::{runtime::Handle, sync::mpsc, task::AbortHandle};
+use tokio::{sync::mpsc, task::AbortHandle};
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{
-    Code, Request, Status,
-    client::Grpc,
-    metadata::{Ascii, MetadataValue},
-    transport::{Channel, Endpoint},
-};
-use tonic_types::StatusExt;
+use tonic::Status;
 
+pub use caller::{CallError, ConnectionSettings, UnaryCall};
+use caller::{RpcCaller, runtime};
 use codec::RawCodec;
 use inbox::ReceiveBuffer;
-pub use inbox::{ReceivedItems, ReportOutcome};
+pub use inbox::{CallOutcome, ReceivedItems};
+pub use unary::{AwaitedCalls, UnaryClient};
 
 const POLL_TASK: &str = "/littlehorse.LittleHorse/PollTask";
 const REPORT_TASK: &str = "/littlehorse.LittleHorse/ReportTask";
 const WORKER_SESSION: &str = "/lhadmin.Admin/WorkerSession";
-const TENANT_HEADER: &str = "tenantid";
-
-/// Without this limit, the system tries to reach a dead host for two minutes, and resolves no other address meanwhile.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Settings of a [`WorkerClient`].
-pub struct WorkerClientSettings {
-    /// `HOST:PORT`, which is called without TLS.
-    pub server: String,
-    /// Tenant of every call; `None` = the server's default tenant.
-    pub tenant: Option<String>,
-    /// The serialized PollTaskRequest, the same for every poll.
-    pub poll: Bytes,
-    /// Interval between pings on an idle connection.
-    pub keepalive: Duration,
-    /// A connection without a response to a ping for this time counts as dead.
-    pub keepalive_timeout: Duration,
-    /// Whether a refused report is repeated after the delay that an overloaded server requests (09/PY-14).
-    pub retries_when_exhausted: bool,
-}
 
 /// A report that has to be sent.
 pub struct OutgoingReport {
@@ -89,61 +68,21 @@ struct TaskStream {
     task: AbortHandle,
 }
 
-#[derive(Clone)]
-struct RpcCaller {
-    channel: Channel,
-    tenant: Option<MetadataValue<Ascii>>,
-    waits_when_exhausted: bool,
-}
-
-/// Returns the runtime of the thread that all clients of a process share: a task costs that thread less time than
-/// Python.
-///
-/// A forked process does not inherit threads, so it gets one of its own.
-fn runtime() -> io::Result<Handle> {
-    static SHARED: Mutex<Option<(u32, Handle)>> = Mutex::new(None);
-    let process = std::process::id();
-    let mut shared = lock(&SHARED);
-    if let Some((_, handle)) = shared.as_ref().filter(|(owner, _)| *owner == process) {
-        return Ok(handle.clone());
-    }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let handle = runtime.handle().clone();
-    std::thread::Builder::new()
-        .name("lh-worker-link".into())
-        .spawn(move || runtime.block_on(std::future::pending::<()>()))?;
-    *shared = Some((process, handle.clone()));
-    Ok(handle)
-}
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl WorkerClient {
-    /// Creates a client that connects when it is first used, and reconnects whenever necessary.
+    /// Creates a client that connects when it is first used, and reconnects whenever necessary. `poll` is the
+    /// serialized PollTaskRequest, the same for every poll.
     ///
     /// Errors: `InvalidInput` for a server or tenant that is not valid in a request; others if the process cannot
     /// create a thread or a socket.
-    pub fn new(settings: WorkerClientSettings) -> io::Result<Self> {
-        let invalid = |what: &str| io::Error::new(io::ErrorKind::InvalidInput, format!("not a {what}"));
-        let endpoint = Endpoint::from_shared(format!("http://{}", settings.server))
-            .map_err(|_| invalid("HOST:PORT"))?
-            .http2_keep_alive_interval(settings.keepalive)
-            .keep_alive_timeout(settings.keepalive_timeout)
-            .keep_alive_while_idle(true)
-            .tcp_nodelay(true)
-            .connect_timeout(CONNECT_TIMEOUT);
-        let tenant = settings.tenant.map(|text| text.parse().map_err(|_| invalid("tenant"))).transpose()?;
-        let runtime = runtime()?;
-        let channel = {
-            let _inside = runtime.enter();
-            endpoint.connect_lazy()
-        };
-        let caller = RpcCaller { channel, tenant, waits_when_exhausted: settings.retries_when_exhausted };
+    pub fn new(settings: ConnectionSettings, poll: Bytes) -> io::Result<Self> {
+        let caller = RpcCaller::new(settings)?;
         let inbox = Arc::new(ReceiveBuffer::new()?);
         let (send_queue, queue) = mpsc::unbounded_channel();
-        runtime.spawn(send_all(caller.clone(), settings.poll, Arc::clone(&inbox), queue));
+        runtime()?.spawn(send_all(caller.clone(), poll, Arc::clone(&inbox), queue));
         Ok(Self { caller, inbox, stream: Mutex::new(None), send_queue })
     }
 
@@ -236,54 +175,6 @@ impl Drop for WorkerClient {
     }
 }
 
-impl RpcCaller {
-    fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        if let Some(tenant) = &self.tenant {
-            request.metadata_mut().insert(TENANT_HEADER, tenant.clone());
-        }
-        request
-    }
-
-    async fn ready(&self) -> Result<Grpc<Channel>, Status> {
-        let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
-        grpc.ready().await.map_err(|error| Status::unavailable(describe_error(&error)))?;
-        Ok(grpc)
-    }
-
-    /// Reports once.
-    async fn report_once(&self, message: Bytes, timeout: Duration) -> Result<(), Status> {
-        let attempt = async {
-            let mut request = self.request(message);
-            request.set_timeout(timeout);
-            self.ready().await?.unary(request, PathAndQuery::from_static(REPORT_TASK), RawCodec).await
-        };
-        match tokio::time::timeout(timeout, attempt).await {
-            Ok(result) => result.map(drop),
-            Err(_) => Err(Status::deadline_exceeded("no answer in time")),
-        }
-    }
-
-    /// Reports, and repeats that as often as an overloaded server requests it.
-    async fn report_with_retries(&self, report: &OutgoingReport) -> Result<(), Status> {
-        loop {
-            let status = match self.report_once(report.message.clone(), report.timeout).await {
-                Ok(()) => return Ok(()),
-                Err(status) => status,
-            };
-            let retry_delay = status.get_details_retry_info().and_then(|info| info.retry_delay);
-            match retry_delay {
-                Some(delay)
-                    if self.waits_when_exhausted && status.code() == Code::ResourceExhausted && !delay.is_zero() =>
-                {
-                    tokio::time::sleep(delay).await;
-                }
-                _ => return Err(status),
-            }
-        }
-    }
-}
-
 /// Sends polls and concurrent reports until the client is dropped.
 async fn send_all(
     caller: RpcCaller,
@@ -300,12 +191,12 @@ async fn send_all(
                     // A stream that has ended drops the polls.
                     (0..count).for_each(|_| drop(stream.send(poll.clone())));
                 }
-                for report in reports {
+                for OutgoingReport { number, message, timeout } in reports {
                     let (caller, inbox) = (caller.clone(), Arc::clone(&inbox));
+                    let path = PathAndQuery::from_static(REPORT_TASK);
+                    let call = UnaryCall { path, message, metadata: Vec::new(), timeout };
                     reports_in_flight.spawn(async move {
-                        let result = caller.report_with_retries(&report).await;
-                        let error = result.err().map(|status| describe_status(&status));
-                        inbox.push_outcome(ReportOutcome { number: report.number, error });
+                        inbox.push_outcome(CallOutcome { number, result: caller.call(&call).await });
                     });
                 }
             }
@@ -334,15 +225,4 @@ async fn read_stream(
 /// Returns code and message of a status.
 fn describe_status(status: &Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
-}
-
-/// Returns the text of an error with those of its causes, because the outermost text may say nothing.
-fn describe_error(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        text = format!("{text}: {inner}");
-        cause = inner.source();
-    }
-    text
 }

@@ -3,10 +3,11 @@
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
-    command::{AdmissionClass, CommandBehavior, CommandProperties, auxiliary_record, empty_command},
+    command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
     internal::EraseChanges,
     key,
     missing_records::ancestor_records,
+    run::early_events::EarlyEvents,
 };
 
 impl CommandBehavior for EraseChanges {
@@ -25,8 +26,9 @@ impl CommandBehavior for EraseChanges {
             return Err(empty_command());
         }
         if let Some(id) = self.early_events.as_ref().filter(|_| MachineVersion::from_stamp(stamp).erases_early_events())
+            && let Some(events) = EarlyEvents::take(state, &key::run(tenant, id))
         {
-            auxiliary_record::delete_early_events(state, stamp, &key::run(tenant, id), effects);
+            events.delete(state, stamp, effects);
         }
         state.change_feeds.replace(tenant, &self.records, &mut state.pending_writes);
         super::record_erasures(state, tenant, &self.erased_runs);

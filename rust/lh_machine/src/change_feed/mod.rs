@@ -142,7 +142,7 @@ pub(crate) fn finish_command(state: &mut State, stamp: &Stamp, tenant: &str, rep
     let mut changes = CommandChanges { shortens_values, ..CommandChanges::default() };
     for (run_key, tracked) in &before.runs {
         // Deletions are not recorded (07/T-4).
-        let Some(run) = state.with_events_mut(run_key) else { continue };
+        let Some(run) = state.record_mut(run_key) else { continue };
         let changed = run_changes::RunChanges::of(run, &before.nodes);
         if tracked.is_changed && !run_start::is_undecided(run) {
             changed.record(run, &tracked.previous, stamp, &mut changes);

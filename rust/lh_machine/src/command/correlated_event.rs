@@ -12,7 +12,7 @@ use crate::{
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{self, correlation::Message as Sent, deadline::Kind, receive_message::Message},
     key, outbox, pb, placement,
-    run::{Run, correlation, deadline, events, timestamp},
+    run::{Run, correlation, deadline, encoding::tree_record, timestamp},
 };
 
 /// Returns the id of the record of a correlation key, which replaces a WfRunId.
@@ -178,7 +178,7 @@ pub(super) fn is_empty(correlation: &internal::Correlation) -> bool {
 }
 
 fn empty(tenant: &str, id: &pb::CorrelatedEventId) -> Run {
-    events::auxiliary_run(tenant, &record_id(definition_of(id), &id.key), Default::default())
+    tree_record::new_auxiliary(tenant, &record_id(definition_of(id), &id.key), Default::default())
 }
 
 /// Sends an ExternalEvent to each waiting NodeRun, if there is an event (05/E-50). Returns the updated event, even if

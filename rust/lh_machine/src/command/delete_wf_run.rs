@@ -100,6 +100,7 @@ fn nodes_to_delete(run: &Run, from: NodeRunRef) -> impl Iterator<Item = NodeRunR
 /// Deletes the run from a position on, up to the limit of one command.
 pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: NodeRunRef, effects: &mut Effects) {
     trace::end_deleted(&mut run, stamp.now_ms, &mut state.ended_spans);
+    state.ended_runs.push(run.key.clone());
     let id = run.id();
     let node_refs: Vec<NodeRunRef> = nodes_to_delete(&run, from).collect();
     for node_ref in &node_refs {

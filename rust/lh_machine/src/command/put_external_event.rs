@@ -7,7 +7,7 @@ use crate::{
     missing_records::ancestor_records,
     node::run_child_wf::require_depth,
     pb, request_size,
-    run::{advance, deadline, early_events, edge, events, interrupt, timestamp},
+    run::{advance, early_events::EarlyEvents, edge, events, interrupt, timestamp},
     value,
 };
 
@@ -63,21 +63,16 @@ impl CommandBehavior for pb::PutExternalEventRequest {
             node_run_position: self.node_run_position,
             claimed: false,
         };
-        let mut run = match state.take_run_or_early_events(&run_key) {
-            Some(run) => run,
-            None => {
-                early_events::record(state, tenant, wf_run_id, true);
-                Box::new(events::auxiliary_run(tenant, wf_run_id, state.take_deleted(&run_key)))
-            }
+        let Some(mut run) = state.take_run(&run_key) else {
+            let mut early_events = EarlyEvents::take_or_create(state, tenant, wf_run_id);
+            early_events.post(event.clone(), &definition);
+            early_events.put_back(state, stamp, effects);
+            return Ok(Reply::ExternalEvent(Box::new(event)));
         };
         let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
         events::post(&mut run, event.clone(), &definition);
-        if run.is_auxiliary() {
-            deadline::update_timer(&mut run, &mut context);
-        } else {
-            interrupt::trigger(&mut run, &event);
-            run = advance::advance(run, &mut context);
-        }
+        interrupt::trigger(&mut run, &event);
+        let run = advance::advance(run, &mut context);
         let event = run.events.external(name, &id.guid).cloned().unwrap_or(event);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
@@ -101,8 +96,7 @@ fn check_new(
     if request.node_run_position.is_some_and(|position| position < 0) {
         return Err(Rejection::invalid("node_run_position must not be negative."));
     }
-    let exists =
-        state.run_or_early_events(run_key).is_some_and(|run| run.events.external(&definition, &guid).is_some());
+    let exists = state.record(run_key).is_some_and(|run| run.events.external(&definition, &guid).is_some());
     if exists {
         let id_text = id.wf_run_id.as_ref().map(|id| key::path(id).join("_")).unwrap_or_default();
         let text = format!("ExternalEvent {id_text}/{definition}/{guid} already exists.");

@@ -2,10 +2,7 @@
 
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
-    command::{
-        AdmissionClass, AdvancedRun, CommandBehavior, CommandProperties, auxiliary_record, delete_wf_run,
-        scheduled_wf_run,
-    },
+    command::{AdmissionClass, AdvancedRun, CommandBehavior, CommandProperties, delete_wf_run, scheduled_wf_run},
     internal, key,
     limits::run_start,
     missing_records::ancestor_records,
@@ -14,7 +11,7 @@ use crate::{
     pb,
     read::{public_wf_run, response_size::fit},
     request_size,
-    run::{Run, control::cancellation, early_events, events, related_runs, start},
+    run::{Run, control::cancellation, early_events::EarlyEvents, events, related_runs, start},
     spec::CompiledWfSpec,
     trace,
 };
@@ -59,9 +56,9 @@ impl CommandBehavior for internal::RunWf {
             &definitions,
         )?;
         let run_key = key::run(tenant, &id);
-        let auxiliary = state.take_auxiliary(&run_key);
-        let below = match &auxiliary {
-            Some(auxiliary) => auxiliary.children.clone(),
+        let early_events = EarlyEvents::take(state, &run_key);
+        let below = match &early_events {
+            Some(early_events) => early_events.children().clone(),
             None => state.take_deleted(&run_key),
         };
         let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
@@ -74,8 +71,8 @@ impl CommandBehavior for internal::RunWf {
         let mut run = Box::new(start::new_run(tenant, id, spec, stamp.now_ms));
         run.history.trace = trace;
         run.adopt(below);
-        if let Some(auxiliary) = auxiliary {
-            events::adopt_early_events(&mut run, *auxiliary);
+        if let Some(early_events) = early_events {
+            early_events.move_to(&mut run);
         }
         let spec = run.spec.clone();
         let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
@@ -107,14 +104,13 @@ pub(super) fn delete_refused(state: &mut State, stamp: &Stamp, run: Box<Run>, po
         return;
     }
     // Events that were posted in advance remain for the next start with this id (05/E-19).
-    early_events::record(state, &tenant, &id, true);
-    let mut record = Box::new(events::auxiliary_run(&tenant, &id, state.take_deleted(&key::run(&tenant, &id))));
+    let mut early_events = EarlyEvents::take_or_create(state, &tenant, &id);
     posted.sort_by_key(|posted| posted.sequence);
     for event in posted.into_iter().filter_map(|posted| posted.event) {
         let (name, _) = event.id.as_ref().map(events::names).unwrap_or_default();
-        events::post(&mut record, event, &state.definitions.external_event_def(&tenant, &name).unwrap_or_default());
+        early_events.post(event, &state.definitions.external_event_def(&tenant, &name).unwrap_or_default());
     }
-    auxiliary_record::put_back_or_delete(state, stamp, record, effects);
+    early_events.put_back(state, stamp, effects);
 }
 
 fn check(

@@ -12,7 +12,7 @@ use crate::{
     effects::{PendingMessage, RefusedStart},
     internal::{self, deadline::Kind, receive_message::Message},
     key, pb, placement, request_size,
-    run::{Run, TreeRecord, deadline, events, start::initial_values, timestamp},
+    run::{Run, TreeRecord, deadline, encoding::tree_record, start::initial_values, timestamp},
     spec::CompiledWfSpec,
     state::Context,
     value::mask,
@@ -88,7 +88,7 @@ impl CommandBehavior for internal::ScheduleWf {
         if id.is_empty() || id.contains('/') {
             return Err(Rejection::invalid(format!("The id '{id}' must not be empty nor contain '/'.")));
         }
-        let known = state.run_or_early_events(&record_key(tenant, id)).and_then(|record| record.kind.schedule());
+        let known = state.record(&record_key(tenant, id)).and_then(|record| record.kind.schedule());
         if let Some(known) = known {
             let is_same = known.command.as_ref().and_then(|command| command.request.as_ref()) == Some(request);
             let other =
@@ -108,7 +108,7 @@ impl CommandBehavior for internal::ScheduleWf {
             doubt.map_or(Ok(()), |reason| Err(invalid_cron(&request.cron_expression, &reason)))?;
         }
         let next_ms = next_ms(self, stamp.now_ms, machine_version)?;
-        let mut record = Box::new(events::auxiliary_run(tenant, &record_id(id), Default::default()));
+        let mut record = Box::new(tree_record::new_auxiliary(tenant, &record_id(id), Default::default()));
         let thread = &spec.wf_spec.entrypoint_thread_name;
         let is_masked = |name: &&String| spec.declared(thread, name).is_some_and(|declared| declared.masked);
         let schedule = internal::Schedule {

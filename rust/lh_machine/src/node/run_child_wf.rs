@@ -8,7 +8,9 @@ use crate::{
     limits::run_start,
     pb::{self, node_run::NodeType, run_child_wf_node::WfSpec, variable_value::Value},
     run::{
-        NodeRunRef, Run, events, failure, related_runs,
+        NodeRunRef, Run,
+        early_events::EarlyEvents,
+        failure, related_runs,
         scope::{RunScope, masking},
         start,
     },
@@ -70,8 +72,8 @@ pub(super) fn arrive(
     child.wf_run.parent_trigger = Some(trigger);
     child.history.trace = trace::of_child(run, node_ref, context.now_ms);
     child.adopt(below);
-    if let Some(early_events) = context.take_auxiliary(&child.key) {
-        events::adopt_early_events(&mut child, *early_events);
+    if let Some(early_events) = EarlyEvents::take_for_child(context, &child.key) {
+        early_events.move_to(&mut child);
     }
     let spec = child.spec.clone();
     start::start_thread(&mut child, (&spec, &entrypoint), pb::ThreadType::Entrypoint, None, values, context);

@@ -270,7 +270,7 @@ fn with_events<T>(
     let id = id.filter(|id| !id.id.is_empty());
     let id = id.ok_or_else(|| Rejection::invalid("Missing required field wf_run_id."))?;
     let run_key = key::run(tenant, id);
-    if let Some(run) = state.run_or_early_events(&run_key) {
+    if let Some(run) = state.record(&run_key) {
         return see(&run.events);
     }
     if state.is_deleted(&run_key) {

@@ -27,7 +27,7 @@ pub(super) fn history(
     if let Some(run) = state.run(&run_key) {
         return Ok(public_history(&run.history, run.variables.values(), run.threads.get(&0)).encode_to_vec());
     }
-    if state.is_deleted(&run_key) || state.run_or_early_events(&run_key).is_some() {
+    if state.is_deleted(&run_key) || state.record(&run_key).is_some() {
         return Err(missing());
     }
     match latest_value(state, &run_key, fetched) {

@@ -153,7 +153,7 @@ pub(super) fn with_any_run<T>(
             threads,
         });
     }
-    if state.is_deleted(&run_key) || state.run_or_early_events(&run_key).is_some() {
+    if state.is_deleted(&run_key) || state.record(&run_key).is_some() {
         return Err(not_found("WfRun", &key::path(id).join("_")));
     }
     match latest_value(state, &run_key, fetched) {
@@ -176,7 +176,7 @@ pub(super) fn auxiliary_record<T>(
     of_memory: impl FnOnce(&Run) -> Option<T>,
     of_store: impl FnOnce(internal::RunRecord) -> Option<T>,
 ) -> Result<Option<T>, ReadInterrupt> {
-    if let Some(record) = state.run_or_early_events(&record_key) {
+    if let Some(record) = state.record(&record_key) {
         return Ok(of_memory(record));
     }
     if state.is_deleted(&record_key) {

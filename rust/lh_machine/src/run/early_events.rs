@@ -1,11 +1,83 @@
-//! Records events that were posted in advance to the id of a child run (05/E-19) in the nearest existing ancestor, so
-//! that the start of the child finds them.
+//! Keeps the events that were posted to an id before its WfRun exists (05/E-19).
+//!
+//! They are stored under the key of the run, so that a start has to fetch only one record. Those for a child run are
+//! also recorded in the nearest existing ancestor, so that the start of the child finds them.
 
 use crate::{
-    State, key,
-    pb::WfRunId,
-    run::related_runs::{self, Children},
+    Effects, Stamp, State,
+    command::auxiliary_record,
+    key,
+    mutants::{self, Mutant},
+    pb::{self, WfRunId},
+    run::{
+        Run, TreeRecord, deadline,
+        encoding::tree_record,
+        events::{self, RunEvents},
+        related_runs::{self, Children},
+    },
+    state::Context,
 };
+
+/// The events of an id without a WfRun, taken out of the state. `put_back`, `delete` or `move_to` must follow.
+#[must_use]
+pub(crate) struct EarlyEvents(Box<Run>);
+
+impl EarlyEvents {
+    /// Takes the events under a key, if it has any.
+    pub fn take(state: &mut State, key: &[u8]) -> Option<Self> {
+        let has_events = state.record(key).is_some_and(|record| matches!(record.kind, TreeRecord::EarlyEvents));
+        if has_events { state.take_auxiliary(key).map(Self) } else { None }
+    }
+
+    /// Takes the events of a run that a command is about to start. [`crate::missing_records()`] has listed their key.
+    pub fn take_for_child(context: &mut Context<'_>, key: &[u8]) -> Option<Self> {
+        context.take_auxiliary(key).map(Self)
+    }
+
+    /// Takes the events of an id that has no run, or begins a record for them.
+    pub fn take_or_create(state: &mut State, tenant: &str, id: &WfRunId) -> Self {
+        let key = key::run(tenant, id);
+        state.take_auxiliary(&key).map(Self).unwrap_or_else(|| {
+            record(state, tenant, id, true);
+            Self(Box::new(tree_record::new_auxiliary(tenant, id, state.take_deleted(&key))))
+        })
+    }
+
+    /// Returns the remaining children of a deleted run with this id.
+    pub fn children(&self) -> &Children {
+        &self.0.children
+    }
+
+    /// Adds an event and starts its retention period.
+    pub fn post(&mut self, event: pb::ExternalEvent, definition: &pb::ExternalEventDef) {
+        events::post(&mut self.0, event, definition);
+    }
+
+    /// Returns the events to the state, with a timer for the end of the first retention period.
+    pub fn put_back(mut self, state: &mut State, stamp: &Stamp, effects: &mut Effects) {
+        if self.0.events.is_empty() {
+            return self.delete(state, stamp, effects);
+        }
+        deadline::update_timer(&mut self.0, &mut state.context(stamp, effects));
+        state.put_run(self.0);
+    }
+
+    /// Deletes the events, with their timer and their index entries.
+    pub fn delete(mut self, state: &mut State, stamp: &Stamp, effects: &mut Effects) {
+        self.0.events = RunEvents::default();
+        self.0.deadlines.clear();
+        auxiliary_record::put_back_or_delete(state, stamp, self.0, effects);
+    }
+
+    /// Moves the events to the new run with their id, whose record replaces theirs.
+    pub fn move_to(self, run: &mut Run) {
+        let Run { events, deadlines, armed_ms, stored, .. } = *self.0;
+        if !mutants::is_on(Mutant::EventPostedAheadLost) {
+            run.events = events;
+        }
+        (run.deadlines, run.armed_ms, run.stored) = (deadlines, armed_ms, stored);
+    }
+}
 
 /// Returns the nearest ancestor id with a run, or the root id, and the number of ids from the root to it.
 pub(crate) fn nearest_existing_ancestor<'a>(

@@ -1,21 +1,15 @@
 //! Stores the ExternalEvents that were posted to a WfRunId, and the WorkflowEvents that its run has thrown (spec 05).
 //!
 //! Both are part of the run's record. If a run has thrown many WorkflowEvents, they get records of their own (decision
-//! 015). Events that were posted to an id without a WfRun are in an *auxiliary* record under the same key, which
-//! contains nothing else. `RunWf` adopts them, so that only this one record has to be fetched for a new run.
+//! 015). Events that were posted to an id without a WfRun are [`super::early_events::EarlyEvents`].
 
 use std::collections::BTreeMap;
 
-use super::{
-    NodeRunRef, Run, StoreState, TrackedMap, TreeRecord, deadline, milliseconds, related_runs::Children, timestamp,
-};
+use super::{NodeRunRef, Run, TrackedMap, deadline, milliseconds, timestamp};
 use crate::{
     internal::{self, deadline::Kind},
-    key,
     mutants::{self, Mutant},
-    node::thread_waits::ThreadWaits,
     pb,
-    spec::CompiledWfSpec,
     state::Context,
 };
 
@@ -223,48 +217,6 @@ pub fn names(id: &pb::ExternalEventId) -> (String, String) {
 /// Returns the definition of a WorkflowEvent's id.
 pub fn workflow_event_def_name(id: &pb::WorkflowEventId) -> &str {
     id.workflow_event_def_id.as_ref().map_or("", |id| id.name.as_str())
-}
-
-/// Creates a record for events of a WfRun that does not exist. `children` are the remaining children of a deleted run
-/// with this id.
-pub fn auxiliary_run(tenant: &str, id: &pb::WfRunId, children: Children) -> Run {
-    Run {
-        key: key::run(tenant, id),
-        tenant: tenant.into(),
-        spec: CompiledWfSpec::none(),
-        wf_run: pb::WfRun { id: Some(id.clone()), ..pb::WfRun::default() },
-        nodes: TrackedMap::default(),
-        variables: TrackedMap::default(),
-        threads: BTreeMap::new(),
-        has_early_events: super::related_runs::has_early_events(&children),
-        children,
-        archived_threads: BTreeMap::new(),
-        queued_threads: BTreeMap::new(),
-        may_have_halted_in_queue: false,
-        thread_waits: ThreadWaits::default(),
-        cursor: 0,
-        deadlines: Vec::new(),
-        armed_ms: 0,
-        advanced_ms: 0,
-        guid_suffix: String::new(),
-        events: RunEvents::default(),
-        registrations: BTreeMap::new(),
-        kind: TreeRecord::EarlyEvents,
-        reported_status: None,
-        history: internal::RunHistory::default(),
-        migration: None,
-        stored: StoreState::default(),
-    }
-}
-
-/// Moves the events that were posted to the id in advance to the new run (05/E-19).
-pub fn adopt_early_events(run: &mut Run, auxiliary: Run) {
-    if !mutants::is_on(Mutant::EventPostedAheadLost) {
-        run.events = auxiliary.events;
-    }
-    run.deadlines = auxiliary.deadlines;
-    run.armed_ms = auxiliary.armed_ms;
-    run.stored = auxiliary.stored;
 }
 
 /// Stores a new ExternalEvent and starts its retention period (05/E-27).

@@ -90,6 +90,8 @@ pub struct State {
     pub(crate) change_feeds: ChangeFeeds,
     /// Spans that the current command has ended. They become its effects.
     pub(crate) ended_spans: Vec<Span>,
+    /// See [`Effects::ended_runs`]; empty between commands.
+    pub(crate) ended_runs: Vec<Vec<u8>>,
     counts: RunCountTable,
     /// Changes of the counts by the records in `pending_writes`.
     pub(crate) count_changes: CountChanges,
@@ -136,8 +138,7 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Takes the record of events that were posted in advance to the id of a new run.
-    /// [`crate::missing_records()`] has listed it.
+    /// Takes a record that is not a run, like [`State::take_auxiliary`].
     pub(crate) fn take_auxiliary(&mut self, key: &[u8]) -> Option<Box<Run>> {
         self.run_cache.take_auxiliary(key, self.flush)
     }
@@ -158,6 +159,7 @@ impl State {
             metrics: MetricWindows::default(),
             change_feeds: ChangeFeeds::default(),
             ended_spans: Vec::new(),
+            ended_runs: Vec::new(),
             counts: RunCountTable::default(),
             count_changes: CountChanges::default(),
             applied: internal::AppliedRecord { counts_runs: true, ..Default::default() },

@@ -286,32 +286,31 @@ impl State {
 
     /// Returns the run, if it is in memory.
     pub(crate) fn run(&self, key: &[u8]) -> Option<&Run> {
-        self.run_or_early_events(key).filter(|run| !run.is_auxiliary())
+        self.record(key).filter(|run| !run.is_auxiliary())
     }
 
-    /// Returns the run, or the record of events that were posted to its id in advance, if it is in memory.
-    pub(crate) fn run_or_early_events(&self, key: &[u8]) -> Option<&Run> {
+    /// Returns the record of any kind ([`crate::run::TreeRecord`]), if it is in memory.
+    pub(crate) fn record(&self, key: &[u8]) -> Option<&Run> {
         self.run_cache.runs.get(key).map(|run| &**run)
     }
 
     /// Returns the same record, mutably, to take its tracked changes.
-    pub(crate) fn with_events_mut(&mut self, key: &[u8]) -> Option<&mut Run> {
+    pub(crate) fn record_mut(&mut self, key: &[u8]) -> Option<&mut Run> {
         self.run_cache.runs.get_mut(key).map(|run| &mut **run)
     }
 
     /// Takes a run out of the cache to change it. [`State::put_run`] returns it.
     pub(crate) fn take_run(&mut self, key: &[u8]) -> Option<Box<Run>> {
-        if self.has_run(key) { self.take_run_or_early_events(key) } else { None }
+        if self.has_run(key) { self.take_record(key) } else { None }
     }
 
-    /// Takes the record of events that were posted in advance to the id of a run that does
-    /// not exist, like [`State::take_run`].
+    /// Takes a record that is not a run, like [`State::take_run`].
     pub(crate) fn take_auxiliary(&mut self, key: &[u8]) -> Option<Box<Run>> {
         self.run_cache.take_auxiliary(key, &mut self.flush_progress)
     }
 
-    /// Takes the run, or the record of events that were posted to its id in advance, like [`State::take_run`].
-    pub(crate) fn take_run_or_early_events(&mut self, key: &[u8]) -> Option<Box<Run>> {
+    /// Takes the record of any kind, like [`State::take_run`].
+    pub(crate) fn take_record(&mut self, key: &[u8]) -> Option<Box<Run>> {
         self.run_cache.take(key, &mut self.flush_progress)
     }
 
@@ -321,14 +320,14 @@ impl State {
         let may_start = |run: &&Run| {
             run.has_early_events && (run.is_auxiliary() || run.spec.sets_child_ids || run.migration.is_some())
         };
-        let of_run = || self.run_or_early_events(key).filter(may_start).map(|run| &run.children);
+        let of_run = || self.record(key).filter(may_start).map(|run| &run.children);
         let children = of_run().or_else(|| self.run_cache.deleted_runs.get(key).map(|(_, left)| left));
         children.map(|children| related_runs::early_event_keys(key, children)).unwrap_or_default()
     }
 
     /// Returns the children in the record with this key, which may be that of a deleted run, if it is in memory.
     pub(crate) fn children(&self, key: &[u8]) -> Option<&Children> {
-        let of_run = self.run_or_early_events(key).map(|run| &run.children);
+        let of_run = self.record(key).map(|run| &run.children);
         of_run.or_else(|| self.run_cache.deleted_runs.get(key).map(|(_, left)| left))
     }
 
@@ -348,6 +347,7 @@ impl State {
         }
         if run.is_terminal() {
             self.run_cache.finished_runs.add(&run);
+            self.ended_runs.push(run.key.clone());
         }
         run.stored.bytes = run.footprint();
         self.run_cache.bytes += run.stored.bytes;
@@ -438,7 +438,7 @@ impl State {
 }
 
 impl RunCache {
-    /// Takes the run, or the record of events that were posted to its id in advance.
+    /// Takes the record of any kind.
     pub(super) fn take(&mut self, key: &[u8], flush: &mut FlushProgress) -> Option<Box<Run>> {
         let (key, mut run) = self.runs.remove_entry(key)?;
         self.last_taken = key;
@@ -455,7 +455,7 @@ impl RunCache {
         self.runs.insert(key, run);
     }
 
-    /// Takes the record of events that were posted in advance to the id of a run that does not exist.
+    /// Takes a record that is not a run.
     pub(super) fn take_auxiliary(&mut self, key: &[u8], flush: &mut FlushProgress) -> Option<Box<Run>> {
         let is_auxiliary = self.runs.get(key).is_some_and(|run| run.is_auxiliary());
         if is_auxiliary { self.take(key, flush) } else { None }

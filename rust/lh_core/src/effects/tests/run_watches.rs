@@ -16,7 +16,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::{
     effects::{limits, run_watches::RunWatches},
-    ports::{Clock, RunChange, ShardError, WatchedCommands},
+    ports::{Clock, RunChange, RunChangeKind, ShardError, WatchedCommands},
 };
 
 type Reply = oneshot::Receiver<Result<Vec<u8>, ShardError>>;
@@ -59,8 +59,8 @@ fn news(reply: &mut Reply) -> (Vec<i64>, bool, Vec<u8>) {
     (news.progress.iter().map(|message| message.number).collect(), news.has_changed, news.position)
 }
 
-fn change(watches: &RunWatches, is_stop: bool) {
-    watches.on_runs_changed(vec![RunChange { run_key: key::run("acme", &run_id()), is_stop }]);
+fn change(watches: &RunWatches, kind: RunChangeKind) {
+    watches.on_runs_changed(vec![RunChange { run_key: key::run("acme", &run_id()), kind }]);
 }
 
 /// A follower gets everything once: what is kept at first, later each message and each change. Repeated messages are
@@ -80,11 +80,11 @@ fn followers_get_news_once() {
     let (numbers, has_changed, position) = news(&mut waiting);
     assert_eq!((numbers, has_changed), (vec![3], false));
 
-    change(&watches, false);
+    change(&watches, RunChangeKind::Other);
     let (numbers, has_changed, position) = news(&mut request(&watches, Kind::Follow(position)));
     assert_eq!((numbers, has_changed), (vec![], true), "the change came between two calls");
     let mut waiting = request(&watches, Kind::Follow(position));
-    change(&watches, false);
+    change(&watches, RunChangeKind::Other);
     assert!(news(&mut waiting).1);
 }
 
@@ -104,9 +104,22 @@ fn waits_for_a_stop() {
     let watches = RunWatches::new(Arc::new(ManualClock::default()));
     let mut waiting = request(&watches, Kind::Stop(true));
     assert_eq!(watches.watched_commands(), WatchedCommands::Stops);
-    change(&watches, false);
+    change(&watches, RunChangeKind::Other);
     assert_eq!(waiting.try_recv(), Err(TryRecvError::Empty));
-    change(&watches, true);
+    change(&watches, RunChangeKind::Stop);
+    assert_eq!(waiting.try_recv(), Ok(Ok(Vec::new())));
+}
+
+/// A wait for the end of a run needs no other commands, and only the end answers it.
+#[test]
+fn waits_for_the_end() {
+    let watches = RunWatches::new(Arc::new(ManualClock::default()));
+    let mut waiting = request(&watches, Kind::End(true));
+    assert_eq!(watches.watched_commands(), WatchedCommands::Ends);
+    change(&watches, RunChangeKind::Other);
+    change(&watches, RunChangeKind::Stop);
+    assert_eq!(waiting.try_recv(), Err(TryRecvError::Empty));
+    change(&watches, RunChangeKind::End);
     assert_eq!(waiting.try_recv(), Ok(Ok(Vec::new())));
 }
 
@@ -115,11 +128,11 @@ fn waits_for_a_stop() {
 fn waits_end_with_the_leadership() {
     let watches = RunWatches::new(Arc::new(ManualClock::default()));
     let position = news(&mut request(&watches, Kind::Follow(Vec::new()))).2;
-    let mut waiting = [request(&watches, Kind::Follow(position)), request(&watches, Kind::Stop(true))];
+    let mut waiting = [Kind::Follow(position), Kind::Stop(true), Kind::End(true)].map(|kind| request(&watches, kind));
     watches.on_leadership_lost(4);
     assert_eq!(waiting[0].try_recv(), Err(TryRecvError::Empty));
     watches.on_leadership_lost(3);
-    assert_eq!(waiting.each_mut().map(|reply| reply.try_recv()), [const { Ok(Err(ShardError::NotLeader)) }; 2]);
+    assert_eq!(waiting.each_mut().map(|reply| reply.try_recv()), [const { Ok(Err(ShardError::NotLeader)) }; 3]);
     assert_eq!(watches.watched_commands(), WatchedCommands::None);
 }
 
@@ -133,11 +146,11 @@ fn forgets_runs() {
     drop(request(&watches, Kind::Follow(position.clone())));
     drop(request(&watches, Kind::Stop(true)));
     clock.0.store(limits::FOLLOWER_TTL.as_nanos() as u64 + 1, Relaxed);
-    change(&watches, false);
+    change(&watches, RunChangeKind::Other);
     assert_eq!(watches.watched_commands(), WatchedCommands::None);
     let (numbers, has_changed, _) = news(&mut request(&watches, Kind::Follow(position)));
     assert_eq!((numbers, has_changed), (vec![], true), "changes were not counted meanwhile");
     clock.0.fetch_add(limits::PROGRESS_TTL.as_nanos() as u64, Relaxed);
-    change(&watches, false);
+    change(&watches, RunChangeKind::Other);
     assert_eq!(news(&mut request(&watches, Kind::Follow(Vec::new()))).0, [0; 0]);
 }

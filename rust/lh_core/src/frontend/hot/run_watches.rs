@@ -1,5 +1,5 @@
-//! Handles the RPCs about runs in progress, which use neither log nor store: `ReportProgress`, `FollowWfRun` and
-//! `WatchTaskAttempt` of `proto/admin/admin.proto`.
+//! Handles the RPCs about runs in progress, which use neither log nor store: `ReportProgress`, `FollowWfRun`,
+//! `AwaitWfRun` and `WatchTaskAttempt` of `proto/admin/admin.proto`.
 
 use std::{
     collections::HashMap,
@@ -11,11 +11,12 @@ use bytes::Bytes;
 use lh_machine::{
     Read,
     admin::{
-        FollowWfRunRequest, FollowWfRunResponse, ReportProgressRequest, ReportProgressResponse, TaskProgress,
-        WatchTaskAttemptRequest, WatchTaskAttemptResponse, watch_task_attempt_response::State,
+        AwaitWfRunRequest, FollowWfRunRequest, FollowWfRunResponse, ReportProgressRequest, ReportProgressResponse,
+        TaskProgress, WatchTaskAttemptRequest, WatchTaskAttemptResponse, watch_task_attempt_response::State,
     },
     internal::{ProgressBatch, RunWatch, TaskAttemptId, TaskAttemptState, run_watch::Kind},
     pb,
+    run::is_terminal,
     value::mask,
 };
 use prost::Message;
@@ -145,6 +146,24 @@ pub async fn follow_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes)
         Some(news) if !news.is_empty() => EncodedFrames::from_serialized(&news),
         _ => EncodedFrames::encode(&FollowWfRunResponse { position, ..FollowWfRunResponse::default() }),
     })
+}
+
+/// Handles `AwaitWfRun`. Errors: those of `GetWfRun`; `UNAVAILABLE` when the server stops.
+pub async fn await_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+    let AwaitWfRunRequest { wf_run_id, wait_ms } = decode("AwaitWfRun", request)?;
+    let id = required_wf_run_id(wf_run_id.as_ref(), "wf_run_id")?;
+    let read = || async {
+        let shard = frontend.shard_of_tree(&caller.tenant, placement::root_id(id)).clone();
+        frontend.read(&shard, caller, Read::WfRun(id.clone())).await
+    };
+    // The wait begins before the read, so that no end is missed.
+    let end = watch(frontend, caller, id, Kind::End(true), wait_deadline(wait_ms));
+    let mut run = read().await?;
+    if !is_terminal(pb::WfRun::decode(&*run).map_err(|_| status::unexpected_reply())?.status()) {
+        end.await?;
+        run = read().await?;
+    }
+    Ok(EncodedFrames::from_serialized(&run))
 }
 
 /// Handles `WatchTaskAttempt`. Errors: `INVALID_ARGUMENT` for missing ids; `UNAVAILABLE` when the server stops.

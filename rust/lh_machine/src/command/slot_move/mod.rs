@@ -77,7 +77,7 @@ impl CommandBehavior for ReleaseTrees {
             }
             if key::is_run(key) {
                 current.take().into_iter().for_each(|run| delete_run(state, stamp, run, effects));
-                current = state.take_run_or_early_events(key);
+                current = state.take_record(key);
                 if current.is_none() {
                     // Only the children of a deleted run remain.
                     state.mark_deleted(key, Children::new());

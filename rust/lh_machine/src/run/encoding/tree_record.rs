@@ -1,6 +1,19 @@
 //! Defines the kinds of records in the tree table. All of them have a key, a tenant, events and deadlines.
 
-use crate::internal::{Correlation, Schedule};
+use std::collections::BTreeMap;
+
+use crate::{
+    internal::{self, Correlation, Schedule},
+    key,
+    node::thread_waits::ThreadWaits,
+    pb,
+    run::{
+        Run, StoreState, TrackedMap,
+        events::RunEvents,
+        related_runs::{self, Children},
+    },
+    spec::CompiledWfSpec,
+};
 
 /// The kind of a record, with the data that only this kind has.
 #[derive(Clone, Debug)]
@@ -52,5 +65,37 @@ impl TreeRecord {
     /// Returns the schedule, mutably.
     pub fn schedule_mut(&mut self) -> Option<&mut Schedule> {
         if let Self::Schedule(schedule) = self { Some(schedule) } else { None }
+    }
+}
+
+/// Creates an empty record that is not a WfRun. It shares the layout of runs, so that the cache, flushes, timers and
+/// moves need one path only. `children` are the remaining children of a deleted run with this id.
+pub(crate) fn new_auxiliary(tenant: &str, id: &pb::WfRunId, children: Children) -> Run {
+    Run {
+        key: key::run(tenant, id),
+        tenant: tenant.into(),
+        spec: CompiledWfSpec::none(),
+        wf_run: pb::WfRun { id: Some(id.clone()), ..pb::WfRun::default() },
+        nodes: TrackedMap::default(),
+        variables: TrackedMap::default(),
+        threads: BTreeMap::new(),
+        has_early_events: related_runs::has_early_events(&children),
+        children,
+        archived_threads: BTreeMap::new(),
+        queued_threads: BTreeMap::new(),
+        may_have_halted_in_queue: false,
+        thread_waits: ThreadWaits::default(),
+        cursor: 0,
+        deadlines: Vec::new(),
+        armed_ms: 0,
+        advanced_ms: 0,
+        guid_suffix: String::new(),
+        events: RunEvents::default(),
+        registrations: BTreeMap::new(),
+        kind: TreeRecord::EarlyEvents,
+        reported_status: None,
+        history: internal::RunHistory::default(),
+        migration: None,
+        stored: StoreState::default(),
     }
 }
