@@ -20,9 +20,10 @@ def following_readme(repository: Path, folder: Path, programs: Path) -> Iterator
             reader.follow(block)
         assert "receipt for Acme" in reader.printed
         reader.type(f"curl -sS --fail {reader.dashboard()}api/view/runs")
-        assert [(run["workflow"], run["status"]) for run in json.loads(reader.printed)["rows"]] == [
-            ("order", "COMPLETED")
-        ]
+        (run,) = json.loads(reader.printed)["rows"]
+        assert (run["workflow"], run["status"]) == ("order", "COMPLETED")
+        reader.type(f"curl -sS --fail {reader.dashboard()}")
+        assert "<script" in reader.printed
         yield reader
     finally:
         reader.leave()

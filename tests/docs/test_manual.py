@@ -45,7 +45,7 @@ def test_every_message_command_and_route_is_in_the_reference() -> None:
     assert [words for words, _ in grammar.commands() if f"# `lh {words}`\n" not in described] == []
     assert "| `--var NAME=VALUE` |" in described.partition("# `lh runs start`")[2].partition("#")[0]
     page = routes.page().text
-    assert [each.name for each in OPERATIONS if f"\n{each.method} /v1{each.path}\n" not in page] == []
+    assert [each.name for each in OPERATIONS if f"## `{each.method} /v1{each.path}`" not in page] == []
 
 
 def test_every_setting_of_clients_is_described(repository: Path) -> None:

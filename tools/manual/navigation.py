@@ -1,7 +1,7 @@
 """Reads the navigation of the site from docs/README.md, the table of contents in the repository.
 
 A heading of level 2 is a tab, one of level 3 a section, and the first link of a list item a page. A link to a folder
-stands for those of its pages that are not listed by themselves.
+stands for those of its pages that are not listed by themselves, in the order in which its index links to them.
 """
 
 from __future__ import annotations
@@ -60,7 +60,10 @@ def _source(line: re.Match[str]) -> str:
 
 
 def _folder(folder: str, listed: set[str]) -> list[Entry]:
-    others = (source for source in pages.entries(folder) if source not in listed)
+    index = pages.ROOT / folder / pages.INDEX
+    text = index.read_text("utf-8") if index.exists() else ""
+    linked = [f"{folder}/{name}" for name in re.findall(r"\]\(([\w-]+\.md)", text)]
+    others = (source for source in dict.fromkeys([*linked, *pages.entries(folder)]) if source not in listed)
     return [pages.site_path(folder), *({_plain(pages.title(source)): pages.site_path(source)} for source in others)]
 
 

@@ -27,15 +27,15 @@ def page() -> Page:
 
 
 def _operation(operation: Operation) -> Iterator[str]:
-    yield f"## {escape(operation.summary)}"
-    yield f"```text\n{operation.method} /v1{operation.path}\n```"
+    yield f"## `{operation.method} /v1{operation.path}`"
+    yield f"{escape(operation.summary)}."
     parameters = openapi.parameters_of(operation, operation.path)
     rows = ([f"`{each['name']}`", each["in"], _type(each["schema"]), _meaning(each["schema"])] for each in parameters)
     yield table(["Parameter", "In", "Type", "Meaning"], rows)
     if operation.body is not None:
         yield _fields("Field of the body", operation.body) or "The body is JSON."
     if operation.typed is not None:
-        yield "The types of the body and the response depend on the workflow."
+        yield "The types of inputs, results and events depend on the workflow. A run is returned as a [Run](#run)."
     for status, (description, schema) in operation.responses.items():
         yield f"**{status}**: {escape(description)}" + (f" ({_type(schema)})" if schema and "$ref" in schema else "")
         yield _fields("Field", schema or {})

@@ -24,12 +24,13 @@ MODULES = {
     "littlehorse.client_interceptors": "the gRPC interceptors of the published SDK",
     "littlehorse": "shortcuts of the published SDK",
 }
+_FIRST = {"task", "workflow", "Client", "Run", "Workers", "WorkerContext", "Workflow", "WorkflowThread", "LHConfig"}
 # Modules whose other names are internal.
 _ONLY = {"littlehorse.testing.plugin": ["lh_server", "lh_server_of_session"], "littlehorse.logs": ["TaskFields"]}
 
 
 def public_names(module_name: str) -> list[str]:
-    """Returns the names in `__all__`, or else those that the module defines; and its constants. Functions are first."""
+    """Returns the names in `__all__`, or else those that the module defines, and its constants."""
     module = import_module(module_name)
     if module_name in _ONLY:
         return _ONLY[module_name]
@@ -39,11 +40,13 @@ def public_names(module_name: str) -> list[str]:
     constants += [name for name in getattr(module, "__annotations__", ()) if name in visible]
     values = {name: getattr(module, name) for name in [*getattr(module, "__all__", own), *constants]}
     names = [name for name, value in values.items() if not inspect.ismodule(value)]
-    return sorted(names, key=lambda name: (not inspect.isfunction(values[name]), name.isupper(), _is_twin(name)))
+    return sorted(names, key=lambda name: _rank(name, values[name]))
 
 
-def _is_twin(name: str) -> bool:
-    return name.startswith("Async")
+def _rank(name: str, value: object) -> tuple[bool, ...]:
+    """Puts the main classes first, then functions, other classes, their asynchronous twins, errors and constants."""
+    is_error = inspect.isclass(value) and issubclass(value, BaseException)
+    return name.isupper(), is_error, name.startswith("Async"), name not in _FIRST, not inspect.isfunction(value)
 
 
 def pages() -> list[Page]:
