@@ -14,4 +14,4 @@ def test_the_page_can_be_followed(repository: Path, tmp_path: Path) -> None:
             printed.append(reader.printed)
     finally:
         reader.leave()
-    assert "COMPLETED" in "".join(printed)
+    assert "Status    completed" in "".join(printed)
