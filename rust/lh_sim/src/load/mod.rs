@@ -2,6 +2,7 @@
 
 pub(super) mod clients;
 pub(super) mod event_awaiters;
+mod heartbeats;
 pub(super) mod run_operators;
 pub(super) mod schedules;
 pub(super) mod user_task_users;
