@@ -43,19 +43,19 @@ def test_child_runs_are_folded(open_page: Callable[..., Any], shop: Client, monk
     rows = page.locator("tbody tr")
     fold = rows.filter(has_text=TITLE).get_by_role("button", name="4 children 1 failed")
     fold.wait_for()
-    assert rows.count() == 1
-    assert rows.locator(".name").evaluate("it => it.scrollWidth <= it.clientWidth"), "the title is not cut"
+    children = rows.filter(has_text=child)
+    assert children.count() == 0
+    assert rows.get_by_text(TITLE).evaluate("it => it.scrollWidth <= it.clientWidth"), "the title is not cut"
     page.get_by_label("Select all rows").check()
-    page.get_by_text("1 selected").wait_for()
     fold.click()
-    rows.nth(4).wait_for()
-    assert rows.filter(has_text=child).count() == 4
+    children.nth(3).wait_for()
+    assert children.get_by_role("checkbox", checked=False).count() == 4, "folded runs are not selected"
     address = page.url.partition("#")[0]
     page.goto(f"{address}#/runs?workflow={child}")
-    eventually(lambda: rows.count() == 4, "children that match are not folded away")
+    eventually(lambda: rows.count() == children.count() == 4, "children that match are not folded away")
     monkeypatch.setattr("littlehorse.dashboard.views.runs.ROWS", 3)
     monkeypatch.setattr("littlehorse.dashboard.views.runs.LOOKED_AT_MAX", 3)
-    page.goto(f"{address}#/runs?since={since - 1}")
+    page.goto(f"{address}#/runs?until={run.end_time.ToMilliseconds()}")
     rows.filter(has_text=run.id.id).get_by_role("button", name=re.compile(r"^3\+ children")).wait_for()
     for id in shop.stub.SearchWfRun(SearchWfRunRequest(wf_spec_name=child)).results:
         shop.stub.DeleteWfRun(DeleteWfRunRequest(id=id))
@@ -101,7 +101,7 @@ def test_a_search_of_errors_says_how_far_it_got(
     monkeypatch.setattr("littlehorse.dashboard.views.runs.ROWS", 2)
     monkeypatch.setattr("littlehorse.dashboard.views.runs.LOOKED_AT_MAX", 2)
     page = open_page(f"runs?workflow={name}&error=strasse+1")
-    page.get_by_role("note").get_by_text(re.compile("1 match so far.* have not been searched yet")).wait_for()
+    page.get_by_role("note").get_by_text(re.compile("1 match on this page.* have not been searched yet")).wait_for()
     page.get_by_role("link", name="Search older runs").click()
     page.locator(f"tbody a[href*='{runs[1].id.id}']").wait_for()
     assert page.get_by_role("note").count() == 0

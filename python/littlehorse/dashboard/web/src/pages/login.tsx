@@ -25,9 +25,9 @@ export function LoginPage() {
     location.reload();
   };
   return (
-    <form class="who" onSubmit={(event) => event.preventDefault()}>
+    <form class="who login" onSubmit={(event) => event.preventDefault()}>
       <h1>Log in</h1>
-      <p class="soft">{hasCode ? "This dashboard uses the permissions of the person who started it." : "Log in to work with your own permissions."}</p>
+      <p class="soft">{hasCode ? "This dashboard uses the permissions of the person who started it." : "You will have the same permissions here as on the server."}</p>
       {problem && <p class="trouble" role="alert"><bdi>{problem}</bdi></p>}
       {otherLogin && <p class="notes" role="alert"><bdi>{otherLogin}</bdi> <button type="button" onClick={() => location.reload()}>Continue with that login</button></p>}
       {waiting > 0 && <p class="notes">This device has {count(waiting, "unsent answer")}. Log in again as the same person to send {waiting === 1 ? "it" : "them"}.</p>}

@@ -58,7 +58,7 @@ export function RunsPage({ fields }: { fields: URLSearchParams }) {
       {!data ? <Waiting error={error} /> : <Trouble error={error} />}
       {isScan && data?.next && !isSearching && (
         <p class="gaps" role="note">
-          {data.rows.length ? `${count(data.rows.length, "match", "matches")} so far.` : "No match so far."} Runs that started before {clock(data.until!)} have not been searched yet.
+          {data.rows.length ? `${count(data.rows.length, "match", "matches")} on this page.` : "No match so far."} Runs that started before {clock(data.until!)} have not been searched yet.
         </p>
       )}
       {lines.length > 0 && <RunRows lines={lines} label="Runs, newest first" selection={selection} columns={columns} />}
