@@ -282,14 +282,13 @@ def test_a_failed_run_is_rescued(client: Client, real_lh: Lh) -> None:
     )
     run = client.run(wf_spec, LHStatus.ERROR, amount=5)
     text = done(real_lh(f"describe wf-run {run.id.id}"))
-    assert "Reason   it failed at 1-charge-TASK: ConnectionError: the bank does not answer" in text.replace(
+    assert "Reason   it failed at charge: ConnectionError: the bank does not answer" in text.replace(
         client.name(""), ""
     )
-    assert "attempt 0  TASK_FAILED" in text
+    assert "attempts 0 to 1  TASK_FAILED" in text
     assert text.count("Traceback") == 1
     assert "littlehorse/worker" not in text
-    assert "attempt 1  TASK_FAILED" in text
-    assert "(the same error as in attempt 0)" in text
+    assert "attempt 1" not in text
     assert 'raise ConnectionError("the bank does not answer")' in text
     assert "in amount = 5" in text
     assert "failure TASK_FAILURE (not handled)" in text
@@ -317,7 +316,7 @@ def test_the_reason_is_the_failure_that_ended_the_run(client: Client, real_lh: L
 
     run = client.run(client.deploy("unpaid", entrypoint), LHStatus.EXCEPTION)
     text = done(real_lh(f"describe wf-run {run.id.id}"))
-    assert "Reason   it failed at 1-not-paid-EXIT: no money for the order\n" in text
+    assert "Reason   it failed at not-paid: no money for the order\n" in text
 
 
 @pytest.mark.parametrize(("name", "value"), [("amount", "500"), ("customer", "4711")])
@@ -383,7 +382,7 @@ def test_a_run_is_repeated_from_a_step(client: Client, real_lh: Lh) -> None:
     reply = json.loads(done(real_lh(f"rerun {old} --from {publishing} --var title=New -o json")))
     new = client.wait(WfRunId(id=reply["id"]["id"]))
     assert (new.thread_runs[0].output.str, drafts) == ("New: about tea", ["tea"])
-    assert f"Run again from 2-{publishing}-TASK of {old}" in done(real_lh(f"describe wf-run {new.id.id}"))
+    assert f"Run again from {publishing} of {old}" in done(real_lh(f"describe wf-run {new.id.id}"))
     assert f"Repeated as {new.id.id}" in done(real_lh(f"describe wf-run {old}"))
 
 
@@ -522,38 +521,37 @@ def test_the_tree_of_a_run_with_threads_and_failures(client: Client, real_lh: Lh
         thread.wait_for_child_wf(thread.run_wf(child, {"item": "good"}, "packs-1"))
 
     run = client.run(client.deploy("tree", entrypoint))
-    handler = "exn-handler-1-check-TASK-spoilt"
+    handler = "handler of check"
     assert tree(done(real_lh(f"describe wf-run {run.id.id} --all")), client) == [
         "thread 0 entrypoint  COMPLETED  TIME",
-        "├─ 1-inspect-START_THREAD = 1",
-        "├─ [0] 0-entrypoint-ENTRYPOINT  COMPLETED  TIME",
-        "├─ [1] 1-inspect-START_THREAD  COMPLETED  TIME",
+        "├─ [0] entrypoint  COMPLETED  TIME",
+        "├─ [1] inspect  COMPLETED  TIME",
         "│  └─ thread 1 inspect  COMPLETED  TIME",
         "│     ├─ item = bad",
-        "│     ├─ [0] 0-entrypoint-ENTRYPOINT  COMPLETED  TIME",
-        "│     ├─ [1] 1-check-TASK  EXCEPTION  TIME",
+        "│     ├─ [0] entrypoint  COMPLETED  TIME",
+        "│     ├─ [1] check  EXCEPTION  TIME",
         "│     │  ├─ task check GUID  TASK_EXCEPTION",
         "│     │  │  ├─ in item = bad",
         "│     │  │  └─ attempt 0  TASK_EXCEPTION  TIME  by WORKER",
         "│     │  │     └─ spoilt: it smells",
         "│     │  ├─ failure spoilt (handled)",
         f"│     │  └─ failure handler thread 2 {handler}  COMPLETED  TIME",
-        "│     │     ├─ [0] 0-entrypoint-ENTRYPOINT  COMPLETED  TIME",
-        "│     │     ├─ [1] 1-check-TASK  COMPLETED  TIME",
+        "│     │     ├─ [0] entrypoint  COMPLETED  TIME",
+        "│     │     ├─ [1] check  COMPLETED  TIME",
         "│     │     │  └─ task check GUID  TASK_SUCCESS",
         "│     │     │     ├─ in item = spare",
         "│     │     │     └─ attempt 0  TASK_SUCCESS  TIME  by WORKER",
         "│     │     │        └─ out spare is fine",
-        "│     │     └─ [2] 2-exit-EXIT  COMPLETED  TIME",
-        "│     └─ [2] 2-exit-EXIT  COMPLETED  TIME",
-        "├─ [2] 2-threads-WAIT_FOR_THREADS  COMPLETED  TIME",
+        "│     │     └─ [2] exit  COMPLETED  TIME",
+        "│     └─ [2] exit  COMPLETED  TIME",
+        "├─ [2] threads  COMPLETED  TIME",
         "│  └─ waits for thread 1: completed or failure handled (COMPLETED)",
-        "├─ [3] 3-run-packs-RUN_CHILD_WF  COMPLETED  TIME",
+        "├─ [3] run-packs  COMPLETED  TIME",
         "│  ├─ in item = good",
         "│  └─ child run GUID_packs-1 of packs",
-        "├─ [4] 4-wait-WAIT_FOR_CHILD_WF  COMPLETED  TIME",
+        "├─ [4] wait  COMPLETED  TIME",
         "│  └─ child run GUID_packs-1",
-        "└─ [5] 5-exit-EXIT  COMPLETED  TIME",
+        "└─ [5] exit  COMPLETED  TIME",
     ]
     folded = done(real_lh(f"describe wf-run {run.id.id}"))
     assert "entrypoint-ENTRYPOINT" not in folded

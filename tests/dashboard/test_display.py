@@ -118,4 +118,4 @@ def test_only_loops_are_drawn_as_loops(open_page: Callable[..., Any], shop: Clie
     for name, loops in (("order", 0), (shop.deploy("repeating", repeat), 1)):
         page = open_page(f"workflow?name={name}")
         page.locator(".diagram .node").first.wait_for()
-        assert page.locator(".diagram .loop").count() == loops
+        assert page.locator(".diagram .frame.is-loop").count() == loops

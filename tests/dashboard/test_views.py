@@ -170,11 +170,10 @@ def test_a_waiting_run_says_for_what(browser: Browser) -> None:
 
 def test_steps_are_nodes_of_the_diagram(browser: Browser) -> None:
     """The diagram shows the status of each step."""
-    run = browser.view("run", id="order-4712")
-    nodes = {node["name"] for thread in run["workflow"]["threads"] for node in thread["nodes"]}
-    edges = {edge["to"] for thread in run["workflow"]["threads"] for node in thread["nodes"] for edge in node["edges"]}
-    assert {step["node"] for thread in run["threads"] for step in thread["steps"]} <= nodes
-    assert edges <= nodes
+    [thread] = browser.view("run", id="order-4712")["threads"]
+    shapes = browser.view("diagram", id="order-4712")["shapes"]
+    steps = {step["node"]: step["status"] for step in thread["steps"] if not step["passesOn"]}
+    assert {it["node"]: it["status"] for it in shapes if it["shape"] == "card" and it["status"]} == steps
 
 
 def test_changes_are_visible_at_once(shop: Client, request: pytest.FixtureRequest) -> None:
@@ -360,7 +359,7 @@ def test_numbers_are_those_of_the_runs(browser: Browser, shop: Client) -> None:
 def test_a_run_can_be_read_as_text(browser: Browser) -> None:
     """The text is that of `lh describe`, without colours."""
     lines = browser.view("text", id=DECLINED[0])["text"].splitlines()
-    assert lines[0].startswith("thread 0 entrypoint  ERROR")
+    assert lines[0].startswith("thread 0 entrypoint  failed")
     assert any("charge-card" in line for line in lines)
     assert all(line.isprintable() for line in lines)
 

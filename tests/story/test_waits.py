@@ -142,9 +142,9 @@ def test_a_retry_and_the_failure_that_ends_the_run(client: Client) -> None:
     assert waits(client, run)[0].since == client.task_runs(run)[0].attempts[0].end_time, "the pause began then"
 
     failed = client.run(client.deploy("pays", lambda thread: thread.execute(task) and None), LHStatus.ERROR)
-    assert current_sentences(client, failed) == ["it failed at 1-pay-TASK: ConnectionError: the bank does not answer"]
+    assert current_sentences(client, failed) == ["it failed at pay: ConnectionError: the bank does not answer"]
     spoilt = client.run(client.deploy("smells", lambda thread: thread.execute(smells) and None), LHStatus.EXCEPTION)
-    assert current_sentences(client, spoilt) == ["it failed at 1-smell-TASK: it smells"]
+    assert current_sentences(client, spoilt) == ["it failed at smell: it smells"]
 
 
 def sleeps(thread: WorkflowThread, _client: Client) -> None:
@@ -180,7 +180,7 @@ def waits_for_a_thread(thread: WorkflowThread, client: Client) -> None:
         (listens, "it waits for event paid"),
         (asks_a_group, "user task form waits for someone in group sales"),
         (asks_a_user, "user task form waits for bob"),
-        (waits_for_a_value, "it waits until the condition of 1-wait-for-condition-WAIT_FOR_CONDITION holds"),
+        (waits_for_a_value, "it waits until the condition of wait-for-condition holds"),
         (waits_for_a_thread, "it waits for event paid"),
     ],
     ids=lambda value: getattr(value, "__name__", ""),
@@ -222,7 +222,7 @@ def test_the_failure_of_a_handler_ends_the_run(client: Client) -> None:
         thread.handle_any_failure(thread.wait_for_event(event, timeout=1), handle)
 
     run = client.run(client.deploy("order", body), LHStatus.EXCEPTION)
-    assert current_sentences(client, run) == ["it failed at 1-not-paid-EXIT: no money within two seconds"]
+    assert current_sentences(client, run) == ["it failed at not-paid: no money within two seconds"]
     failure = failure_of(describe_run(fetch_run_data(_call(client), run.id)))
     assert (failure.name, failure.status) == ("not-paid", "EXCEPTION")
 
@@ -242,4 +242,4 @@ def test_the_failure_of_an_interrupt_ends_the_run(client: Client) -> None:
         PutExternalEventRequest(wf_run_id=run.id, external_event_def_id=definition, content=content)
     )
     run = client.wait(run, LHStatus.EXCEPTION)
-    assert current_sentences(client, run) == ["it failed at 1-cancelled-EXIT: by Ada"]
+    assert current_sentences(client, run) == ["it failed at cancelled: by Ada"]

@@ -8,6 +8,7 @@ from typing import Any
 from littlehorse.dashboard.json_view import value_text
 from littlehorse.model import Comparator, LHPath, VariableAssignment, VariableMutation, VariableMutationType
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import with_titles
 
 _SIGNS = {
     "LESS_THAN": "<",
@@ -113,7 +114,7 @@ def _format(value: VariableAssignment) -> str:
 
 
 _WRITERS: dict[str, Callable[[VariableAssignment], str]] = {
-    "variable_name": lambda value: value.variable_name,
+    "variable_name": lambda value: with_titles(value.variable_name),
     "literal_value": lambda value: _literal(value.literal_value),
     "format_string": _format,
     "node_output": lambda value: node_title(value.node_output.node_name),

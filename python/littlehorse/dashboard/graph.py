@@ -1,4 +1,4 @@
-"""Converts a version of a workflow to the data of its diagram: threads of nodes and edges."""
+"""Converts a version of a workflow to the data of its page: threads with their nodes and variables."""
 
 from __future__ import annotations
 
@@ -7,14 +7,11 @@ from typing import Any
 from littlehorse.dashboard.expressions import condition_of, mutation_text, text_of
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
 from littlehorse.dashboard.source_graph import python_nodes, source_of
-from littlehorse.dashboard.timeline.loops import loops_of
-from littlehorse.model import Node, ThreadVarDef, TypeDefinition, VariableDef, VariableType, WfSpec
+from littlehorse.model import FailureHandlerDef, Node, ThreadVarDef, TypeDefinition, VariableDef, VariableType, WfSpec
 from littlehorse.story.error_causes import node_title
-from littlehorse.story.generated_names import is_generated, is_python, named_variables
+from littlehorse.story.generated_names import is_generated, is_node_name, is_python, named_variables
 from littlehorse.story.program import Program, thread_title
 from littlehorse.story.step_order import nodes_in_order, steps_of
-
-_FAILURES = ("any error", "any exception")
 
 
 def workflow(wf_spec: WfSpec, program: Program | None = None) -> dict[str, Any]:
@@ -66,8 +63,7 @@ def _thread(wf_spec: WfSpec, name: str, program: Program | None) -> dict[str, An
     if is_python(wf_spec):
         nodes = python_nodes(name, spec, program)
     else:
-        loops = loops_of(spec)
-        nodes = [_node(it, spec.nodes[it], loops[it]) for it in nodes_in_order(spec)]
+        nodes = [_node(it, spec.nodes[it]) for it in nodes_in_order(spec)]
     parameters = None if program is None else program.parameters()
     return {
         "name": name,
@@ -97,8 +93,7 @@ def _variable(declared: ThreadVarDef) -> dict[str, Any]:
     }
 
 
-def _node(name: str, node: Node, loops: tuple[str, ...]) -> dict[str, Any]:
-    """Describes a node. `loops` has the first nodes of the loops around it."""
+def _node(name: str, node: Node) -> dict[str, Any]:
     kind = node.WhichOneof("node") or "nop"
     return {
         "name": name,
@@ -107,22 +102,24 @@ def _node(name: str, node: Node, loops: tuple[str, ...]) -> dict[str, Any]:
         "lines": [],
         "facts": _facts(kind, node),
         "handlers": [
-            {
-                "thread": handler.handler_spec_name,
-                "of": handler.specific_failure or _FAILURES[handler.any_failure_of_type],
-            }
+            {"thread": thread_title(None, handler.handler_spec_name), "of": caught_failures(handler)}
             for handler in node.failure_handlers
         ],
         "edges": [
             {
-                "to": edge.sink_node_name,
                 "when": condition_of(edge),
-                "sets": [mutation_text(mutation) for mutation in edge.variable_mutations],
-                "isLoop": edge.sink_node_name in loops,
+                "sets": [mutation_text(it) for it in edge.variable_mutations if not is_node_name(it.lhs_name)],
             }
             for edge in node.outgoing_edges
         ],
     }
+
+
+def caught_failures(handler: FailureHandlerDef) -> str:
+    """Returns the failures that a handler catches, e.g. `any error`."""
+    if handler.HasField("any_failure_of_type"):
+        return "any exception" if handler.any_failure_of_type else "any error"
+    return handler.specific_failure or "any failure"
 
 
 def title_of(name: str, kind: str, node: Node) -> str:
@@ -137,6 +134,10 @@ def title_of(name: str, kind: str, node: Node) -> str:
         return node.throw_event.event_def_id.name
     if kind in ("start_thread", "start_multiple_threads"):
         return str(getattr(node, kind).thread_spec_name)
+    if kind == "run_child_wf":
+        return node.run_child_wf.wf_spec_name or text_of(node.run_child_wf.wf_spec_var)
+    if kind == "wait_for_child_wf":
+        return node_title(node.wait_for_child_wf.child_wf_run_source_node).removeprefix("run-")
     return node_title(name)
 
 

@@ -25,7 +25,6 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.story import RunData, Story, WaitReason, describe_run, fetch_current_steps, wait_reasons
-from littlehorse.story.error_causes import node_title
 from littlehorse.story.model import ChildRun
 from littlehorse.story.root_failure import root_failure
 from littlehorse.text.run_ids import run_name
@@ -106,8 +105,8 @@ def _failure(story: Story) -> dict[str, Any] | None:
 def _wait_reason(wait: WaitReason) -> dict[str, Any]:
     return {
         "kind": wait.kind,
-        "subject": node_title(wait.subject),
-        "words": to_json_value(wait.words.replace(wait.subject, node_title(wait.subject)), LIST_TEXT_MAX),
+        "subject": wait.subject,
+        "words": to_json_value(wait.words, LIST_TEXT_MAX),
         "moment": to_json_value(wait.moment),
         "thread": wait.thread,
         "position": wait.position,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc
@@ -24,6 +24,7 @@ from littlehorse.story.program import Program
 from littlehorse.story.run_data import fetch_program
 
 if TYPE_CHECKING:
+    from littlehorse.dashboard.diagram.scene import Plan
     from littlehorse.dashboard.search.recent_runs import RecentRun
     from littlehorse.dashboard.timeline.recording import Recording
 
@@ -88,6 +89,10 @@ class ServerClient:
             _RUN_EXAMPLES_CACHED, _RUN_EXAMPLES_SECONDS
         )
         """A recent run of each workflow, for the search box."""
+        self.diagram_plans: ExpiringCache[Hashable, Plan] = ExpiringCache(_DEFINITIONS_CACHED)
+        """The structure of the ThreadSpecs that diagrams have shown."""
+        self.branch_statuses: ExpiringCache[tuple[bytes, int], dict[int, str]] = ExpiringCache(_RECORDINGS_CACHED)
+        """The statuses of the archived branches of the latest runs, as far as diagrams have examined them."""
 
     @property
     def address(self) -> str:

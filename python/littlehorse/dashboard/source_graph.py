@@ -1,4 +1,4 @@
-"""Converts a Python workflow to the data of its diagram and its source view. They have the steps of the source only."""
+"""Converts a Python workflow to the data of its page, which has the steps of the source only."""
 
 from __future__ import annotations
 
@@ -7,9 +7,8 @@ from typing import Any
 
 from littlehorse.model import ThreadSpec
 from littlehorse.story.error_causes import node_title
-from littlehorse.story.generated_names import is_internal
 from littlehorse.story.program import Frame, Program
-from littlehorse.story.step_order import next_steps, nodes_in_order, steps_of
+from littlehorse.story.step_order import steps_of
 
 
 def source_of(program: Program | None) -> list[dict[str, Any]]:
@@ -27,16 +26,11 @@ def lines_of(program: Program | None, frames: Iterable[Frame]) -> list[list[int]
 
 
 def python_nodes(name: str, spec: ThreadSpec, program: Program | None) -> list[dict[str, Any]]:
-    """Describes the start, the steps and the regular end of a thread. An edge leads to each that can come next."""
-    steps = set(steps_of(spec))
-    ends = {it for it, node in spec.nodes.items() if node.HasField("exit") and not node.exit.HasField("failure_def")}
-    shown = [it for it in nodes_in_order(spec) if it in steps or it in ends or spec.nodes[it].HasField("entrypoint")]
-    order = {node: at for at, node in enumerate(shown)}
+    """Describes the steps of a thread."""
     described = []
-    for node_name in shown:
+    for node_name in steps_of(spec):
         node = spec.nodes[node_name]
         frames = () if program is None else program.frames_of(name, node_name)
-        following = {it for edge in node.outgoing_edges for it in next_steps(spec, edge.sink_node_name, order)}
         facts = [[f"line {frame.line}", frame.text] for frame in frames]
         facts += [["retries", str(node.task.retries)]] if node.task.retries else []
         facts += [["timeout", f"{node.task.timeout_seconds} s"]] if node.task.timeout_seconds else []
@@ -44,14 +38,11 @@ def python_nodes(name: str, spec: ThreadSpec, program: Program | None) -> list[d
             {
                 "name": node_name,
                 "kind": node.WhichOneof("node") or "nop",
-                "title": "" if is_internal(node_name) else node_title(node_name),
+                "title": node_title(node_name),
                 "lines": lines_of(program, frames),
                 "facts": facts,
                 "handlers": [],
-                "edges": [
-                    {"to": it, "when": "", "sets": [], "isLoop": order[it] <= order[node_name]}
-                    for it in sorted(following, key=order.__getitem__)
-                ],
+                "edges": [],
             }
         )
     return described

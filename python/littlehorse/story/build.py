@@ -18,7 +18,7 @@ from littlehorse.model import (
 )
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.function_steps import as_call
-from littlehorse.story.generated_names import is_generated, is_internal, is_job_workflow, without_edges
+from littlehorse.story.generated_names import is_generated, is_internal, without_edges
 from littlehorse.story.model import (
     AwaitedThreads,
     Failure,
@@ -186,7 +186,7 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
         if node.error_message and node.error_message not in failure_messages
         else None,
         passes_on=is_plain and not node.error_message and not failures,
-        name=title if internal or program or is_job_workflow(node.wf_spec_id.name, title) else node.node_name,
+        name=title,
         frames=() if program is None else program.frames_of(node.thread_spec_name, node.node_name),
     )
 

@@ -21,6 +21,7 @@ _PARTS = re.compile(rf"(?P<code>['\"]?(?i:{_CODES})['\"]?)|{_ADDRESS}|{_VARIABLE
 _CAUSE_LENGTH_MAX = 160
 # The name that the SDK gives a node: a number, the purpose, the kind.
 _NODE_NAME = re.compile(r"\d+-(?P<name>.+)-[A-Z_]+")
+_NODE_IN_CAUSE = re.compile(r"…-([\w.…-]{1,160}?)-[A-Z][A-Z_]{2,30}(?![\w-])")
 
 
 def node_title(name: str) -> str:
@@ -37,7 +38,9 @@ def cause_of(text: str) -> str:
 def has_cause(text: str, cause: str) -> bool:
     """Returns whether an error has this cause; a cause may leave out the class of the error.
 
-    Repairs that were created by a release before this one have causes without codes, and with addresses.
+    Repairs that were created by a release before this one have causes without codes, with addresses, and with the
+    whole names of nodes.
     """
+    cause = _NODE_IN_CAUSE.sub(r"\1", cause) if _NODE_IN_CAUSE.search(cause_of(text)) is None else cause
     causes = (cause_of(text), re.sub(_VARIABLE_PARTS, "…", text)[:_CAUSE_LENGTH_MAX])
     return cause in causes or any(one.endswith(f": {cause}") for one in causes)

@@ -1,4 +1,4 @@
-"""Recognises the names that the compiler of Python workflows generates. People never see them.
+"""Recognises the names that builders and the compiler of Python workflows generate. People never see them.
 
 Lists of runs, notifications and followers have no WfSpec, so the names themselves say what is generated.
 """
@@ -7,11 +7,15 @@ from __future__ import annotations
 
 import re
 
-from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES
-from littlehorse.model import NodeRun, ThreadVarDef, WfSpec
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, cancel_by
+from littlehorse.model import Node, NodeRun, ThreadVarDef, WfSpec
 
 _INTERNAL_SUFFIX = "-INTERNAL"
-_NODE = re.compile(r"(?<![\w-])\d+-([\w.-]+?)-[A-Z][A-Z_]+(?![\w-])")
+_KINDS = "|".join(["INTERNAL", *(field.name.upper() for field in Node.DESCRIPTOR.oneofs_by_name["node"].fields)])
+_NAME = rf"\d{{1,9}}-(?P<title>[\w.-]{{1,300}}?)-(?:{_KINDS})"
+_NODE = re.compile(rf"(?<![\w-]){_NAME}(?![\w-])")
+_HANDLER = re.compile(rf"(?:exn|error|failure)-handler-{_NAME}(?:-.*)?")
+_CAUGHT_ERROR = re.compile(r"_error-\d+")
 _RETRIES = re.compile(r"-\d+-retries$")
 _EDGE = re.compile(
     r"Failed evaluating edge with sink node \S{1,300}: (?:Mutating variable \S{1,300} with operation [A-Z_]{1,20}: )?"
@@ -21,6 +25,27 @@ _EDGE = re.compile(
 def is_internal(node_name: str) -> bool:
     """Returns whether a node is no step of the source. Its title is the name of the enclosing function."""
     return node_name.endswith(_INTERNAL_SUFFIX)
+
+
+def is_node_name(name: str) -> bool:
+    """Returns whether a name is one that builders give a node. They store thread numbers in variables of such names."""
+    return _NODE.fullmatch(name) is not None
+
+
+def handled_step(thread: str) -> str | None:
+    """Returns the title of the step after which a builder has named the ThreadSpec of a handler."""
+    found = _HANDLER.fullmatch(thread)
+    return None if found is None else found["title"]
+
+
+def is_caught_error(variable: str) -> bool:
+    """Returns whether a variable of a Python workflow takes an exception on its way to an `except` clause."""
+    return _CAUGHT_ERROR.fullmatch(variable) is not None
+
+
+def has_timeout(node: Node) -> bool:
+    """Returns whether `asyncio.timeout` or `asyncio.wait_for` can cancel a step."""
+    return any(it.specific_failure.startswith(cancel_by("_timeout-")) for it in node.failure_handlers)
 
 
 def is_generated(name: str) -> bool:
@@ -42,7 +67,8 @@ def named_variables(wf_spec: WfSpec, thread: str) -> list[ThreadVarDef]:
     """Returns the variables of a ThreadSpec without the generated ones; none if there is no such ThreadSpec."""
     # Reading a missing key of a protobuf map would insert it.
     declared = wf_spec.thread_specs[thread].variable_defs if thread in wf_spec.thread_specs else []
-    return [it for it in declared if not (is_python(wf_spec) and _is_temporary(it.var_def.name))]
+    is_hidden = _is_temporary if is_python(wf_spec) else is_node_name
+    return [it for it in declared if not is_hidden(it.var_def.name)]
 
 
 def _is_temporary(name: str) -> bool:
@@ -68,5 +94,5 @@ def without_edges(error: str) -> str:
 
 
 def with_titles(text: str) -> str:
-    """Replaces the names of nodes in a text about a Python workflow by their titles."""
+    """Replaces the names of nodes in a text by their titles."""
     return _NODE.sub(r"\1", text)

@@ -219,7 +219,7 @@ class Failure:
 class Step:
     """A NodeRun. `passes_on` is True if the step did nothing but let the thread continue.
 
-    `name` is what people see: in a Python workflow the called function, otherwise `node`. `frames` has its lines in the
+    `name` is what people see: `node` without its number and kind. `frames` has its lines in the
     source of a Python workflow, the outermost call first.
     """
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from littlehorse.admin.admin_pb2 import WfSpecSource
 from littlehorse.story.error_causes import node_title
-from littlehorse.story.generated_names import is_generated
+from littlehorse.story.generated_names import handled_step, is_generated, is_node_name
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +109,8 @@ def program_of(source: WfSpecSource) -> Program | None:
 
 def thread_title(program: Program | None, name: str) -> str:
     """Returns the name under which people see a ThreadSpec."""
+    if step := handled_step(name):
+        return f"handler of {step}"
     title = None if program is None else program.threads.get(name)
     return title or (name.removeprefix("_").partition("-branch-")[0] if is_generated(name) else name)
 
@@ -116,5 +118,5 @@ def thread_title(program: Program | None, name: str) -> str:
 def variable_title(program: Program | None, name: str) -> str | None:
     """Returns the name under which people see a variable; None for a temporary one."""
     if program is None:
-        return None if is_generated(name) else name
+        return None if is_generated(name) or is_node_name(name) else name
     return program.variables.get(name)

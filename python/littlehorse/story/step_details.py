@@ -21,6 +21,7 @@ from littlehorse.model import (
     WaitForThreadsRun,
     WorkflowEvent,
 )
+from littlehorse.story.generated_names import with_titles
 from littlehorse.story.model import (
     Attempt,
     AwaitedEvent,
@@ -58,7 +59,7 @@ def named_values(values: Mapping[str, VariableValue]) -> tuple[NamedValue, ...]:
 def problem(name: str, message: str, content: VariableValue | None = None) -> Problem:
     """Returns an error with its original text, and the part that is relevant to the author of a task."""
     has_content = content is not None and content.WhichOneof("value") is not None
-    return Problem(name, message, own_part(message), content if has_content else None)
+    return Problem(name, message, with_titles(own_part(message)), content if has_content else None)
 
 
 def turn_of(data: RunData, task_guid: str = "") -> Turn | None:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable
 from itertools import dropwhile
 
+from littlehorse.story.generated_names import with_titles
 from littlehorse.story.program import Frame
 
 _BEGIN = "Traceback (most recent call last):"
@@ -30,6 +31,7 @@ def reason_of(message: str) -> str:
         lines = list(dropwhile(lambda line: line.startswith(" "), lines[frames[-1] + 1 :])) or lines[-1:]
     words = (line.strip() for line in lines)
     text = " ".join(each for each in words if each and not each.startswith(_LINK)).removeprefix(_SERVERS_PREFIX)
+    text = with_titles(text)
     return text if len(text) <= _REASON_LENGTH_MAX else f"{text[:_REASON_LENGTH_MAX]}…"
 
 

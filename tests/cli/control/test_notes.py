@@ -101,7 +101,7 @@ def test_a_skip_says_what_remains_failed(client: Client, real_lh: Lh) -> None:
     assert remains in done(real_lh(f"rescue {run.id.id} --skip"))
     child = child_of(client, client.run(refund, LHStatus.ERROR, amount=-5))
     text = done(real_lh(f"rescue {child} --skip"))
-    assert "Reason   it failed at 2-complete-EXIT" in text
+    assert "Reason   it failed at complete" in text
     assert "remains failed" not in text
 
 

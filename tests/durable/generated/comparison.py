@@ -87,7 +87,7 @@ async def compare(programs: Sequence[Program], config: LHConfig) -> list[Finding
     ]
     findings: dict[int, Finding] = {}
     functions: dict[str, Callable[..., Any]] = {}
-    with _imported("\n".join(sources)) as module:
+    with imported("\n".join(sources)) as module:
         workflows = {index: getattr(module, f"main_{number}") for index, number in enumerate(numbers)}
         for index, workflow in workflows.items():
             if failure := _deploy(programs[index], workflow, config, functions):
@@ -106,7 +106,7 @@ async def compare(programs: Sequence[Program], config: LHConfig) -> list[Finding
 
 
 @contextmanager
-def _imported(source: str) -> Iterator[ModuleType]:
+def imported(source: str) -> Iterator[ModuleType]:
     """Imports functions from a file, since the compiler reads their source."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / f"generated_{next(_numbers)}.py"

@@ -34,7 +34,15 @@ from littlehorse.model import (
 )
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.function_steps import task_run_as_call
-from littlehorse.story.generated_names import is_generated, is_internal, is_python, named_variables, without_edges
+from littlehorse.story.generated_names import (
+    is_generated,
+    is_internal,
+    is_node_name,
+    is_python,
+    named_variables,
+    with_titles,
+    without_edges,
+)
 from littlehorse.story.program import Program, thread_title, variable_title
 from littlehorse.story.python_values import readable
 from littlehorse.story.step_order import nodes_in_order
@@ -111,7 +119,8 @@ def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
 
 
 def _error(text: str, program: Program | None) -> str:
-    return without_edges(text) if program else text
+    shown = without_edges(text) if program else text
+    return with_titles(shown) if is_current() else shown
 
 
 def _step_name(run: NodeRun, program: Program | None) -> str:
@@ -187,7 +196,8 @@ def variables(found: Iterable[Variable], program: Program | None = None) -> Tabl
     """Variables, one per row, without the temporary ones of a Python workflow."""
     table = Table(["THREAD", "NAME", "VALUE"])
     for variable in found:
-        if (name := variable_title(program, variable.id.name)) is not None:
+        is_kept = is_node_name(variable.id.name) and not is_current()
+        if (name := variable.id.name if is_kept else variable_title(program, variable.id.name)) is not None:
             table.rows.append([str(variable.id.thread_run_number), name, _value(variable, program)])
     return table
 

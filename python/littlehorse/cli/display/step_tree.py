@@ -12,6 +12,7 @@ from littlehorse.cli.display.terminal import faint, one_line, problem, status, v
 from littlehorse.cli.display.tree import Branch
 from littlehorse.cli.input.values import time_text, value_text
 from littlehorse.model import VariableValue
+from littlehorse.story.attempts import equal_attempts
 from littlehorse.story.generated_names import is_internal
 from littlehorse.story.model import (
     Attempt,
@@ -59,16 +60,18 @@ def _draw_task(_step: Step, task: Task, branch: Branch, clock: Clock) -> None:
         below.add(f"in {one_line(input.name)} = {short_value(input.value)}")
     for checkpoint in task.checkpoints:
         below.add(visible(f"checkpoint {checkpoint.number}: {checkpoint.text}" if checkpoint.time else checkpoint.text))
-    for attempt in task.attempts:
-        _draw_attempt(attempt, below, clock)
+    for series in equal_attempts(task.attempts):
+        _draw_attempts(series, below, clock)
 
 
-def _draw_attempt(attempt: Attempt, branch: Branch, clock: Clock) -> None:
-    text = f"attempt {attempt.number}  {status(attempt.status)}"
+def _draw_attempts(series: tuple[Attempt, ...], branch: Branch, clock: Clock) -> None:
+    attempt, last = series[0], series[-1]
+    text = f"attempt {attempt.number}" if attempt is last else f"attempts {attempt.number} to {last.number}"
+    text += f"  {status(attempt.status)}"
     if attempt.started is not None:
-        text += f"  {clock(attempt.started, attempt.ended)}"
-    if attempt.worker:
-        text += faint(f"  by {one_line(attempt.worker)}")
+        text += f"  {clock(attempt.started, last.ended)}"
+    if workers := {it.worker for it in series if it.worker}:
+        text += faint(f"  by {one_line(min(workers))}" if len(workers) == 1 else f"  by {len(workers)} workers")
     if attempt.same_as is not None:
         text += f"  (the same error as in attempt {attempt.same_as})"
     below = branch.add(text)

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable
+from typing import TypeVar
+
 from littlehorse.model import ThreadSpec
 from littlehorse.story.step_order import nodes_in_order
 
+T = TypeVar("T", bound=Hashable)
 # Names of the first nodes of all loops around a node, the outermost first. A loop contains its first node.
 LoopsOfNodes = dict[str, tuple[str, ...]]
 
@@ -21,7 +25,7 @@ def loops_of(spec: ThreadSpec) -> LoopsOfNodes:
 def _add_loops(edges: dict[str, list[str]], nodes: list[str], found: LoopsOfNodes) -> None:
     """Adds the loops among these nodes, then those within each loop."""
     known = set(nodes)
-    for group in _cycles({name: [to for to in edges[name] if to in known] for name in nodes}):
+    for group in cycles({name: [to for to in edges[name] if to in known] for name in nodes}):
         members = [name for name in nodes if name in group]
         start = members[0]
         for name in members:
@@ -30,13 +34,13 @@ def _add_loops(edges: dict[str, list[str]], nodes: list[str], found: LoopsOfNode
         _add_loops({name: [to for to in edges[name] if to != start] for name in members}, members, found)
 
 
-def _cycles(edges: dict[str, list[str]]) -> list[set[str]]:
+def cycles(edges: dict[T, list[T]]) -> list[set[T]]:
     """Returns the strongly connected components that contain a cycle (Tarjan's algorithm, without recursion)."""
-    indexes: dict[str, int] = {}
-    lows: dict[str, int] = {}
-    path: list[str] = []
-    on_path: set[str] = set()
-    found: list[set[str]] = []
+    indexes: dict[T, int] = {}
+    lows: dict[T, int] = {}
+    path: list[T] = []
+    on_path: set[T] = set()
+    found: list[set[T]] = []
     for root in edges:
         if root in indexes:
             continue

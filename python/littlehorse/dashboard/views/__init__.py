@@ -6,6 +6,7 @@ A view is a function that takes a server client and a query, and returns JSON da
 
 from __future__ import annotations
 
+from littlehorse.dashboard import diagram
 from littlehorse.dashboard.gaps import View, with_gaps
 from littlehorse.dashboard.search import find, suggestions
 from littlehorse.dashboard.views import (
@@ -41,6 +42,7 @@ _VIEWS: dict[str, View] = {
     "step": run.view_step,
     "moment": run_history.view_moment,
     "text": run.view_text,
+    "diagram": diagram.view,
     "timeline": timeline.view,
     "inputs": run.view_inputs,
     "compare": compare.view,

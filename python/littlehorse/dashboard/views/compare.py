@@ -29,7 +29,8 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.story.generated_names import is_generated, is_python
+from littlehorse.story.generated_names import is_python
+from littlehorse.story.program import variable_title
 from littlehorse.text.run_ids import run_name
 
 _VARIABLES_MAX = 1000
@@ -255,7 +256,7 @@ def _different_variables(client: ServerClient, one: WfRun, other: WfRun) -> list
     sides = []
     for run in (one, other):
         listed = client.results("ListVariables", ListVariablesRequest(wf_run_id=run.id), _VARIABLES_MAX)
-        own = (it for it in listed if not it.id.thread_run_number and not is_generated(it.id.name))
+        own = (it for it in listed if not it.id.thread_run_number and variable_title(None, it.id.name))
         sides.append({variable.id.name: variable.value for variable in own})
     one_values, other_values = sides
     return [

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from littlehorse.cli.display.run_tree import RunTree
+from littlehorse.cli.display.spelling import spelled
 from littlehorse.dashboard.forms import inputs_of_run
 from littlehorse.dashboard.gaps import first_results
 from littlehorse.dashboard.graph import type_name, workflow
@@ -33,11 +35,11 @@ from littlehorse.model import (
     WfRun,
 )
 from littlehorse.story import RunData, describe_run, fetch_newest_steps, fetch_run_data
+from littlehorse.story.attempts import equal_attempts
 from littlehorse.story.checkpoints import fetch_checkpoints
-from littlehorse.story.error_causes import node_title
 from littlehorse.story.failure_trace import failure_traceback
-from littlehorse.story.generated_names import is_internal
-from littlehorse.story.model import Step, Task, Thread
+from littlehorse.story.generated_names import is_internal, with_titles
+from littlehorse.story.model import Problem, Step, Task, Thread
 from littlehorse.story.positions import positions
 from littlehorse.story.program import Program
 from littlehorse.story.run_data import count_steps, with_programs
@@ -52,7 +54,7 @@ _CHILDREN_MAX = 50
 
 
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
-    """Returns the run with its threads, its steps without details, the diagram and the possible actions."""
+    """Returns the run with its threads, its steps without details, its workflow and the possible actions."""
     data, left_out = _fetch(client, query)
     run = data.run
     story = describe_run(data)
@@ -94,8 +96,10 @@ def _fetch(client: ServerClient, query: Query) -> tuple[RunData, int]:
 
 def view_text(client: ServerClient, query: Query) -> dict[str, str]:
     """Returns the whole history as `lh describe` formats it, to read, search or share it."""
-    trees = RunTree(describe_run(_fetch(client, query)[0]), has_all_steps=False).trees()
-    return {"text": to_json_value("\n".join(tree.render() for tree in trees), DETAIL_TEXT_MAX)}
+    story = describe_run(_fetch(client, query)[0])
+    with spelled(is_current=True):
+        text = "\n".join(tree.render() for tree in RunTree(story, has_all_steps=False).trees())
+    return {"text": to_json_value(text, DETAIL_TEXT_MAX)}
 
 
 def view_inputs(client: ServerClient, query: Query) -> dict[str, Any]:
@@ -128,10 +132,18 @@ def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
         data.thrown.append(client.call("GetWorkflowEvent", node.throw_event.workflow_event_id))
     fetch_checkpoints(client.call, data)
     [step] = [step for thread in describe_run(with_programs(client.call, data)).threads for step in thread.steps]
+    failures = tuple(replace(it, problem=_with_titles(it.problem)) for it in step.failures)
+    step = replace(step, failures=failures, error=step.error and _with_titles(step.error))
     details: dict[str, Any] = to_json_value(step, DETAIL_TEXT_MAX)
     # The task of an internal step is no part of the source.
     details |= {"kind": "nop", "detail": None} if is_internal(step.node) else {}
-    return details | {"title": node_title(step.node)}
+    attempts = step.detail.attempts if isinstance(step.detail, Task) else ()
+    return details | {"title": step.name, "series": [len(it) for it in equal_attempts(attempts)]}
+
+
+def _with_titles(problem: Problem) -> Problem:
+    """Returns a problem whose full message has titles in place of the names of nodes."""
+    return replace(problem, message=with_titles(problem.message))
 
 
 def _thread(thread: Thread, program: Program | None) -> dict[str, Any]:
@@ -143,7 +155,7 @@ def _thread(thread: Thread, program: Program | None) -> dict[str, Any]:
         "status": thread.shown_status,
         "started": to_milliseconds(thread.started),
         "ended": to_json_value(thread.ended),
-        "error": to_json_value(thread.error or thread.raised, LIST_TEXT_MAX),
+        "error": to_json_value(_with_titles(thread.error) if thread.error else thread.raised, LIST_TEXT_MAX),
         "haltedBy": list(thread.halted_by),
         "origin": to_json_value(thread.origin),
         "variables": to_json_value(thread.variables, DETAIL_TEXT_MAX),
@@ -157,7 +169,7 @@ def _step(step: Step) -> dict[str, Any]:
     return {
         "position": step.position,
         "node": step.node,
-        "title": step.detail.name if isinstance(step.detail, Task) and not step.frames else node_title(step.node),
+        "title": step.detail.name if isinstance(step.detail, Task) and not step.frames else step.name,
         "kind": "nop" if is_internal(step.node) else step.kind,
         "status": step.status,
         "arrived": to_milliseconds(step.arrived),

@@ -71,7 +71,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         notes.append(f"Structural steps are hidden ({tree.folded}); --all shows them")
     if history.HasField("origin"):
         origin = history.origin
-        step = origin.node_name if story.program is None else node_title(origin.node_name)
+        step = node_title(origin.node_name)
         notes.insert(0, f"Run again from {step} of {run_name(origin.wf_run_id)}, with its earlier steps")
     notes += [sentence for correction in history.corrections for sentence in describe_tasks(correction)]
     notes += [f"Repeated as {run_name(id)}" for id in history.reruns]

@@ -4,22 +4,16 @@ import { useState } from "preact/hooks";
 import { go, read, to } from "./address";
 import { type Draft, useDraft } from "./drafts";
 import { Fields, type FieldSpec } from "./fields";
-import { kindWord } from "./diagram";
+import { kindWord } from "./diagram/shapes";
 import { Action, Moment, Values, Waiting } from "./parts";
 import { runId, submit, useView, type View } from "./server";
-import type { Named, Run, Value, Variable, Workflow } from "./shapes";
+import type { Named, Run, Value, Variable } from "./shapes";
 
 /** Returns the declarations of the variables of these threads. That of a later thread hides one of the same name. */
 function declaredIn(run: Run, threads: number[]): Variable[] {
   const specs = threads.map((thread) => run.workflow.threads.find(({ name }) => name === run.threads.find(({ number }) => number === thread)?.name));
-  const nodes = nodeNames(run.workflow);
-  const all = specs.flatMap((spec) => spec?.variables ?? []).filter(({ name, isInherited }) => !isInherited && !nodes.has(name));
+  const all = specs.flatMap((spec) => spec?.variables ?? []).filter(({ isInherited }) => !isInherited);
   return [...new Map(all.map((variable) => [variable.name, variable])).values()];
-}
-
-/** Returns the names of all nodes. The SDK stores thread numbers in variables of these names, which no author declares. */
-export function nodeNames(workflow: Workflow): Set<string> {
-  return new Set(workflow.threads.flatMap((spec) => spec.nodes.map(({ name }) => name)));
 }
 
 /** Returns the names of variables whose input is never stored in the browser. */
@@ -111,9 +105,8 @@ interface Place { run: Run; thread: number; position: number }
 function useMoment({ run, thread, position }: Place): View<RunMoment> {
   const view = useView<RunMoment>("moment", { id: run.id, thread: String(thread), position: String(position) }, 60);
   if (!view.data) return view;
-  const nodes = nodeNames(run.workflow);
   const scopes = withParents(run, thread);
-  const variables = view.data.variables.filter((one) => scopes.includes(one.thread) && !nodes.has(one.name));
+  const variables = view.data.variables.filter((one) => scopes.includes(one.thread));
   return { data: { ...view.data, variables: variables.sort((one, other) => one.thread - other.thread) } };
 }
 

@@ -51,8 +51,7 @@ export interface Repair {
 }
 export interface RunResult { run: string; result: "good" | "same" | "other" | "refused"; text: string; isPending?: boolean }
 
-/** `isLoop`: the edge leads back to the beginning of a loop. */
-export interface Edge { to: string; when: string; sets: string[]; isLoop: boolean }
+export interface Edge { when: string; sets: string[] }
 export interface Node {
   name: string; kind: string; title: string; lines: SourceLine[]; facts: [string, string][];
   handlers: { thread: string; of: string }[]; edges: Edge[];
@@ -121,4 +120,6 @@ export interface Detail {
 export interface StepDetail {
   title: string; node: string; kind: string; status: string; arrived: number; ended: number | null;
   detail: Detail | null; failures: { problem: Problem; is_handled: boolean }[]; error: Problem | null;
+  /** The lengths of the series of equal attempts. */
+  series: number[];
 }

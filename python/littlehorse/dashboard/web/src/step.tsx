@@ -1,11 +1,11 @@
 // The details of one step: its error first, then input and output.
 
 import { to } from "./address";
-import { kindWord } from "./diagram";
+import { kindWord } from "./diagram/shapes";
 import { Moment, Status, Values, Waiting } from "./parts";
 import { useView } from "./server";
 import type { Attempt, Detail, Named, Problem, StepDetail } from "./shapes";
-import { duration } from "./text";
+import { count, duration } from "./text";
 
 export function StepPanel({ run, thread, position }: { run: string; thread: number; position: number }) {
   const { data, error } = useView<StepDetail>("step", { id: run, thread: String(thread), position: String(position) }, 3);
@@ -36,7 +36,7 @@ export function StepPanel({ run, thread, position }: { run: string; thread: numb
       ))}
       {data.error && !latest?.problem && <ErrorText problem={data.error} />}
       {detail && <About detail={detail} latest={latest} />}
-      {attempts.length > 1 && <Attempts of={attempts.map((one) => (one === latest && detail?.is_withdrawn ? { ...one, status: "withdrawn" } : one))} />}
+      {attempts.length > 1 && <Attempts series={data.series} of={attempts.map((one) => (one === latest && detail?.is_withdrawn ? { ...one, status: "withdrawn" } : one))} />}
     </>
   );
 }
@@ -99,20 +99,26 @@ function Checkpoints({ of }: { of: NonNullable<Detail["checkpoints"]> }) {
   );
 }
 
-function Attempts({ of }: { of: Attempt[] }) {
+/** The attempts of a task. A series of equal ones is one line. */
+function Attempts({ of, series }: { of: Attempt[]; series: number[] }) {
+  let next = 0;
   return (
     <>
       <h3>Attempts</h3>
       <ol class="attempts">
-        {of.map((attempt) => (
-          <li key={attempt.number}>
-            <Status of={attempt.status} />
-            {attempt.started !== null && <> <Moment at={attempt.started} /></>}
-            {attempt.started !== null && attempt.ended !== null && <span class="soft">, took {duration(attempt.ended - attempt.started)}</span>}
-            {attempt.same_as !== null ? <span class="soft">, the same error as before</span>
-              : attempt.problem && attempt !== of[of.length - 1] && <details><summary>Error</summary><ErrorText problem={attempt.problem} /></details>}
-          </li>
-        ))}
+        {series.map((length) => {
+          const [first, last] = [of[next]!, of[(next += length) - 1]!];
+          return (
+            <li key={first.number}>
+              <Status of={first.status} />
+              {length > 1 && <> {count(length, "time")}{first.problem && " with the same error"},</>}
+              {first.started !== null && <> <Moment at={first.started} /></>}
+              {length > 1 && last.ended !== null && <> to <Moment at={last.ended} /></>}
+              {length === 1 && first.started !== null && first.ended !== null && <span class="soft">, took {duration(first.ended - first.started)}</span>}
+              {first.problem && last !== of.at(-1) && <details><summary>Error</summary><ErrorText problem={first.problem} /></details>}
+            </li>
+          );
+        })}
       </ol>
     </>
   );

@@ -2,7 +2,7 @@
 
 import { Fragment } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { kindWord } from "./diagram";
+import { kindWord } from "./diagram/shapes";
 import { count, duration } from "./text";
 
 export type Wait = "queue" | "people" | "event" | "time" | "others" | "work" | "";

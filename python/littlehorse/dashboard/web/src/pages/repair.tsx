@@ -2,8 +2,8 @@
 
 import { useState } from "preact/hooks";
 import { change, go, to } from "../address";
-import { maskedNames, nodeNames, ValueChanges } from "../correction";
-import { isPoint } from "../diagram";
+import { maskedNames, ValueChanges } from "../correction";
+import { isPoint } from "../diagram/shapes";
 import { useDraft } from "../drafts";
 import { flatLines } from "../folding";
 import { Action, Ago, Blank, LongList, RunName, Section, Trouble, Waiting } from "../parts";
@@ -190,8 +190,7 @@ function Plan({ filter }: { filter: Record<string, string> }) {
 /** Asks from which step the runs are repeated, and with which other values. */
 function RerunPlan({ filter, button, begin }: { filter: Record<string, string>; button: string; begin: (more: object) => Promise<void> }) {
   const { data, error } = useView<{ workflow: Workflow }>("workflow", { name: filter.workflow, version: filter.version }, 60);
-  const nodes = data ? nodeNames(data.workflow) : new Set<string>();
-  const declared = data?.workflow.threads[0]?.variables.filter(({ name, isInherited }) => !isInherited && !nodes.has(name)) ?? [];
+  const declared = data?.workflow.threads[0]?.variables.filter(({ isInherited }) => !isInherited) ?? [];
   const draft = useDraft(`rerun-all ${filter.workflow}`, maskedNames(declared));
   const [chosen, choose] = useState("");
   if (!data) return <Waiting error={error} />;

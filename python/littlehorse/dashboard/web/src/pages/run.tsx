@@ -2,8 +2,9 @@
 
 import { useState } from "preact/hooks";
 import { change, to } from "../address";
-import { Diagram } from "../diagram";
-import { AsItWas, Correction, Corrections, nodeNames, Rerun, Reruns } from "../correction";
+import { Diagram } from "../diagram/diagram";
+import type { Box } from "../diagram/shapes";
+import { AsItWas, Correction, Corrections, Rerun, Reruns } from "../correction";
 import { useDraft } from "../drafts";
 import { Fields } from "../fields";
 import { Action, Ago, Blank, LongList, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
@@ -29,10 +30,9 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
   const first = data.stands[0];
   const [thread, position] = chosenStep(data, fields.get("step"));
   const shown = data.threads.find(({ number }) => number === thread) ?? data.threads[0];
-  const nodes = nodeNames(data.workflow);
   // The branches of a Python workflow use the variables of its function.
   const holder = data.workflow.isPython ? data.threads[0] : shown;
-  const variables = [...new Set([holder, shown])].flatMap((one) => one?.variables ?? []).filter(({ name }) => !nodes.has(name));
+  const variables = [...new Set([holder, shown])].flatMap((one) => one?.variables ?? []);
   return (
     <>
       <p class="path">
@@ -184,37 +184,29 @@ function PostEvent({ run, stands }: { run: Run; stands: WaitReason }) {
 
 function History({ run, thread, position, view, fields }: { run: Run; thread: Thread; position: number; view: string; fields: URLSearchParams }) {
   const visibleSteps = thread.steps.filter((step) => !step.passesOn);
-  const spec = run.workflow.threads.find(({ name }) => name === thread.name);
   const step = thread.steps.find((one) => one.position === position);
-  const chooseNode = (node: string) => {
-    const visits = thread.steps.filter((one) => one.node === node);
-    const now = visits.findIndex((one) => one.position === position);
-    // Each further click selects the previous visit of the node.
-    const next = visits[now > 0 ? now - 1 : visits.length - 1];
-    if (next) choose(thread.number, next.position);
-  };
   const tab = (name: string, text: string) => (
     <button type="button" aria-pressed={view === name} onClick={() => change({ view: name })}>{text}</button>
   );
-  // The timeline also has steps of child runs, and those that are too old for the other views.
+  // Diagram and timeline also have steps of child runs, and those that are too old for the other views.
+  const hasAllSteps = view === "timeline" || view === "diagram";
   const [number, at] = (fields.get("step") ?? "").split("-").map(Number);
-  const chosen = { run: fields.get("of") ?? run.id, thread: number ?? 0, position: fields.get("step") ? at ?? -1 : position };
-  const panel = view === "timeline" ? chosen : { run: run.id, thread: thread.number, position: step ? step.position : -1 };
+  const chosen = { run: fields.get("of") ?? run.id, thread: fields.get("step") ? number! : thread.number, position: fields.get("step") ? at ?? -1 : position };
+  const panel = hasAllSteps ? chosen : { run: run.id, thread: thread.number, position: step ? step.position : -1 };
   return (
-    <section class={{ text: "history alone", timeline: "history wide" }[view] ?? "history"} aria-label="What happened">
+    <section class={{ text: "history alone", timeline: "history wide", diagram: "history drawn" }[view] ?? "history"} aria-label="What happened">
       <div class="course">
         <header class="row">
           <div class="tabs" role="group" aria-label="Shown as">{run.workflow.source.length > 0 && tab("source", "Source")}{tab("diagram", "Diagram")}{tab("timeline", "Timeline")}{tab("steps", "Steps")}{tab("text", "Text")}</div>
           {run.threads.length > 1 && view !== "text" && view !== "timeline" && <Threads run={run} chosen={thread.number} />}
         </header>
-        {!run.workflow.threads.length && view === "diagram" && <p class="soft">This version of the workflow was deleted, so there is no diagram.</p>}
         {view === "text" ? <Text run={run} /> : view === "timeline" ? <TimelineView key={run.id} id={run.id} chosen={chosen}
           choose={({ run: id, thread: number, position: at }) => change({ step: `${number}-${at}`, of: id === run.id ? undefined : id })} /> : view === "source" && run.workflow.source.length
           ? <Source functions={run.workflow.source} marks={lineMarks(run, step)} />
-          : view === "diagram" && spec
-          ? <Diagram thread={spec} version={`${run.workflow.name} ${run.workflow.version} ${run.workflow.created}`} steps={thread.steps} chosen={step?.node ?? ""} choose={chooseNode} />
+          : view === "diagram"
+          ? <RunDiagram key={run.id} run={run} chosen={chosen} isExplicit={fields.has("step")} />
           : <Steps thread={thread} visibleSteps={visibleSteps} position={position} />}
-        {run.stepsLeftOut > 0 && view !== "timeline" && <p class="soft">{count(run.stepsLeftOut, "older step")} not shown here. The timeline has all.</p>}
+        {run.stepsLeftOut > 0 && !hasAllSteps && <p class="soft">{count(run.stepsLeftOut, "older step")} not shown here. The timeline has all.</p>}
       </div>
       {view !== "text" && <div class="panel" aria-live="off">
         {panel.position >= 0 ? <StepPanel {...panel} /> : <p class="soft">Choose a step to see its input and output.</p>}
@@ -222,6 +214,20 @@ function History({ run, thread, position, view, fields }: { run: Run; thread: Th
         {panel.position > 0 && panel.run === run.id && !run.parent && <Rerun key={`${run.id} ${panel.thread} ${panel.position}`} run={run} thread={panel.thread} position={panel.position} />}
       </div>}
     </section>
+  );
+}
+
+function RunDiagram({ run, chosen, isExplicit }: { run: Run; chosen: { run: string; thread: number; position: number }; isExplicit: boolean }) {
+  const indexIn = ({ place }: Box) => (place?.run === chosen.run && place.thread === chosen.thread ? place.positions.indexOf(chosen.position) : -1);
+  const select = (box: Box) => {
+    // Each further click selects the previous visit of the step.
+    const position = box.place?.positions.at(Math.max(indexIn(box), 0) - 1);
+    if (position !== undefined) change({ step: `${box.place!.thread}-${position}`, of: box.place!.run === run.id ? undefined : box.place!.run });
+  };
+  return (
+    <Diagram of={{ id: run.id, thread: chosen.run === run.id && chosen.thread && isExplicit ? String(chosen.thread) : undefined }} seconds={run.ended === null ? 2 : 10}
+      label={`Diagram of ${run.id}`} isChosen={(box) => indexIn(box) >= 0} isExplicit={isExplicit} choose={select}
+      onPick={() => change({ step: undefined, of: undefined })} />
   );
 }
 

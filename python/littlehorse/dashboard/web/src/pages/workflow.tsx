@@ -3,7 +3,8 @@
 import { useState } from "preact/hooks";
 import { change, go, to } from "../address";
 import { HistoryChart, useHistory } from "../chart";
-import { Diagram, isPoint, kindWord } from "../diagram";
+import { Diagram } from "../diagram/diagram";
+import { type Box, isPoint, kindWord } from "../diagram/shapes";
 import { useDraft } from "../drafts";
 import { Fields, type FieldSpec } from "../fields";
 import { Action, Blank, Moment, Section, Trouble, Until, Values, Waiting } from "../parts";
@@ -83,6 +84,13 @@ export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
   const thread = workflow.threads.find((one) => one.name === fields.get("thread")) ?? workflow.threads[0]!;
   const view = fields.get("view") ?? "diagram";
   const tab = (name: string, text: string) => <button type="button" aria-pressed={view === name} onClick={() => change({ view: name })}>{text}</button>;
+  const isOwn = (box: Box) => box.workflow === name;
+  const select = (box: Box) => {
+    if (!box.node) return;
+    if (!isOwn(box)) return go("workflow", { name: box.workflow });
+    choose(box.node);
+    change({ thread: box.thread });
+  };
   const marks = new Map<string, LineMark>(workflow.threads.flatMap(({ name: of, nodes }) => nodes.filter((one) => !isPoint(one)).flatMap((one) => one.lines.slice(-1).map((line) => [
     lineKey(line), { tone: "", note: "", isCurrent: false, isChosen: one.name === node, choose: () => { choose(one.name); change({ thread: of }); } },
   ]))));
@@ -99,19 +107,13 @@ export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
       <Trouble error={error} />
       <p class="stuck">{many && <Bottlenecks workflow={workflow} many={many} />}</p>
       {(many?.steps.length || history?.completed.some(Boolean) || history?.failed.some(Boolean)) && <HistoryChart of={chart} workflow={name} />}
-      <section class="history" aria-label="Diagram">
+      <section class="history drawn" aria-label="Diagram">
         <div class="course">
-          {(workflow.threads.length > 1 || workflow.source.length > 0) && (
-            <header class="row">
-              {workflow.source.length > 0 && <div class="tabs" role="group" aria-label="Shown as">{tab("diagram", "Diagram")}{tab("source", "Source")}</div>}
-              {workflow.threads.length > 1 && view !== "source" && <label>Thread <select value={thread.name} onChange={(event) => change({ thread: event.currentTarget.value })}>
-                {workflow.threads.map((one) => <option key={one.name} value={one.name}>{one.title}</option>)}
-              </select></label>}
-            </header>
-          )}
+          {workflow.source.length > 0 && <div class="tabs" role="group" aria-label="Shown as">{tab("diagram", "Diagram")}{tab("source", "Source")}</div>}
           {view === "source" ? <Source functions={workflow.source} marks={marks} />
-            : <Diagram thread={thread} version={`${workflow.name} ${workflow.version} ${workflow.created}`}
-                numbers={many?.steps.filter((one) => one.thread === thread.name) ?? []} chosen={node} choose={choose} />}
+            : <Diagram key={`${name} ${workflow.version}`} of={{ name, version: workflow.version }} seconds={60} label={`Diagram of ${name}`}
+                numbers={(box) => (isOwn(box) ? many?.steps.find((one) => one.thread === box.thread && one.node === box.node) : undefined)}
+                isChosen={(box) => isOwn(box) && box.thread === thread.name && box.node === node} isExplicit choose={select} />}
           {many && many.steps.length > 0 && view !== "source" && <Legend many={many} />}
         </div>
         <div class="panel">
@@ -121,7 +123,7 @@ export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
             : <Start key={`${name} ${workflow.version}`} workflow={workflow} isLatest={workflow.version === data.versions[0]} given={fields} />}
         </div>
       </section>
-      <VariablesTable thread={thread} />
+      {workflow.threads.map((one, index) => <VariablesTable key={one.name} thread={one} title={index ? `Variables of ${one.title}` : "Variables"} />)}
       {data.changes.length > 0 && <Changes before={data.before!} changes={data.changes} />}
       <Schedules schedules={data.schedules} />
     </>
@@ -256,10 +258,10 @@ function Start({ workflow, isLatest, given }: { workflow: Workflow; isLatest: bo
   );
 }
 
-function VariablesTable({ thread }: { thread: ThreadSpec }) {
+function VariablesTable({ thread, title }: { thread: ThreadSpec; title: string }) {
   if (!thread.variables.length) return null;
   return (
-    <Section title="Variables">
+    <Section title={title}>
       <table aria-label={`Variables of ${thread.title}`}>
         <thead><tr><th>Name</th><th>Type</th><th>Use</th></tr></thead>
         <tbody>

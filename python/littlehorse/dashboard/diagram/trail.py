@@ -1,0 +1,160 @@
+"""Finds the way that one ThreadRun has taken through the items of its flow."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from littlehorse.dashboard.diagram.flow import Item
+from littlehorse.dashboard.diagram.progress import Progress, shown_status
+from littlehorse.dashboard.diagram.scene import Plan
+from littlehorse.dashboard.json_view import to_milliseconds, version
+from littlehorse.dashboard.server_client import ServerClient
+from littlehorse.model import ERROR, EXCEPTION, HALTED, LHStatus, NodeRun, ThreadRun, WfSpec
+from littlehorse.story.error_causes import node_title
+from littlehorse.story.generated_names import is_python
+from littlehorse.story.step_order import steps_of
+from littlehorse.text.run_ids import run_name
+
+# A step has this many of its latest visits to choose from.
+_POSITIONS_MAX = 100
+
+
+class Trail:
+    """The steps of a thread, by the nodes of the version that the thread has now."""
+
+    def __init__(self, client: ServerClient, progress: Progress, thread: ThreadRun, plan: Plan) -> None:
+        self.progress, self.thread = progress, thread
+        self.steps = progress.steps(thread)
+        self.removed: dict[tuple[str, str], list[NodeRun]] = defaultdict(list)
+        """The steps before a migration that the present version lacks, by their version and node."""
+        self.last: Item | None = None
+        """The latest item that the thread has reached."""
+        self._visits: dict[str, list[NodeRun]] = defaultdict(list)
+        self._moves: dict[str, set[str]] = defaultdict(set)
+        self._counterparts: dict[tuple[str, str], dict[str, str | None]] = {}
+        item_of = {node: item for item in plan.flow for node in item.nodes}
+        # Each pair of consecutive items, and whether the first has failed.
+        moves: set[tuple[Item, Item, bool]] = set()
+        has_failed = False
+        for step in self.steps:
+            name = step.node_name if step.wf_spec_id == thread.wf_spec_id else self._counterpart(client, step)
+            if name in item_of:
+                self._visits[name].append(step)
+                if self.last is not None and (self.last is not item_of[name] or name == self.last.nodes[0]):
+                    moves.add((self.last, item_of[name], has_failed))
+                self.last, has_failed = item_of[name], bool(step.failures)
+        self._reached = set(self._visits)
+        for source, target, has_failed in moves:
+            links = _certain_links(plan, source, target, has_failed) if is_python(plan.wf_spec) else []
+            for one, other in links or [(source, target)]:
+                self._reached.update(one.nodes[:1], other.nodes[:1])
+                for node in one.nodes:
+                    self._moves[node].update(other.nodes)
+        self.cause = self._cause()
+        """The step whose failure has ended the thread."""
+
+    def _counterpart(self, client: ServerClient, step: NodeRun) -> str | None:
+        """Returns the node of the present version for a step of an earlier one."""
+        key = version(step.wf_spec_id), step.thread_spec_name
+        if key not in self._counterparts:
+            old = _alike(client.wf_spec(step.wf_spec_id), step.thread_spec_name)
+            new = _alike(client.wf_spec(self.thread.wf_spec_id), self.thread.thread_spec_name)
+            self._counterparts[key] = {
+                name: new[alike][at] if len(new[alike]) == len(names) else None
+                for alike, names in old.items()
+                for at, name in enumerate(names)
+            }
+        found = self._counterparts[key]
+        if step.node_name in found and found[step.node_name] is None:
+            self.removed[key[0], step.node_name].append(step)
+        return found.get(step.node_name)
+
+    def _cause(self) -> NodeRun | None:
+        if not self.steps or shown_status(self.thread) not in ("ERROR", "EXCEPTION"):
+            return None
+        failed = [it for it in self.steps if it.failures]
+        if self.thread.status not in (ERROR, EXCEPTION):
+            return failed[-1] if failed else None
+        # A Python workflow raises a failure again after `finally`.
+        last = self.steps[-1]
+        same = (it for it in reversed(failed) if last.failures and it.failures[-1].message == last.failures[-1].message)
+        return next((it for it in same if not it.HasField("exit")), last) if last.HasField("exit") else last
+
+    def visits(self, nodes: Iterable[str]) -> list[NodeRun]:
+        """Returns the steps at these nodes, in order."""
+        return sorted((it for node in nodes for it in self._visits.get(node, ())), key=lambda it: it.id.position)
+
+    def has_reached(self, item: Item) -> bool:
+        """Returns whether the thread has been at an item."""
+        return any(node in self._reached for node in item.nodes)
+
+    def has_moved(self, sources: Iterable[str], targets: Iterable[str]) -> bool:
+        """Returns whether the thread has gone straight from one of the sources to one of the targets."""
+        wanted = set(targets)
+        return any(not wanted.isdisjoint(self._moves.get(node, ())) for node in sources)
+
+    def has_left(self, item: Item) -> bool:
+        """Returns whether the thread has gone on from an item."""
+        return any(self._moves.get(node) for node in item.nodes)
+
+    def place(self, visits: Sequence[NodeRun]) -> dict[str, Any]:
+        """Returns the data with which the page selects one of these steps."""
+        positions = [it.id.position for it in visits[-_POSITIONS_MAX:]]
+        return {"run": run_name(self.progress.run.id), "thread": self.thread.number, "positions": positions}
+
+    def state(self, visits: Sequence[NodeRun]) -> dict[str, Any]:
+        """Describes the visits of a step by the latest one, or by the one that has ended the thread."""
+        if not visits:
+            return {"status": ""}
+        shown = next((it for it in visits if it is self.cause), visits[-1])
+        is_open = not shown.HasField("end_time")
+        status = "HALTED" if is_open and self.thread.status == HALTED else LHStatus.Name(shown.status)
+        failures = sum(bool(it.failures) for it in visits)
+        notes = [f"{failures:,} failed"] if failures and not shown.failures else []
+        if shown.wf_spec_id != self.thread.wf_spec_id:
+            notes.append(f"in {version(shown.wf_spec_id)}")
+        if self.thread.status == HALTED and status != "HALTED" and not shown.failures and shown is self.steps[-1]:
+            notes.append("then stopped")
+        return {
+            "status": status,
+            "isHandled": bool(shown.failures) and shown.failures[-1].was_properly_handled and shown is not self.cause,
+            "took": None if is_open else to_milliseconds(shown.end_time) - to_milliseconds(shown.arrival_time),
+            "visits": sum(it.node_name == shown.node_name for it in visits),
+            "isPartial": len(self.steps) <= self.thread.current_node_position,
+            "note": ", ".join(notes),
+            "place": self.place(visits),
+        }
+
+
+def _alike(spec: WfSpec, thread: str) -> dict[tuple[str, str], list[str]]:
+    """Returns the steps and the entrypoint of a thread by title and kind, in order."""
+    found: dict[tuple[str, str], list[str]] = defaultdict(list)
+    if thread in spec.thread_specs:
+        nodes = spec.thread_specs[thread].nodes
+        for name in (*(it for it in nodes if nodes[it].HasField("entrypoint")), *steps_of(spec.thread_specs[thread])):
+            found[node_title(name), nodes[name].WhichOneof("node") or ""].append(name)
+    return found
+
+
+def _certain_links(plan: Plan, source: Item, target: Item, has_failed: bool) -> list[tuple[Item, Item]]:
+    """Returns the links that are on every way from one step of a Python workflow to the next.
+
+    Such a run does not record its decisions (03/E-1004).
+    """
+    first = [it for it, is_failure in plan.ways[source] if is_failure == has_failed]
+
+    def way(starts: list[Item], without: tuple[Item, Item] | None = None) -> list[tuple[Item, Item]]:
+        pending, seen = [[(source, it)] for it in starts], set()
+        for links in pending:
+            item = links[-1][1]
+            if links[-1] != without and item is target:
+                return links
+            if links[-1] != without and item not in seen and item.kind != "step":
+                seen.add(item)
+                pending += [[*links, (item, it)] for it, _ in plan.ways[item]]
+        return []
+
+    starts = first if way(first) else [it for it, _ in plan.ways[source]]
+    return [link for link in way(starts) if not way(starts, link)]

@@ -1,0 +1,127 @@
+// The boxes of a diagram: steps, frames around threads, loops and child runs, and small marks.
+
+import { to } from "../address";
+import { Icon } from "../icons";
+import { statusWord, tone } from "../parts";
+import type { StepNumbers } from "../shapes";
+import { count, duration } from "../text";
+import { type Box, kindWord } from "./shapes";
+
+const WAITING = ["external_event", "user_task", "sleep", "wait_for_threads", "wait_for_child_wf", "wait_for_condition"];
+
+/** `set` records what the viewer has opened (1), closed (0) or picked. */
+export interface BoxProps {
+  box: Box; isChosen: boolean; numbers: StepNumbers | undefined; choose: () => void; set: (key: string, value: number) => void;
+}
+
+export function bounds({ x, y, width, height }: Box) {
+  return { left: `${x}px`, top: `${y}px`, width: `${width}px`, height: `${height}px` };
+}
+
+export function toneOf({ status, isHandled, isTaken }: Box): string {
+  if (status === undefined) return isTaken === false ? "faded" : "plan";
+  if (!status) return "faded";
+  return isHandled ? "wait" : status === "EXCEPTION" ? "bad" : tone(status);
+}
+
+/** Returns what has happened at a step of a run. */
+function stateOf(box: Box): string {
+  if (!box.status) return box.status === undefined ? "" : box.node ? "not reached" : "not started";
+  if (box.isHandled) return "failed, handled";
+  return box.status === "RUNNING" && WAITING.includes(box.kind!) ? "waiting" : statusWord(box.status);
+}
+
+function timesOf({ visits, isPartial }: Box): string {
+  return visits && visits > 1 ? `×${visits.toLocaleString("en")}${isPartial ? "+" : ""}` : "";
+}
+
+export function Card({ box, isChosen, numbers, choose, set }: BoxProps) {
+  const marks = marksOf(numbers);
+  const ms = box.took ?? numbers?.median;
+  const took = ms == null ? "" : duration(ms);
+  const kind = kindWord(box.kind!) + (box.hasTimeout ? " with timeout" : "");
+  const state = stateOf(box);
+  const isUsual = !box.status || (box.status === "COMPLETED" && !box.isHandled);
+  const parts = isUsual ? [box.note || kind, took] : [state, box.note];
+  const label = [box.title, kind, state, ...marks.map(({ text }) => text), took, box.note, timesOf(box)].filter(Boolean).join(", ");
+  const canChoose = box.place || (box.node && box.status === undefined);
+  const content = <><bdi class="title" style={{ WebkitLineClamp: box.lines }}>{box.title}</bdi><span class="about">{parts.filter(Boolean).join(" · ")}</span></>;
+  return (
+    <div class={`node ${toneOf(box)}${box.isOpen === false ? " closed" : ""}`} style={bounds(box)}>
+      <button type="button" tabIndex={-1} aria-pressed={isChosen} aria-disabled={!canChoose} aria-label={label} title={label} onClick={choose}>{content}</button>
+      {numbers && numbers.share >= 0.01 && <span class="share" style={{ width: `${(box.width - 30) * numbers.share}px` }} />}
+      <span class="counts" aria-hidden="true">
+        {timesOf(box) && <span class="count times">{timesOf(box)}</span>}
+        {marks.map((mark) => <span key={mark.tone} class={`count ${mark.tone}`}>{mark.number.toLocaleString("en")}</span>)}
+      </span>
+      <Toggle box={box} set={set} />
+    </div>
+  );
+}
+
+function Toggle({ box, set }: Pick<BoxProps, "box" | "set">) {
+  if (box.isOpen === undefined) return null;
+  return (
+    <button type="button" class="toggle" tabIndex={-1} data-toggle={box.key} aria-expanded={box.isOpen} aria-label={`Steps of ${box.title}`}
+      title={box.isOpen ? "Hide its steps" : "Show its steps here"} onClick={() => set(box.key!, box.isOpen ? 0 : 1)}><Icon name={box.isOpen ? "minus" : "plus"} /></button>
+  );
+}
+
+/** The background of a frame, which lies below the lines. */
+export function FrameBack({ box }: { box: Box }) {
+  const isStack = box.kind === "threads" || box.counts;
+  return <div class={`frame is-${box.kind} ${toneOf(box)}${isStack ? " stack" : ""}`} style={bounds(box)} />;
+}
+
+export function FrameHeader({ box, isChosen, choose, set }: BoxProps) {
+  const { child, counts, pager } = box;
+  const state = box.status ? <span class={`state ${toneOf(box)}`}>{stateOf(box)}</span> : null;
+  const title = <bdi class="title" title={box.title}>{box.title}</bdi>;
+  return (
+    <div class={`heading is-${box.kind} ${toneOf(box)}`} style={{ ...bounds(box), height: `${box.headerHeight}px` }}>
+      <div>
+        {box.kind === "loop" && <span class="sign" role="img" aria-label="loop"><Icon name="loop" /></span>}
+        {child ? <button type="button" class="name" tabIndex={-1} aria-pressed={isChosen} aria-label={`${box.title}, child run`} onClick={choose}>{title}</button> : title}
+        {!counts && state}
+        {child && <a tabIndex={-1} aria-label={`Page of ${box.title}`} title="Open its page" href={child.run ? to("run", { id: child.run }) : to("workflow", { name: child.workflow })}><Icon name="page" /></a>}
+        <Toggle box={box} set={set} />
+      </div>
+      {counts && pager && (
+        <>
+          <div class="tally" style={{ height: `${30 * Math.ceil(counts.length / 2)}px` }}>
+            {counts.map((one) => (
+              <button type="button" key={one.status} tabIndex={-1} class={`status ${toneOf({ ...box, status: one.status })}`} title="Show the first of them"
+                onClick={() => set(pager.key, one.first)}>{one.count.toLocaleString("en")} {statusWord(one.status)}</button>
+            ))}
+          </div>
+          <div class="turn">
+            <button type="button" class="toggle" tabIndex={-1} aria-label={`Previous thread of ${box.title}`} onClick={() => set(pager.key, pager.previous)}><Icon name="left" /></button>
+            <span>{pager.title}{state && <>, {state}</>}</span>
+            <button type="button" class="toggle" tabIndex={-1} aria-label={`Next thread of ${box.title}`} onClick={() => set(pager.key, pager.next)}><Icon name="right" /></button>
+          </div>
+        </>
+      )}
+    </div>
+  );
+}
+
+/** A decision, an end, the label of a line or a bar. It is a button if the run has failed there. */
+export function Mark({ box, isChosen, choose }: BoxProps) {
+  const names = `${box.shape} is-${box.kind} ${toneOf(box)}`;
+  const text = box.shape !== "bar" && box.title && <bdi>{box.title}</bdi>;
+  if (box.place) return <button type="button" class={names} style={bounds(box)} tabIndex={-1} aria-pressed={isChosen} title={box.title} onClick={choose}>{text}</button>;
+  if (box.shape === "bar" && box.title) return <div class={names} style={bounds(box)} role="img" aria-label={box.title} />;
+  return <div class={names} style={bounds(box)} title={box.title || undefined}>{text}</div>;
+}
+
+/** Returns the counters of a step, the most important first. */
+function marksOf(numbers: StepNumbers | undefined): { tone: string; number: number; text: string }[] {
+  if (!numbers) return [];
+  const marks = [
+    { tone: "bad", number: numbers.errors, text: `${numbers.errors} failed` },
+    { tone: "neutral", number: numbers.exceptions, text: count(numbers.exceptions, "exception") },
+    { tone: "wait", number: numbers.stopped, text: `${numbers.stopped} stopped` },
+    { tone: "busy", number: numbers.here, text: `${numbers.here} here now` },
+  ];
+  return marks.filter(({ number }) => number > 0);
+}

@@ -1,0 +1,46 @@
+// The shapes of a diagram, as `littlehorse.dashboard.diagram` lays them out, and the words for kinds of steps.
+
+import type { Node } from "../shapes";
+
+export interface Line { shape: "line"; points: [number, number][]; style: string; isTaken: boolean; hasArrow: boolean }
+
+/** The visits of a step in one thread of a run. */
+export interface Visits { run: string; thread: number; positions: number[] }
+
+/** `status` is missing in the diagram of a workflow, and empty if a run has not reached the box. */
+export interface Box {
+  shape: "card" | "frame" | "pill" | "dot" | "label" | "bar";
+  x: number; y: number; width: number; height: number; title: string; kind?: string; isTaken?: boolean;
+  /** Identifies a box that can be selected or opened. */
+  key?: string;
+  /** The node of a step, with its ThreadSpec and its workflow. */
+  node?: string; thread?: string; workflow?: string; hasTimeout?: boolean; lines?: number;
+  status?: string; isHandled?: boolean; took?: number | null; note?: string; place?: Visits;
+  /** `isPartial`: there may be more visits. */
+  visits?: number; isPartial?: boolean;
+  /** Set if the box can be opened and closed. */
+  isOpen?: boolean;
+  headerHeight?: number;
+  child?: { workflow: string; run: string | null };
+  /** The threads that share a frame, by status, and the one that the frame shows. */
+  counts?: { status: string; count: number; first: number }[];
+  pager?: { key: string; title: string; previous: number; next: number };
+}
+
+export interface Drawing { width: number; height: number; axis: number; shapes: (Line | Box)[] }
+
+const KIND: Record<string, string> = {
+  task: "task", external_event: "waits for event", user_task: "user task", sleep: "sleeps", throw_event: "throws event",
+  start_thread: "starts thread", start_multiple_threads: "starts threads", wait_for_threads: "waits for threads",
+  run_child_wf: "child run", wait_for_child_wf: "waits for run", wait_for_condition: "waits until",
+};
+const OTHER_KIND: Record<string, string> = { entrypoint: "start", exit: "end", nop: "code", recursion: "starts itself again" };
+
+export function kindWord(kind: string): string {
+  return KIND[kind] ?? OTHER_KIND[kind] ?? kind;
+}
+
+/** Returns whether a node only connects steps. */
+export function isPoint(node: Node): boolean {
+  return !(node.kind in KIND);
+}
