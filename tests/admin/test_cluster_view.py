@@ -62,6 +62,14 @@ def test_a_busy_leader_is_not_silent() -> None:
     assert unstored.leaderless_shards == []
 
 
+def test_a_shard_without_any_running_server_has_stopped() -> None:
+    """The other servers still name its last leader."""
+    lost = ShardStatus(shard="1", leader=4, planned=[4, 5, 6])
+    cluster = view({1: [group(1), lost], 2: group(1), 3: group(1)}, 6)
+    assert (cluster.stopped_shards, cluster.led(4)) == (["1"], [])
+    assert summary(cluster).text.startswith("WORK HAS STOPPED in shard 1")
+
+
 def test_a_lagging_server_is_no_spare() -> None:
     """In a rolling restart, operators wait until the restarted server has caught up."""
     current = {server: group(1, applied=5_000) for server in (1, 2)}

@@ -68,8 +68,10 @@ class ClusterView:
     @cached_property
     def leaders(self) -> dict[str, int]:
         """The leader of each shard, as the report with the latest term names it; 0 = none."""
+        # A server without a replica remembers the last leader, also when all servers of the shard have failed.
+        last = {shard: known.leader if known.leader in self.reports else 0 for shard, known in self._known.items()}
         return {
-            shard: max((it.term, it.leader) for it in reports.values() or [self._known[shard]])[1]
+            shard: max(((it.term, it.leader) for it in reports.values()), default=(0, last[shard]))[1]
             for shard, reports in self._reported.items()
         }
 
