@@ -1,10 +1,11 @@
-"""Mounts small file systems in memory, and fills them."""
+"""Mounts small file systems in memory, fills them, and searches their files."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import subprocess
+from collections.abc import Collection
 from pathlib import Path
 
 MIB = 1 << 20
@@ -35,3 +36,14 @@ def fill(disk: Path, leave: int) -> Path:
             filler.write(bytes(min(surplus, MIB)))
             filler.flush()
     return path
+
+
+def contains(folder: Path, values: Collection[str]) -> bool:
+    """Returns whether a file has one of these values. Compression leaves random text as it is."""
+    for parent, _, names in os.walk(folder) if values else ():
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):  # the server has deleted it
+                content = Path(parent, name).read_bytes()
+                if any(value.encode() in content for value in values):
+                    return True
+    return False

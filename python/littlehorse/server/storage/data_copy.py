@@ -20,7 +20,7 @@ from littlehorse.server.storage.data_dir import RESTORING, DataDir
 from littlehorse.server.storage.doctor import examine, problems
 from littlehorse.server.storage.file_permissions import LOST_AND_FOUND, ROOT, hide_directory, private_files
 from littlehorse.shard.durable import sync, sync_file
-from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.shard.store import ERASED_MARKER, Store, StoreMemory
 
 logger = logging.getLogger(__name__)
 
@@ -208,6 +208,15 @@ def open_stores(directory: DataDir, *, in_place: bool = False) -> Iterator[list[
                 store.close()
 
 
+def checkpoint_store(running: engine.Engine, store: Store, path: Path) -> None:
+    """Makes a checkpoint of one store, and marks it if its tables may contain erased data. Raises OSError."""
+    is_marked = store.has_copied_erased_data()
+    store.checkpoint(path)
+    # A server on the copy never applies the erasures that the copy includes.
+    if is_marked or running.applied_erasures():
+        (path / ERASED_MARKER).touch()
+
+
 def checkpoint_stores(
     running: engine.Engine,
     stores: Sequence[Store | None],
@@ -229,7 +238,7 @@ def checkpoint_stores(
             if store is None:
                 path.with_name(f"{path.name}.remote").touch()
             else:
-                store.checkpoint(path)
+                checkpoint_store(running, store, path)
         if log is not None:
             with open_stores(copy) as checkpoints:
                 log.copy(checkpoints, str(log_target), for_member=for_member)

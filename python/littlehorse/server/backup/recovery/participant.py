@@ -32,7 +32,7 @@ from littlehorse.server.storage.shard_stores import ShardStores
 from littlehorse.server.storage.stored_state import conf_state, load_applied, read_applied, write_applied
 from littlehorse.shard.durable import sync
 from littlehorse.shard.scan import FORMAT, View
-from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.shard.store import ERASED_MARKER, Store, StoreMemory
 
 logger = logging.getLogger(__name__)
 
@@ -176,6 +176,8 @@ class Participant:
         log = self._engine.pin_log()
         try:
             store.checkpoint(path)
+            # Any of the replayed entries may be an erasure.
+            (path / ERASED_MARKER).touch()
             mark_others_remote(directory)
             with _opened(path) as copy:
                 log.replay([copy if it == path else None for it in directory.stores], str(target), {shard: last})

@@ -12,7 +12,7 @@ from littlehorse.server.backup.restore.sources import LogRange, Origin, Source
 from littlehorse.server.internal.record_pb2 import SlotTable
 from littlehorse.server.storage.data_copy import require_space
 from littlehorse.server.storage.stored_state import load_applied, write_applied
-from littlehorse.shard.store import Store, StoreMemory
+from littlehorse.shard.store import ERASED_MARKER, Store, StoreMemory
 
 # Memory for the stores while the log is applied to them.
 STORES_BYTES = 256 << 20
@@ -37,6 +37,8 @@ class Replay:
             stores = {}
             for shard, path in targets.items():
                 sources[shard].fetch(shard, path)
+                # The log may have erasures, which a replay does not count: the server compacts the store once.
+                (path / ERASED_MARKER).touch()
                 stores[shard] = Store(path, memory)
                 stack.callback(stores[shard].close)
                 keep_slots(stores[shard], sources[shard].run_shards(), self.origin.run_shards)

@@ -21,8 +21,8 @@ from littlehorse.server.internal.server_calls_pb2 import (
     ReadReplicaRequest,
     ReadReplicaResponse,
 )
+from littlehorse.server.storage.data_copy import checkpoint_store
 from littlehorse.server.storage.shard_stores import ShardStores
-from littlehorse.shard.store import ERASED_MARKER
 
 IDLE_SECONDS = 60.0
 """After this time without a request a copy is deleted: its links would keep old tables on the disk."""
@@ -66,11 +66,7 @@ class ReplicaSource:
             self._last_requests[copy] = time.monotonic()
             shutil.rmtree(copy, ignore_errors=True)
             copy.parent.mkdir(parents=True, exist_ok=True)
-            is_marked = store.has_copied_erased_data()
-            store.checkpoint(copy)
-            # The receiver never applies the erasures that the copy includes.
-            if is_marked or self._engine.applied_erasures():
-                (copy / ERASED_MARKER).touch()
+            checkpoint_store(self._engine, store, copy)
         return PrepareReplicaResponse(files={path.name: path.stat().st_size for path in copy.iterdir()})
 
     def _group(self, shard: int) -> GroupStatus:
