@@ -65,8 +65,6 @@ class Kind(IntEnum):
         return {Kind.STRUCT_DEF: 1, Kind.USER_TASK_DEF: 1, Kind.REPAIR_RESULTS: 1}.get(self, 0)
 
 
-UNREAD_BY_SHARDS = frozenset({Kind.WEBHOOK, Kind.NOTIFICATION_CHANNEL})
-
 # Tenants, principals and servers belong to no tenant (08/T-7).
 CLUSTER_SCOPE = ""
 
@@ -186,11 +184,10 @@ class Definitions:
     def write(self, change: MetadataChange[Response], is_delivered: Callable[[], bool] | None = None) -> bool:
         """Writes a change once; returns False if an entry has changed since it was seen.
 
-        It waits until all run shards have the change, or until `is_delivered` returns True. If they never read its
-        kinds, a stopped shard only delays it briefly.
+        It waits until all run shards have the change, or until `is_delivered` returns True.
         """
         expects = list(change.expects.items())
-        if is_delivered is None and any(key[0] not in UNREAD_BY_SHARDS for key, _ in change.writes):
+        if is_delivered is None:
             return self._engine.meta_write(expects, change.writes, WRITE_TIMEOUT_MS)
         timeout_ms = SHARDS_TIMEOUT_MS
         while True:
@@ -207,8 +204,7 @@ class Definitions:
                 timeout_ms *= 2
                 if error.code != Code.DEADLINE_EXCEEDED or timeout_ms > WRITE_TIMEOUT_MS:
                     raise
-        if is_delivered is not None:
-            self._await_delivery(is_delivered)
+        self._await_delivery(is_delivered)
         return True
 
     def _await_delivery(self, is_delivered: Callable[[], bool] | None) -> None:

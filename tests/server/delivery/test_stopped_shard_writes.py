@@ -23,7 +23,7 @@ def put(server: FakeServer, monkeypatch: pytest.MonkeyPatch, kind: Kind, lost_at
     monkeypatch.setattr(engine, "meta_write", time_out)
     change = MetadataChange(True)
     change.put(definitions.key(kind, TENANT, "shop"), b"{}", None)
-    return definitions.change(lambda: change)
+    return (definitions.change if kind is Kind.TASK_DEF else definitions.change_unread)(lambda: change)
 
 
 @pytest.mark.parametrize("kind", [Kind.WEBHOOK, Kind.NOTIFICATION_CHANNEL])

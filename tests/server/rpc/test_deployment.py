@@ -11,8 +11,18 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
+from littlehorse.admin import admin_pb2 as admin
 from littlehorse.model import (
+    BULK_JOB_COMPLETED,
+    COMPLETED,
+    ERROR,
+    BulkDeleteWfRun,
+    BulkJob,
+    BulkJobId,
+    CreateBulkJobRequest,
     DeleteTaskDefRequest,
+    GetBulkJobRequest,
+    OutputTopicConfig,
     Principal,
     PutPrincipalRequest,
     PutQuotaRequest,
@@ -23,6 +33,7 @@ from littlehorse.model import (
     TaskDefId,
     Tenant,
     TenantId,
+    WfRunId,
 )
 from littlehorse.server import definitions
 from littlehorse.server.cluster.local_member import Membership
@@ -30,13 +41,16 @@ from littlehorse.server.cluster.membership.member_registry import MemberRegistry
 from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import Code, RpcError
-from littlehorse.server.internal.cluster_pb2 import SERVER_DRAINING
+from littlehorse.server.internal.cluster_pb2 import SERVER_DRAINING, ServerEntry
 from littlehorse.server.internal.record_pb2 import AppliedRecord
+from littlehorse.server.jobs.bulk_jobs import BulkJobRunner
+from littlehorse.server.jobs.limit_counter import CountState, LimitCount
+from littlehorse.server.jobs.repairs import RepairRunner
 from littlehorse.server.rpc.identity import store_first_objects
 from littlehorse.server.rpc.principal import all_rights
 from littlehorse.server.storage.stored_state import KEY
 from littlehorse.shard.scan import FORMAT
-from tests.server.fakes import TENANT, FakeServer, FakeStore
+from tests.server.fakes import NOW_MS, TENANT, FakeServer, FakeStore
 
 Writes = list[tuple[bytes, bytes | None]]
 
@@ -51,13 +65,13 @@ class Scene:
         self.steps: Iterator[Callable[[], None]] = iter([])
         self._metadata = FakeStore()
         self.write_at_once = server.engine.meta_write
-        services = replace(
+        self.services = replace(
             server.services,
-            cluster=cast(Membership, SimpleNamespace(has_peers=True)),
+            cluster=cast(Membership, SimpleNamespace(has_peers=True, members=SimpleNamespace(all=dict))),
             metadata_store=self._metadata,
             stopped_shards=lambda **_: self.stopped,
         )
-        server.rpcs.serve(services)
+        server.rpcs.serve(self.services)
 
     def meta_write(self, expects: list[tuple[bytes, int]], writes: Writes, timeout_ms: int) -> bool:
         if not self.write_at_once(expects, writes, timeout_ms):
@@ -79,6 +93,9 @@ class Scene:
 
         return step
 
+    def call(self, rpc: str, request: Message) -> bytes:
+        return self.server.rpcs(rpc, request.SerializeToString(), TENANT, "anonymous", False)
+
     def put(self) -> TaskDef:
         return self.server.call("PutTaskDef", PutTaskDefRequest(name="charge"), TaskDef)
 
@@ -92,6 +109,8 @@ class Scene:
 
 @pytest.fixture
 def scene(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> Scene:
+    store_first_objects(server.services)
+    server.call("PutTenant", PutTenantRequest(id=TENANT, output_topic_config=OutputTopicConfig()), Tenant)
     scene = Scene(server)
     monkeypatch.setattr(server.engine, "meta_write", scene.meta_write)
     monkeypatch.setattr(server.engine, "await_meta_delivery", scene.await_meta_delivery)
@@ -118,11 +137,8 @@ def test_a_deployment_waits_for_the_working_shards_only(scene: Scene) -> None:
     ],
 )
 def test_tenants_and_their_rights_wait_for_the_working_shards_only(
-    scene: Scene, monkeypatch: pytest.MonkeyPatch, rpc: str, request_: Message, response: type[Message]
+    scene: Scene, rpc: str, request_: Message, response: type[Message]
 ) -> None:
-    with monkeypatch.context() as before:
-        before.setattr(scene.server.engine, "meta_write", scene.write_at_once)
-        store_first_objects(scene.server.services)
     scene.steps = iter([scene.deliver(0), scene.deliver(2)])
     scene.server.call(rpc, request_, response)
     assert (list(scene.steps), scene.sequence) == ([], 1)
@@ -137,6 +153,80 @@ def test_members_and_plans_wait_for_no_shard(scene: Scene) -> None:
     assert members.set_state(1, SERVER_DRAINING)
     plan.store_voters({0: frozenset({1})})
     assert (members.all()[1].state, plan.current()[0].voters, scene.sequence) == (SERVER_DRAINING, {1}, 3)
+
+
+def _bulk_job() -> CreateBulkJobRequest:
+    runs = BulkDeleteWfRun(wf_spec_name="pay", wf_run_status=COMPLETED)
+    runs.earliest_start.FromMilliseconds(0)
+    runs.latest_start.FromMilliseconds(NOW_MS)
+    return CreateBulkJobRequest(id="old", bulk_delete_wf_run=runs)
+
+
+@pytest.mark.parametrize(
+    ("rpc", "request_"),
+    [
+        ("CreateBulkJob", _bulk_job()),
+        ("PutWebhook", admin.PutWebhookRequest(name="shop", url="https://shop.example/", position="oldest")),
+        ("PutNotificationChannel", admin.PutNotificationChannelRequest(name="team", target="https://chat.example/")),
+        ("PutSavedView", admin.PutSavedViewRequest(name="failed", page="#/runs")),
+        ("AcknowledgeCause", admin.AcknowledgeCauseRequest(wf_spec="pay", status=ERROR, cause="the bank is down")),
+    ],
+)
+def test_records_that_no_shard_reads_wait_for_none(scene: Scene, rpc: str, request_: Message) -> None:
+    """Also when the call changes nothing."""
+    for _ in range(2):
+        scene.call(rpc, request_)
+    assert scene.sequence > 0
+
+
+def test_a_new_server_gets_its_number_while_a_shard_is_stopped(scene: Scene) -> None:
+    members = MemberRegistry(scene.server.services.definitions, b"", lambda: 0)
+    assert [members.add(ServerEntry(), has_stopped_shards=True) for _ in range(2)] == [2, 3]
+
+
+@pytest.mark.parametrize(
+    ("rpc", "request_"),
+    [
+        ("CreateRepair", admin.CreateRepairRequest(wf_spec="pay")),
+        ("Backup", admin.BackupRequest(directory="/backups/today")),
+        ("SplitShard", admin.SplitShardRequest(shard="0")),
+        ("EraseWfRuns", admin.EraseWfRunsRequest(wf_runs=[WfRunId(id="a")])),
+    ],
+)
+def test_what_needs_every_shard_is_refused_at_once(scene: Scene, rpc: str, request_: Message) -> None:
+    with pytest.raises(RpcError, match="shard 1 has no majority") as error:
+        scene.call(rpc, request_)
+    assert (error.value.code, scene.sequence) == (Code.UNAVAILABLE, 0)
+
+
+def test_a_repair_waits_for_a_stopped_shard_and_can_be_ended(scene: Scene) -> None:
+    scene.stopped = []
+    id = admin.Repair.FromString(scene.call("CreateRepair", admin.CreateRepairRequest(wf_spec="pay"))).id
+    scene.stopped = [1]
+    with pytest.raises(RpcError, match="Repairs wait, because shard 1"):
+        RepairRunner(scene.services).step()
+    scene.call("ChangeRepair", admin.ChangeRepairRequest(id=id, state="done"))
+    assert (RepairRunner(scene.services).step(), scene.server.engine.flushed) == (None, [])
+
+
+def test_a_bulk_job_continues_in_the_working_shards(scene: Scene) -> None:
+    """07/B-9: the job says which part is missing, and ends when that shard is back."""
+
+    def step() -> list[bool]:
+        BulkJobRunner(scene.services).step()
+        job = scene.server.call("GetBulkJob", GetBulkJobRequest(id=BulkJobId(id="old")), BulkJob)
+        return [it.status == BULK_JOB_COMPLETED for it in (*job.subprocesses, job)]
+
+    scene.call("CreateBulkJob", _bulk_job())
+    assert (step(), scene.server.engine.flushed) == ([True, False, True, False], [0, 2])
+    scene.stopped = []
+    assert step() == [True] * 4
+
+
+def test_the_count_of_a_limit_does_not_wait_for_a_stopped_shard(scene: Scene) -> None:
+    key = scene.services.definitions.key(Kind.LIMIT, TENANT, "bank")
+    count = LimitCount(scene.services, key, 1, admin.Limit(name="bank", task="charge", running=1).SerializeToString())
+    assert count.step() is CountState.BLOCKED
 
 
 def test_a_shard_may_stop_during_a_deployment(scene: Scene) -> None:

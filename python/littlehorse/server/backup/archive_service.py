@@ -120,7 +120,7 @@ class ArchiveService:
                 change.delete(stored)
             return change
 
-        self._definitions.change(evaluate)
+        self._definitions.change_unread(evaluate)
         self.job.wake_event.set()
 
     def current_part(self) -> ArchiveStatus:

@@ -253,7 +253,7 @@ class Membership:
         record_expulsion(self._peers.file.parent, reason)
         self._end(reason)
 
-    def admit(self, request: JoinRequest) -> int:
+    def admit(self, request: JoinRequest, *, has_stopped_shards: bool = False) -> int:
         """Assigns a number to a new server. Raises RpcError if it cannot become a member.
 
         A silent member with the same address for clients has lost its data, since the new server listens there. It is
@@ -275,9 +275,8 @@ class Membership:
             self._register()
             self._start_threads()
         replaced = self._former_selves(request.addresses)
-        number = self.members.add(
-            ServerEntry(zone=request.zone, machine_version=request.machine_version, addresses=request.addresses)
-        )
+        entry = ServerEntry(zone=request.zone, machine_version=request.machine_version, addresses=request.addresses)
+        number = self.members.add(entry, has_stopped_shards=has_stopped_shards)
         logger.info("server %d is joining the cluster", number)
         for server in replaced:
             logger.info("server %d replaces server %d, which had the same address", number, server)

@@ -200,7 +200,7 @@ class RetryLoop(Generic[R]):
         """Stores a receiver. If it was changed meanwhile, the write fails, and its new settings take precedence."""
         change = MetadataChange(None)
         change.put(stored.key, receiver.to_json(), stored)
-        self._services.definitions.write(change)
+        self._services.definitions.write(change, is_delivered=lambda: True)
 
     def _problem(self, key: Key, receiver: R) -> str:
         if receiver.next_ms == NEVER_MS:

@@ -32,7 +32,7 @@ RUNS_PER_STEP = 100
 STEP_TIMEOUT_MS = 60_000
 # Each pause is as long as the step before it, but at least this long.
 PAUSE_SECONDS_MIN = 0.01
-# Pause when every job has failed and waits for its next attempt, or waits for runs that move to another shard.
+# Pause when every job has failed and waits for its next attempt, or waits for a move of runs or a stopped shard.
 PAUSE_SECONDS_AFTER_FAILURE = 1.0
 
 
@@ -60,14 +60,15 @@ class BulkJobRunner:
     def _parts_with_work(self, job: BulkJob) -> list[BulkJob.Subprocess]:
         """Returns the unfinished parts, after adding those of new shards.
 
-        A shard that receives runs of another one comes later, since it is searched only once.
+        A shard that receives runs of another one comes later, since it is searched only once. The part of a stopped
+        shard stays unfinished, and so does the job.
         """
         known = {part.id for part in job.subprocesses}
         new = [shard for shard in range(count_shards_with_runs(self._services)) if shard not in known]
         job.subprocesses.extend(BulkJob.Subprocess(id=shard) for shard in new)
         job.total_subprocesses = len(job.subprocesses)
-        receiving = receiving_shards(self._services)
-        return [part for part in job.subprocesses if part.status == BULK_JOB_RUNNING and part.id not in receiving]
+        later = {*receiving_shards(self._services), *self._services.stopped_shards()}
+        return [part for part in job.subprocesses if part.status == BULK_JOB_RUNNING and part.id not in later]
 
     def _run_step(self, tenant: str, stored: StoredDefinition, job: BulkJob) -> None:
         for part in self._parts_with_work(job):
@@ -112,7 +113,7 @@ class BulkJobRunner:
                 change.put(stored.key, job.SerializeToString(deterministic=True), now)
             return change
 
-        self._services.definitions.change(evaluate)
+        self._services.definitions.change_unread(evaluate)
 
 
 def _deletion(tenant: str, id: WfRunId, filter_: BulkDeleteWfRun) -> Command:

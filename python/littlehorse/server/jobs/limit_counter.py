@@ -37,7 +37,7 @@ class CountState(Enum):
 
     CONTINUES = auto()
     BLOCKED = auto()
-    """A server of the cluster has an older release."""
+    """A shard has stopped, or a server of the cluster has an older release."""
     ENDED = auto()
     """All work is counted, or the limit has changed."""
 
@@ -55,6 +55,8 @@ class LimitCount:
 
     def step(self) -> CountState:
         """Counts the next runs. After the last ones, the limit lets work start again. Raises RpcError."""
+        if self._services.stopped_shards():
+            return CountState.BLOCKED
         if self._position is None:
             # From here on, no shard starts work without a permit.
             self._services.engine.await_meta_delivery(TIMEOUT_MS)

@@ -56,6 +56,7 @@ from littlehorse.server.jobs.repair_job import (
 from littlehorse.server.jobs.reruns import is_repetition, new_run_id, relatives_of, rerun_command, result_of_rerun
 from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.run_index import Index, RunIndex, decode, open_index
+from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.server.search.wf_run_search import WfRunSearch
 from littlehorse.server.services import Services
@@ -101,6 +102,8 @@ class RepairRunner:
         """Advances every active repair. Returns the seconds to pause, None if there is none."""
         found = list(self._active())
         if found:
+            # A repair takes the runs of all shards in one order, so it would skip those of a stopped one for good.
+            refuse_if_stopped(self._services.stopped_shards(), "Repairs wait")
             # Once for all repairs: the stores must have the effects of the previous step.
             for shard in range(count_shards_with_runs(self._services)):
                 self._services.engine.flush(shard)
@@ -348,7 +351,7 @@ class RepairRunner:
                 change.put(key, json.dumps(earlier).encode(), seen=None)
             return change
 
-        self._services.definitions.change(evaluate)
+        self._services.definitions.change_unread(evaluate)
 
 
 def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: RunWithNodes) -> PlannedAction:

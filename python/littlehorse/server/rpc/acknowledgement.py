@@ -41,4 +41,4 @@ def acknowledge(services: Services, call: Call, request: AcknowledgeCauseRequest
             change.put(key, json.dumps(value).encode(), present)
         return change
 
-    return services.definitions.change(evaluate)
+    return services.definitions.change_unread(evaluate)

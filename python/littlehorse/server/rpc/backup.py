@@ -21,11 +21,13 @@ from littlehorse.server.backup.bucket import SCHEME
 from littlehorse.server.backup.log_archiver import ArchiveSettings
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import Code, CopyError, RpcError, invalid
+from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.services import Services
 
 
 def take(services: Services, _call: Call, request: BackupRequest) -> BackupResponse:
     """Writes a backup to a directory of the server's machine or to a bucket; returns its size."""
+    refuse_if_stopped(services.stopped_shards(), "No backup was made")
     directory = request.directory
     if directory.startswith(SCHEME):
         return _upload(services, request)

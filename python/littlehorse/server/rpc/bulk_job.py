@@ -51,7 +51,7 @@ def create(services: Services, call: Call, request: CreateBulkJobRequest) -> Bul
         change.put(key, job.SerializeToString(deterministic=True), seen=None)
         return change
 
-    job = services.definitions.change(evaluate)
+    job = services.definitions.change_unread(evaluate)
     services.wake_jobs()
     return job
 
@@ -105,4 +105,4 @@ def delete(services: Services, call: Call, request: DeleteBulkJobRequest) -> Emp
         change.delete(stored)
         return change
 
-    return services.definitions.change(evaluate)
+    return services.definitions.change_unread(evaluate)

@@ -89,7 +89,7 @@ def put_webhook(services: Services, call: Call, request: PutWebhookRequest) -> W
         change.put(services.definitions.key(Kind.WEBHOOK, call.tenant, name), hook.to_json(), stored)
         return change
 
-    hook = services.definitions.change(evaluate)
+    hook = services.definitions.change_unread(evaluate)
     services.wake_jobs()
     return WebhookResponse(**hook.public_fields(), secret=hook.secret)
 
@@ -112,7 +112,7 @@ def delete_webhook(services: Services, call: Call, request: DeleteWebhookRequest
         change.delete(stored)
         return change
 
-    return services.definitions.change(evaluate)
+    return services.definitions.change_unread(evaluate)
 
 
 def _require_followed(services: Services, tenant: str) -> None:

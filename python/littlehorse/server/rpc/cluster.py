@@ -27,13 +27,14 @@ from littlehorse.server.cluster.resharding import shard_requests
 from littlehorse.server.cluster.transfer.copy_provider import CopyInProgress
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import Code, CopyError, RpcError
+from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.services import Services
 
 
 def join(services: Services, _call: Call, request: JoinRequest) -> JoinResponse:
     """Assigns a number to a new server; returns it with the identity of the cluster."""
     cluster = services.require_cluster()
-    server = cluster.admit(request)
+    server = cluster.admit(request, has_stopped_shards=bool(services.stopped_shards()))
     this = cluster.this
     copy_of = (this.copy_of or b"").hex()
     return JoinResponse(server=server, cluster=this.cluster.hex(), copy_of=copy_of, run_shards=len(services.stores))
@@ -96,6 +97,7 @@ def transfer_shard(services: Services, _call: Call, request: TransferShardReques
 
 def split_shard(services: Services, _call: Call, request: SplitShardRequest) -> Empty:
     """Adds a run shard, which gets half of the runs of `shard`."""
+    refuse_if_stopped(services.stopped_shards(), "No shard can be added")
     shard_requests.split_shard(services, request.shard)
     services.wake_jobs()
     return Empty()

@@ -105,8 +105,7 @@ def _count(services: Services, key: bytes) -> bool:
         if entry is None or not Limit.FromString(entry[1]).is_counting:
             return True
         count = LimitCount(services, key, *entry)
-        # The count needs every shard.
-        state = CountState.BLOCKED if services.stopped_shards() else count.step()
+        state = count.step()
         while state is CountState.CONTINUES and time.monotonic() < until:
             state = count.step()
         if state is CountState.ENDED:

@@ -60,7 +60,7 @@ def put(services: Services, call: Call, request: PutNotificationChannelRequest) 
         change.put(key, channel.to_json(), stored)
         return change
 
-    channel = services.definitions.change(evaluate)
+    channel = services.definitions.change_unread(evaluate)
     services.wake_jobs()
     return ChannelResponse(**channel.public_fields(), secret=channel.secret or None)
 
@@ -107,7 +107,7 @@ def delete(services: Services, call: Call, request: DeleteNotificationChannelReq
         change.delete(_existing(services, call, request.name))
         return change
 
-    return services.definitions.change(evaluate)
+    return services.definitions.change_unread(evaluate)
 
 
 def send_trial(services: Services, call: Call, request: TestNotificationChannelRequest) -> Empty:

@@ -44,6 +44,7 @@ from littlehorse.server.rpc.definitions import migration_plan
 from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.run_index import open_index
+from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.search.wf_run_search import require_legal
 from littlehorse.server.services import Services
 from littlehorse.story.error_causes import cause_of
@@ -99,12 +100,16 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
     )
     if len(repair.to_json()) > BYTES_MAX:
         raise invalid("The filters are too long.")
+    refuse_if_stopped(services.stopped_shards(), "The repair was not created")
     _check_search(services, call, repair)
 
     def evaluate() -> MetadataChange[RepairJob]:
         change = MetadataChange(repair)
         _expect_right(services, call, repair, change)
         key = services.definitions.key(Kind.REPAIR, call.tenant, repair.id)
+        if services.engine.meta_get(key) is not None:
+            # A write that timed out has taken effect, and the repair has already advanced.
+            return change
         change.put(key, repair.to_json(), seen=None)
         repairs = [
             (RepairJob.from_json(stored), stored) for stored in services.definitions.all(Kind.REPAIR, call.tenant)
@@ -119,7 +124,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
                 change.delete(part)
         return change
 
-    services.definitions.change(evaluate)
+    services.definitions.change_unread(evaluate)
     services.wake_jobs()
     return _to_message(repair)
 
@@ -144,7 +149,7 @@ def change(services: Services, call: Call, request: ChangeRepairRequest) -> Repa
         update.put(stored.key, repair.to_json(), stored)
         return update
 
-    repair = services.definitions.change(evaluate)
+    repair = services.definitions.change_unread(evaluate)
     services.wake_jobs()
     return _to_message(repair)
 

@@ -47,7 +47,7 @@ def put(services: Services, call: Call, request: PutSavedViewRequest) -> SavedVi
         change.put(key_bytes, view.SerializeToString(deterministic=True), stored)
         return change
 
-    return services.definitions.change(evaluate)
+    return services.definitions.change_unread(evaluate)
 
 
 def list_all(services: Services, call: Call, _request: ListSavedViewsRequest) -> ListSavedViewsResponse:
@@ -68,7 +68,7 @@ def delete(services: Services, call: Call, request: DeleteSavedViewRequest) -> E
         change.delete(stored)
         return change
 
-    return services.definitions.change(evaluate)
+    return services.definitions.change_unread(evaluate)
 
 
 def _key_name(name: str) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Protocol
 
@@ -55,7 +55,7 @@ def open_stores(services: DataServices, *, is_exact: bool, without: Collection[i
                 if table.shards > len(services.stores):
                     raise RpcError(Code.UNAVAILABLE, "This server lacks the newest shards: ask another one.")
                 shards = [shard for shard in range(table.shards) if shard not in without]
-                _require_working(services, shards, is_exact=is_exact)
+                _require_readable(services, shards, is_exact=is_exact)
                 views = {shard: open_view(shard, is_flushed=is_exact) for shard in shards}
                 if before is None:
                     if opened == len(services.stores):
@@ -73,15 +73,20 @@ def open_stores(services: DataServices, *, is_exact: bool, without: Collection[i
             raise RpcError(Code.DEADLINE_EXCEEDED, text) from error
 
 
-def _require_working(services: DataServices, shards: Collection[int], *, is_exact: bool) -> None:
+def _require_readable(services: DataServices, shards: Collection[int], *, is_exact: bool) -> None:
     """Raises UNAVAILABLE for stopped shards: responses of the contract cannot say that they are partial.
 
     A replica on this server needs its leader only for a flush.
     """
-    stopped = [str(shard) for shard in services.stopped_shards(only_remote=not is_exact) if shard in shards]
+    stopped = [shard for shard in services.stopped_shards(only_remote=not is_exact) if shard in shards]
+    refuse_if_stopped(stopped, "The result would be incomplete")
+
+
+def refuse_if_stopped(stopped: Sequence[int], consequence: str) -> None:
+    """Raises UNAVAILABLE if there are stopped shards, with their numbers and what follows from that."""
     if stopped:
-        subject = f"shard {stopped[0]} has" if len(stopped) == 1 else f"shards {', '.join(stopped)} have"
-        reason = f"The result would be incomplete, because {subject} no majority of servers"
+        subject = f"shard {stopped[0]} has" if len(stopped) == 1 else f"shards {', '.join(map(str, stopped))} have"
+        reason = f"{consequence}, because {subject} no majority of servers"
         raise RpcError(Code.UNAVAILABLE, f"{reason}: `lh cluster status` shows which servers to start.")
 
 

@@ -43,11 +43,14 @@ class OneTable:
         path.mkdir()
         (path / "1.sst").write_bytes(b"table")
 
+    def has_copied_erased_data(self) -> bool:
+        return False
+
 
 def copy_provider(path: Path, *, lacks: bool = False, run_shards: tuple[int, ...] = ()) -> CopyProvider:
     """Returns the provider of a server with one run shard."""
     row: Row = (METADATA_SHARD, 1, 1, [1, 2, 3], [], False, 9, 9, [], lacks)
-    engine: Any = SimpleNamespace(group_statuses=lambda: [row])
+    engine: Any = SimpleNamespace(group_statuses=lambda: [row], applied_erasures=lambda: 0)
     stores: Any = [OneTable(), OneTable()]
     return CopyProvider(DataDir(path, 1), engine, lambda: nullcontext(stores), lambda: run_shards)
 

@@ -77,8 +77,12 @@ class MemberRegistry:
         """Returns the states of the servers that belong to the cluster and stay."""
         return member_states(self.all())
 
-    def add(self, joining: ServerEntry) -> int:
-        """Assigns a number to a new server. Numbers are never reused."""
+    def add(self, joining: ServerEntry, *, has_stopped_shards: bool = False) -> int:
+        """Assigns a number to a new server. Numbers are never reused.
+
+        It waits for the run shards unless some have stopped: only then can two equal entries of the same millisecond
+        be taken for each other.
+        """
 
         def evaluate() -> MetadataChange[int]:
             stored = self._stored()
@@ -88,7 +92,7 @@ class MemberRegistry:
             entry.number, entry.cluster = number, self._cluster
             return self._put(MetadataChange(number), entry, stored)
 
-        return self._definitions.change(evaluate)
+        return (self._definitions.change_unread if has_stopped_shards else self._definitions.change)(evaluate)
 
     def register(self, this: ServerDescription) -> None:
         """Stores the present addresses of a server. It becomes a member, and may lead shards again after a drain."""

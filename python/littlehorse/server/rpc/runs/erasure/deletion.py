@@ -16,7 +16,7 @@ from littlehorse.server.rpc.runs.erasure import server_records
 from littlehorse.server.rpc.runs.erasure.feed_records import feed_records, runs_in
 from littlehorse.server.rpc.runs.erasure.matching import Subject
 from littlehorse.server.search.run_index import open_index
-from littlehorse.server.search.store_views import SEARCH_SECONDS
+from littlehorse.server.search.store_views import SEARCH_SECONDS, refuse_if_stopped
 from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.server.services import Services
 from littlehorse.text.run_ids import run_name
@@ -37,6 +37,7 @@ def erase(services: Services, call: Call, request: EraseWfRunsRequest) -> EraseW
     """Deletes the runs, then their changes in the change feed, where a notice with their ids replaces them."""
     if len(request.wf_runs) > ERASED_MAX:
         raise invalid(f"wf_runs must contain at most {ERASED_MAX} ids.")
+    refuse_if_stopped(services.stopped_shards(), "Nothing was erased")
     by_shard: defaultdict[int, list[WfRunId]] = defaultdict(list)
     for id in request.wf_runs:
         if not id.id:
