@@ -13,7 +13,7 @@ from littlehorse.server.backup.archive_directory import ArchivePart, parts_of
 from littlehorse.server.backup.restore.single import restore
 from littlehorse.server.errors import CopyError
 from littlehorse.server.storage import data_copy
-from tests.cluster.servers import JOIN_SECONDS, cluster
+from tests.cluster.servers import JOIN_SECONDS, STATUS_PAUSE, cluster
 from tests.faults.soak import specs
 from tests.support.driver import ServerProcess, eventually
 
@@ -75,7 +75,7 @@ def test_servers_archive_the_shards_that_they_store(tmp_path: Path) -> None:
             deleted = [marker for server in servers.servers for marker in server.data_dir.glob("shards/*.remote")]
             return len(shards) == len(deleted) == 4 and all(len(shard["voters"]) == 3 for shard in shards)
 
-        eventually(is_shared, "each shard has three copies", JOIN_SECONDS)
+        eventually(is_shared, "each shard has three copies", JOIN_SECONDS, STATUS_PAUSE)
 
         def reaching(moment_ms: int) -> bool:
             parts = [part for part in parts_of(archive) if part.manifest.copies]

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from tests.cluster.fault_context import FaultContext
 from tests.cluster.planned import drain, restart, transfer
-from tests.cluster.servers import JOIN_SECONDS, is_running
+from tests.cluster.servers import JOIN_SECONDS, STATUS_PAUSE, is_running
 from tests.faults.disks import MIB, fill, mount, unmount
 from tests.faults.tracing import SURFACES, Fault
 from tests.support.driver import ServerProcess, eventually
@@ -94,7 +94,7 @@ def add_shard(context: FaultContext) -> None:
         context.kill(at)
         servers.start_all()
     servers.wait_for_voters()
-    eventually(lambda: min(servers.slots()) > 0, "the new shard has runs", JOIN_SECONDS)
+    eventually(lambda: min(servers.slots()) > 0, "the new shard has runs", JOIN_SECONDS, STATUS_PAUSE)
     context.report(f"there are {servers.run_shards} shards: {servers.slots()}")
 
 

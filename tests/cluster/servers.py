@@ -28,6 +28,8 @@ from tests.support.ports import free_port
 JOIN_SECONDS = 240.0
 # Time for a status where another server can answer instead: a paused one never does.
 STATUS_SECONDS = 2.0
+# Pause between two checks that ask all servers for their status, each of which asks the others in turn.
+STATUS_PAUSE = 0.25
 EXIT_CONFIG = 78
 MEMORY = ("--memory-limit", "128MiB", "--dashboard", "off", "--health", "off", "--drain-seconds", "1")
 
@@ -120,7 +122,7 @@ class Cluster:
             is_settled = all(it["voters"] == it["planned"] and not it["learners"] for it in groups)
             return len(groups) == self._shards and is_settled and max(shares.values()) - least <= 1
 
-        eventually(are_spread, "each server has its share", JOIN_SECONDS)
+        eventually(are_spread, "each server has its share", JOIN_SECONDS, STATUS_PAUSE)
 
     def join(self, server: ServerProcess, through: ServerProcess | None = None) -> None:
         """Starts a new server as a member. It calls `through`, or else the first server that runs."""
@@ -218,7 +220,7 @@ class Cluster:
                 for shard in shards.values()
             )
 
-        eventually(is_whole, f"all servers vote: {self.shards()}", JOIN_SECONDS)
+        eventually(is_whole, f"all servers vote: {self.shards()}", JOIN_SECONDS, STATUS_PAUSE)
 
 
 def _call_admin(server: ServerProcess, rpc: str, fields: dict[str, Any], seconds: float) -> dict[str, Any]:

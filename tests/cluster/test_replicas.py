@@ -29,7 +29,7 @@ from littlehorse.model import (
 )
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.server.backup.restore.single import restore
-from tests.cluster.servers import JOIN_SECONDS, Cluster, cluster, is_running
+from tests.cluster.servers import JOIN_SECONDS, STATUS_PAUSE, Cluster, cluster, is_running
 from tests.cluster.test_changes import completed_runs, read
 from tests.cluster.worker import STEPS
 from tests.faults.soak import specs
@@ -58,7 +58,7 @@ def _wait_for_copies(servers: Cluster) -> None:
         copies = sum(len(_stored(server)) for server in running)
         return [len(each) for each in voters] == [COPIES] * SHARDS and copies == COPIES * SHARDS
 
-    eventually(are_placed, "each shard has three copies", JOIN_SECONDS)
+    eventually(are_placed, "each shard has three copies", JOIN_SECONDS, STATUS_PAUSE)
 
 
 def _start(stub: LittleHorseStub, runs: list[str]) -> None:

@@ -50,16 +50,15 @@ ANY_PORTS = {"LHS_HEALTH": "127.0.0.1:0", "LHS_DASHBOARD": "127.0.0.1:0"}
 T = TypeVar("T")
 
 
-def eventually(look: Callable[[], T | None], what: str, seconds: float = DEADLINE_SECONDS) -> T:
+def eventually(look: Callable[[], T | None], what: str, seconds: float = DEADLINE_SECONDS, pause: float = 0.01) -> T:
     """Calls `look` until it returns a true value and returns that; fails with `what` when the deadline has passed."""
-    pause = threading.Event()
     deadline = time.monotonic() + seconds
     while True:
         found = look()
         if found:
             return found
         assert time.monotonic() < deadline, f"within {seconds} s: {what}"
-        pause.wait(0.01)
+        threading.Event().wait(pause)
 
 
 class HangingServer(Exception):
@@ -71,6 +70,8 @@ class ServerProcess:
 
     # Time limit of a start. A server that copies the data of another one needs more.
     start_seconds = DEADLINE_SECONDS
+    # The `lh` of the next start.
+    program = LH
 
     def __init__(self, data_dir: Path, *arguments: str) -> None:
         self.data_dir = data_dir
@@ -84,7 +85,7 @@ class ServerProcess:
     def command(self) -> list[str]:
         """The command line of the server."""
         listen = self.address or "127.0.0.1:0"
-        return [LH, "server", "start", "--data-dir", str(self.data_dir), "--listen", listen, *self.arguments]
+        return [self.program, "server", "start", "--data-dir", str(self.data_dir), "--listen", listen, *self.arguments]
 
     def start(self) -> str:
         """Starts the server on its previous port, if any, waits for its `ready` line and returns its HOST:PORT.
