@@ -2,12 +2,30 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 import grpc
 
+from littlehorse.cli.display.spelling import is_current, status_word
 from littlehorse.cli.input.acls import missing_right
 from littlehorse.connection.trouble import explained, is_connection_failure
+
+# The server's messages have the wording of the contract. Kinds of objects -> their name, and the noun that lists them.
+_KINDS = {
+    "WfRun": ("run", "runs"),
+    "WfSpec": ("workflow", "workflows"),
+    "wfSpec": ("workflow", "workflows"),
+    "TaskDef": ("task", "task-defs"),
+    "UserTaskDef": ("form", "forms"),
+    "StructDef": ("struct", "structs"),
+    "ExternalEventDef": ("event type", "event-defs"),
+    "WorkflowEventDef": ("event type", "workflow-event-defs"),
+    "ScheduledWfRun": ("schedule", "schedules"),
+    "BulkJob": ("bulk job", "bulk-jobs"),
+}
+_NOT_FOUND = re.compile(r"Couldn't find (?:specified |provided )?(?P<kind>\w+) (?P<id>.+)\.")
+_STATUS = re.compile(r"(?<=\bis )(?:STARTING|RUNNING|COMPLETED|HALTING|HALTED|ERROR)\b")
 
 
 class CliError(Exception):
@@ -33,6 +51,13 @@ def explain(error: grpc.RpcError, address: str) -> str:
         return f"The server at {address} did not answer in time: try again."
     if code is grpc.StatusCode.UNIMPLEMENTED:
         return f"{details or 'The server does not support this call'}: the server may be older than this command line."
+    if is_current():
+        if (found := _NOT_FOUND.fullmatch(details)) and found["kind"] in _KINDS:
+            name, noun = _KINDS[found["kind"]]
+            return f"There is no {name} {found['id']}. To see what exists: lh {noun} list"
+        if code is grpc.StatusCode.FAILED_PRECONDITION:
+            details = re.sub(r"^WfRun ", "Run ", details.replace("a thread in ERROR", "a failed thread"))
+            details = _STATUS.sub(lambda status: status_word(status[0]), details)
     return f"{details or 'The server gave no reason'} ({code.name}){_advice(code, details)}"
 
 

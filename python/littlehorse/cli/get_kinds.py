@@ -12,6 +12,7 @@ from littlehorse.cli.commands.identity import principal_blocks
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import Block, CommandResult
 from littlehorse.cli.display.show_any import message_blocks
+from littlehorse.cli.display.spelling import is_current
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.ids import parse_quota_id
 from littlehorse.cli.input.values import id_number, id_parts, parse_wf_run_id
@@ -92,6 +93,7 @@ KINDS = {
         "TASK",
         "GetTaskWorkerGroup",
         lambda name: TaskDefId(name=name),
+        lambda group: show.workers(group) if is_current() else message_blocks(group),
     ),
     "external-event-def": Kind(
         "an event type", "NAME", "GetExternalEventDef", lambda name: ExternalEventDefId(name=name)

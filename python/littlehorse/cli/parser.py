@@ -28,7 +28,9 @@ class Parser(argparse.ArgumentParser):
         if required != message and required.split(", ")[0] in CHOSEN_NAMES:
             self.print_help(sys.stderr)
             self.exit(2)
-        super().error(self._with_suggestion(message))
+        is_misused = required != message or message.startswith("unrecognized arguments")
+        example = f"\nexample: {self.example}" if is_misused and self.example else ""
+        super().error(self._with_suggestion(message) + example)
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """Rejects unknown arguments in the parser of the subcommand, so that the error message shows its usage."""

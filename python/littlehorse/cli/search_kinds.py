@@ -127,7 +127,7 @@ KINDS = {
         ["WF RUN", "THREAD", "POSITION"],
         lambda found: [run_name(found.wf_run_id), str(found.thread_run_number), str(found.position)],
         has_span=True,
-        details=("GetNodeRun", ["STEP", "ARRIVED", "ERROR"], _step_cells),
+        details=("GetNodeRun", ["STEP", "STARTED", "ERROR"], _step_cells),
     ),
     "external-event": Kind(
         "events that were sent to runs",

@@ -72,6 +72,7 @@ def test_jobs_and_schedules_read_standard_input(shop: Lh, monkeypatch: pytest.Mo
     ("content", "message"),
     [
         (b"", "in.json cannot be read: it is empty."),
+        (b'\n{\n"grams": 1\n"item": "tea"}', "not valid JSON at line 4, column 1"),
         (b"[1]", "in.json must contain a JSON object"),
         (b'{"item": "th\xe9"}', "in.json contains bytes that are not UTF-8"),
         (b'{"grams": 1, "grams": 2}', "it has the name 'grams' twice"),
@@ -122,8 +123,10 @@ def test_runs_are_listed_newest_first(shop: Lh, monkeypatch: pytest.MonkeyPatch)
     assert "too light" in failed["error"]
     _, row = shop("runs list parcel --status failed").out.splitlines()
     assert all(text in row for text in ("b ", " failed ", "parcel 0.0", failed["title"], failed["error"]))
-    *rows, _, note = shop("runs list --limit 2").out.splitlines()
-    assert [line.split()[0] for line in rows] == ["RUN", "c", "b"]
+    page = shop("runs list --limit 2")
+    assert [line.split()[0] for line in page.out.splitlines()] == ["RUN", "c", "b"]
+    note = page.err
+    assert (shop("runs list --ids --limit 2").out, shop("runs list --ids --status stopped").out) == ("c\nb\n", "")
     assert [line.split()[0] for line in shop(f"runs list {note.split()[-1]}").out.splitlines()] == ["RUN", "a"]
 
 
@@ -163,3 +166,21 @@ def test_the_spelling_chooses_words_and_order(shop: Lh) -> None:
     assert task["id"]["wfRunId"]["id"] == "c"
     steps = [json.loads(shop(f"{words} c -o json").out)["results"] for words in ("steps list", "list node-runs")]
     assert steps[0] == steps[1][::-1] != steps[1]
+
+
+def test_mistakes_of_a_newcomer_get_advice(shop: Lh) -> None:
+    """The server's messages are in the contract's words, and name no command."""
+    shop("runs start parcel --id a --var item=tea --var grams=1 --var tags=[] --wait")
+    for command, advice in {
+        "runs start parcl": "There is no workflow 'parcl'. To see what exists: lh workflows list",
+        "runs get none": "There is no run none. To see what exists: lh runs list",
+        "get wf-run none": "Couldn't find WfRun none. (NOT_FOUND)",
+        "runs start parcel --var item=tea": "Workflow parcel needs more inputs: add --var grams=INT",
+        "run list": "Did you mean lh runs list?",
+        "runs rescue a": "Thread 0 is completed: only a failed thread can be rescued.",
+        "runs list --before x": "--before is not a position",
+        "user-tasks search": "Give at least one filter: --status",
+        "tasks list": "required: RUN\nexample: lh tasks list order-1",
+    }.items():
+        assert advice in shop(command).err
+    assert shop("variables get a item").out == shop("variables get a/0/item").out != ""

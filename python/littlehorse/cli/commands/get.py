@@ -33,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     kind("node-run", "RUN/THREAD/POSITION", "one step of a run")
     kind("task-run", "RUN/GUID", "a task with its inputs and attempts")
     kind("user-task-run", "RUN/GUID", "a user task with its results and audit log")
-    kind("variable", "RUN/THREAD/NAME", "the current value of a variable")
+    kind("variable", "RUN[/THREAD]/NAME", "the current value of a variable")
     wf_spec = kind("wf-spec", "NAME", "a workflow with its variables and steps")
     wf_spec.add_argument("--major", type=whole_number, help="major version (default: the latest)")
     wf_spec.add_argument("--revision", type=whole_number, help="revision, with --major")
@@ -92,8 +92,10 @@ def user_task_run(connection: Connection, arguments: argparse.Namespace) -> Comm
 
 
 def variable(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls GetVariable."""
-    text, thread, name = id_parts(arguments.id, "RUN/THREAD/NAME")
+    """Calls GetVariable. The thread may be omitted, as for `lh variables set`."""
+    parts = "/".join(arguments.id).split("/")
+    is_short = len(parts) == 2 and not parts[1].isdecimal()
+    text, thread, name = id_parts([parts[0], "0", parts[1]] if is_short else arguments.id, "RUN/THREAD/NAME")
     variable_id = VariableId(wf_run_id=parse_wf_run_id(text), thread_run_number=id_number(thread), name=name)
     reply = connection.call("GetVariable", variable_id)
     return CommandResult(reply, show.variable(reply, fetch_program(connection.call, reply.wf_spec_id)))

@@ -9,11 +9,12 @@ from collections.abc import Collection
 
 import grpc
 
+from littlehorse.cli import grammar
 from littlehorse.cli.access.command_config import CommandConfig
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
-from littlehorse.cli.display.spelling import status_word, word
+from littlehorse.cli.display.spelling import is_current, status_word, word
 from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.display.wait_reasons import current_reasons
 from littlehorse.cli.errors import CliError, explain
@@ -132,7 +133,7 @@ def add_input_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls RunWf. With --wait or --await, waits for the end of the run or an event."""
-    wf_spec = declaring_inputs(connection, arguments)
+    wf_spec = _workflow_to_start(connection, arguments)
     for name in arguments.awaited:
         connection.call("GetWorkflowEventDef", WorkflowEventDefId(name=name))  # fails before the run is started
     request = RunWfRequest(
@@ -147,6 +148,8 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         wf_run: WfRun = connection.call("RunWf", request)
     except grpc.RpcError as error:
         missing = required_inputs(wf_spec, request.variables)
+        if missing and is_current() and "Missing required variable" in (error.details() or ""):
+            raise CliError(f"Workflow {arguments.wf_spec} needs more inputs: add {missing}") from error
         if error.code() is not grpc.StatusCode.INVALID_ARGUMENT or not missing:
             raise
         raise CliError(f"{explain(error, connection.settings.address)}: add {missing}") from error
@@ -168,6 +171,17 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     reason = current_reasons(connection, wf_run) if is_failed and arguments.output != "json" else ""
     program = fetch_program(connection.call, wf_run.wf_spec_id) if reason else None
     return CommandResult(wf_run, show.wf_run(wf_run, reason, program), note, exit_code=1 if is_failed else 0)
+
+
+def _workflow_to_start(connection: Connection, arguments: argparse.Namespace) -> WfSpec:
+    """Like `declaring_inputs`. `lh run list` is probably a misspelt command unless such a workflow exists."""
+    try:
+        return declaring_inputs(connection, arguments)
+    except grpc.RpcError as error:
+        meant = f"runs {arguments.wf_spec}"
+        if error.code() is not grpc.StatusCode.NOT_FOUND or meant not in dict(grammar.commands()):
+            raise
+        raise CliError(f"{explain(error, connection.settings.address)}. Did you mean lh {meant}?") from error
 
 
 def required_inputs(wf_spec: WfSpec, given: Collection[str] = ()) -> str:

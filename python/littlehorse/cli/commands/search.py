@@ -197,6 +197,9 @@ def _task_run_cells(run: TaskRun) -> list[str]:
 
 def user_task_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls SearchUserTaskRun. The server requires at least one of the four filters (07/O-3)."""
+    filters = arguments.status, arguments.user, arguments.group, arguments.user_task_def
+    if is_current() and all(it is None for it in filters):
+        raise CliError("Give at least one filter: --status (e.g. unassigned), --user, --group or --form.", exit_code=2)
     request = SearchUserTaskRunRequest(
         status=arguments.status,
         user_task_def_name=arguments.user_task_def,
@@ -281,8 +284,7 @@ def _with_objects(
         if arguments.output == "json" and error.code() is not grpc.StatusCode.PERMISSION_DENIED:
             raise
         table.rows += [[*ids(found), *[""] * (len(headings) - len(ids(found)))] for found in reply.results]
-        reason = f"lh can only show the ids: {explain(error, connection.settings.address)}"
-        result.note = "\n".join(filter(None, [reason, result.note]))
+        result.note = f"lh can only show the ids: {explain(error, connection.settings.address)}"
         return result
     result.details = [object for object in objects if object is not None]
     for found, object in zip(reply.results, objects, strict=True):
@@ -295,7 +297,7 @@ def _result(reply: Any, table: Table) -> CommandResult:
     note = ""
     if reply.HasField("bookmark"):
         note = f"There are more results. For the next page, add --bookmark {base64.b64encode(reply.bookmark).decode()}"
-    return CommandResult(reply, [table], note)
+    return CommandResult(reply, [table], next_page=note)
 
 
 def _page(arguments: argparse.Namespace) -> dict[str, Any]:

@@ -137,14 +137,16 @@ class Block(Protocol):
 class CommandResult:
     """The result of a command: the response itself, and blocks that show it to people, separated by empty lines.
 
-    `message` contains several responses by name if the command calls several RPCs. `details` are the objects from
-    which the table was made, if the response lacks them; the JSON of the current spelling includes them.
+    `message` contains several responses by name if the command calls several RPCs. `details` are the objects
+    behind the table, if the response lacks them; the JSON of the current spelling includes them. `next_page` says how
+    to continue a list; the current spelling prints it to standard error, so that a pipe gets only the table.
     """
 
     message: Message | Mapping[str, Message]
     blocks: Sequence[Block]
     note: str = ""
     exit_code: int = 0
+    next_page: str = ""
     details: Sequence[Message] | None = None
 
 
@@ -157,7 +159,11 @@ def print_result(result: CommandResult, form: str) -> None:
         print(text if "utf" in screen.encoding.lower() else _escaped(text, re.compile(r"[^\x00-\x7f]")))
         return
     pieces = [block.render(screen) for block in result.blocks]
-    print("\n\n".join([*pieces, screen.finish(visible(result.note))] if result.note else pieces))
+    note = "\n".join(filter(None, [result.note, "" if is_current() else result.next_page]))
+    if text := "\n\n".join([*pieces, screen.finish(visible(note))] if note else pieces):
+        print(text, flush=True)
+    if result.next_page and is_current():
+        print(result.next_page, file=sys.stderr)
 
 
 def to_json(message: Message) -> str:
@@ -191,9 +197,9 @@ def _content(message: Message) -> dict[str, Any]:
 
 
 def _with_integers(value: Any) -> Any:
-    """Converts whole floats to integers, because a Struct stores all numbers as floats."""
+    """Converts whole floats to integers and sorts names, because a Struct has only floats, and no order."""
     if isinstance(value, dict):
-        return {name: _with_integers(inner) for name, inner in value.items()}
+        return {name: _with_integers(inner) for name, inner in sorted(value.items())}
     if isinstance(value, list):
         return [_with_integers(inner) for inner in value]
     return int(value) if isinstance(value, float) and value.is_integer() else value

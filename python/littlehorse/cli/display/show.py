@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.display.output import FieldList, Table
-from littlehorse.cli.display.spelling import is_current, word
+from littlehorse.cli.display.spelling import is_current, newest_first, word
 from littlehorse.cli.display.terminal import truncate
 from littlehorse.cli.input.composites import type_text
 from littlehorse.cli.input.durations import between
@@ -24,6 +24,7 @@ from littlehorse.model import (
     TaskDef,
     TaskRun,
     TaskStatus,
+    TaskWorkerGroup,
     Variable,
     VariableDef,
     WfRun,
@@ -98,7 +99,9 @@ def scheduled_wf_run(scheduled: ScheduledWfRun, next_start: str = "") -> list[Ta
 
 def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
     """NodeRuns, one per row. Of a Python workflow, generated ones appear only if they are open or have failed."""
-    table = Table(["THREAD", "POSITION", word("STEP", "NODE"), "STATUS", "ARRIVED", "TOOK", "TASK RUN", "ERROR"])
+    table = Table(
+        ["THREAD", "POSITION", word("STEP", "NODE"), "STATUS", word("STARTED", "ARRIVED"), "TOOK", "TASK RUN", "ERROR"]
+    )
     for run in runs:
         is_hidden = is_internal(run.node_name) or is_generated(run.thread_spec_name)
         if is_hidden and run.status == LHStatus.COMPLETED:
@@ -149,6 +152,8 @@ def task_runs(runs: Iterable[TaskRun]) -> Table:
     table = Table(["TASK RUN", "TASK DEF", "STATUS", "ATTEMPTS", "SCHEDULED", "RESULT"])
     for run in map(task_run_as_call, runs):
         result = result_text(run.attempts[-1]) if run.attempts else ""
+        if is_current() and run.attempts and run.attempts[-1].HasField("error"):
+            result = error_text(run.attempts[-1].error.message) or result
         table.rows.append(
             [
                 run.id.task_guid,
@@ -329,6 +334,13 @@ def task_def(found: TaskDef) -> list[Table | FieldList]:
     ]
     inputs = Table(["INPUT", "TYPE"], [[variable.name, type_of(variable)] for variable in found.input_vars])
     return [FieldList(facts), inputs]
+
+
+def workers(group: TaskWorkerGroup) -> list[Table | FieldList]:
+    """The workers of a task; the one that has called last comes first."""
+    found = newest_first(group.task_workers.values(), lambda worker: worker.latest_heartbeat.ToNanoseconds())
+    rows = [[worker.task_worker_id, time_text(worker.latest_heartbeat)] for worker in found]
+    return [Table(["WORKER", "LAST SEEN"], rows, complete=["WORKER"])]
 
 
 def wf_spec_id(number: WfSpecId) -> str:

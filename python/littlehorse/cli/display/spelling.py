@@ -26,6 +26,7 @@ _LABELS = {
     "TaskRun": "Task id",
     "TaskDef": "Task",
     "UserTaskRun": "User task",
+    "Arrived": "Started",
     "Matures": "Until",
     "WF RUN": "RUN",
     "WF SPEC": "WORKFLOW",

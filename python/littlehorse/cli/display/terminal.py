@@ -138,8 +138,10 @@ class Screen:
     def finish(self, text: str) -> str:
         """Prepares text for this screen: replaces colour markers by escape sequences, or removes them."""
         text = text.translate(_WITH_COLOURS if self.has_colours else _WITHOUT_COLOURS)
+        if self.is_ascii or "utf" not in self.encoding.lower():
+            text = text.translate(_IN_ASCII)
         if self.is_ascii:
-            text = text.translate(_IN_ASCII).encode("ascii", "backslashreplace").decode("ascii")
+            text = text.encode("ascii", "backslashreplace").decode("ascii")
         return text.encode(self.encoding, "backslashreplace").decode(self.encoding)
 
 

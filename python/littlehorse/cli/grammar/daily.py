@@ -28,7 +28,7 @@ _STEPS = Noun("steps", "inspect the steps of runs", (
 
 _VARIABLES = Noun("variables", "read and correct the variables of runs", (
     Verb("list", "list variables", "list the variables of a run", "order-1"),
-    Verb("get", "get variable", "show the current value of a variable", "order-1/0/amount"),
+    Verb("get", "get variable", "show the current value of a variable", "order-1 amount"),
     Verb("set", "set variable", "correct a variable of a run that has not ended, or has failed", "order-1 amount 50"),
     Verb("search", "search variable", "find variables by their value", "order customer 4711"),
 ))

@@ -74,7 +74,7 @@ _DECODER = json.JSONDecoder(object_pairs_hook=_object, parse_float=_float, parse
 
 
 def _cause(text: str, error: json.JSONDecodeError) -> str:
-    """Explains why the text is no JSON: the one change that would correct it, or else the position of the error."""
+    """Explains why the text is not JSON: the one change that would correct it, or else the position of the error."""
     if not text:
         return "it is empty"
     for changed, cause in (
@@ -86,7 +86,8 @@ def _cause(text: str, error: json.JSONDecodeError) -> str:
             return cause
     if '"' not in text and text[0] in "{[":
         return "it has no quotes, perhaps because the shell removed them: put '…' around the whole value"
-    return f"it is not valid JSON from character {error.pos + 1} on ({error.msg})"
+    place = f"at line {error.lineno}, column {error.colno}" if "\n" in text else f"from character {error.pos + 1} on"
+    return f"it is not valid JSON {place} ({error.msg})"
 
 
 def _is_json(text: str) -> bool:

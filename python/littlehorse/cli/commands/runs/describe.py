@@ -13,6 +13,7 @@ from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.display.run_tree import RunTree
 from littlehorse.cli.display.show import end_text, wf_spec_id
 from littlehorse.cli.display.source_listing import Listing, listings
+from littlehorse.cli.display.spelling import is_current
 from littlehorse.cli.display.wait_reasons import reasons
 from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
 from littlehorse.model import (
@@ -77,6 +78,8 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     notes += [f"Repeated as {run_name(id)}" for id in history.reruns]
     if history.trace_id:
         notes.append(f"Trace: {history.trace_url or history.trace_id}")
+    if story.status == "ERROR" and is_current():
+        notes.append(f"After you have fixed the cause: lh runs rescue {run_name(story.id)}")
     traceback = failure_traceback(connection.call, story)
     source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]
     return CommandResult(_messages(data), [_head(story), *source, *trees, *_corrections(history)], "\n".join(notes))

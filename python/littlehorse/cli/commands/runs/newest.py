@@ -10,7 +10,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection, credentials
 from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_request
-from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.display.output import CommandResult, Sentences, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.durations import second_text
 from littlehorse.cli.parser import whole_number
@@ -26,6 +26,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_span(parser)
     parser.add_argument("--limit", type=whole_number, metavar="N", default=30, help="number of runs (default: 30)")
     parser.add_argument("--before", default="", metavar="PLACE", help="continue where the previous list ended")
+    parser.add_argument("--ids", action="store_true", help="print only the ids, one per line, e.g. for xargs")
 
 
 def newest_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -50,9 +51,9 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
         )
     message = Struct()
     message.update({"runs": content, "before": place or None})
-    return CommandResult(
-        message, [table], f"There may be older runs. To see them, add --before={place}" if place else ""
-    )
+    older = f"There may be older runs. To see them, add --before={place}" if place else ""
+    ids = Sentences([row["id"] for row in rows])
+    return CommandResult(message, [ids if arguments.ids else table], next_page=older)
 
 
 def _fetch(connection: Connection, search: SearchWfRunRequest, most: int, place: str) -> tuple[list[Any], str]:
@@ -73,7 +74,7 @@ def _fetch(connection: Connection, search: SearchWfRunRequest, most: int, place:
             if not place or len(rows) >= most:
                 return rows, place
     except RequestError as error:
-        raise CliError(str(error)) from error
+        raise CliError(str(error).replace("before is", "--before is")) from error
     finally:
         client.close()
 

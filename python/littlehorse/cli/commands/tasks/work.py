@@ -148,7 +148,7 @@ def _create_workers(
     if unknown := sorted(set(arguments.only) - functions.keys()):
         raise CliError(f"{arguments.source} has no task {', '.join(unknown)}; it has {', '.join(sorted(functions))}.")
     chosen = {name: function for name, function in functions.items() if not arguments.only or name in arguments.only}
-    names = ", ".join(map(queue_title, sorted(chosen)))
+    names = ", ".join(map(queue_title, sorted(chosen, key=lambda name: (queue_title(name) != name, name))))
     limits: dict[str, int] = {}
     for name, limit in sorted(arguments.concurrency):  # a limit for all comes first
         if name and name not in chosen:
