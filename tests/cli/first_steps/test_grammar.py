@@ -60,6 +60,8 @@ def test_each_help_has_a_description_and_an_example(lh: Lh) -> None:
             assert description[0].isupper(), spelling
             assert description.endswith("."), spelling
             assert example.startswith(f"example:\n  lh {words}")
+    for words in ("server", "server start", "doctor"):
+        assert f"example: lh {words}" in " ".join(lh(f"help {words}").out.split())
 
 
 @pytest.mark.parametrize(

@@ -77,6 +77,20 @@ def test_messages_name_current_commands() -> None:
     assert found == {_STORED}
 
 
+def test_pages_name_current_commands() -> None:
+    """Except the specification, the decisions, and the passages about other spellings."""
+    patterns = ("*.md", "docs/**/*.md", "examples/*/*.md", "deploy/**/*.md", "python/*/dashboard/web/src/**/*.tsx")
+    pages = [path for pattern in patterns for path in ROOT.glob(pattern)]
+    found = {
+        (command, path.relative_to(ROOT).as_posix())
+        for path in pages
+        if path.parent.name not in ("spec", "decisions")
+        for command in mistakes(path.read_text("utf-8").partition("\n## Other spellings")[0])
+    }
+    assert len(pages) > 100
+    assert found <= {("lh get wf-run", "docs/coming-from/littlehorse.md")}
+
+
 @pytest.mark.parametrize(
     "text",
     [

@@ -114,7 +114,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default=[],
         metavar="EVENT",
         help=(
-            "wait until the run throws this workflow event, and show the event; repeat the flag to wait for any of "
+            "wait until the run emits this workflow event, and show the event; repeat the flag to wait for any of "
             "several"
         ),
     )

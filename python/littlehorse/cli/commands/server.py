@@ -5,7 +5,12 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
-USAGE = "usage: lh server start [options]   (lh server start --help lists them)"
+USAGE = """usage: lh server start [options]
+
+Start a server. `lh server start --help` lists the options.
+
+example:
+  lh server start --data-dir lh-data"""
 
 
 def main(arguments: Sequence[str]) -> int:

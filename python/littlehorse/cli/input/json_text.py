@@ -27,6 +27,7 @@ def read_json(text: str) -> Any:
     try:
         return _content(written)
     except json.JSONDecodeError as error:
+        error.lineno += text[: text.find(written)].count("\n")  # empty lines at the start
         raise ValueError(_cause(written, error)) from error
     except RecursionError as error:
         raise ValueError("its brackets are nested too deeply") from error

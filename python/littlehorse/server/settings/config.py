@@ -243,7 +243,11 @@ def _argument_type(setting: Setting) -> Callable[[str], Any]:
 
 def parser(program: str) -> argparse.ArgumentParser:
     """Creates the command-line parser from `SETTINGS`."""
-    arguments = _Parser(prog=program, description="Start a server. It prints `ready HOST:PORT` once it accepts calls.")
+    arguments = _Parser(
+        prog=program,
+        description="Start a server. It prints `ready HOST:PORT` once it accepts calls.",
+        epilog=f"example: {program} --data-dir lh-data",
+    )
     for setting in SETTINGS:
         default = "" if setting.default is None else f" Default: {setting.default}."
         alone: dict[str, Any] = {"nargs": "?", "const": True} if setting.parse is parse_switch else {}

@@ -16,6 +16,7 @@ def build_parser(program: str = "lh doctor") -> argparse.ArgumentParser:
     """Returns the parser of the command line."""
     parser = argparse.ArgumentParser(
         prog=program,
+        epilog="example: lh doctor lh-data",
         description=(
             "Check the data directory of a stopped server: log, stores, indexes, and whether they agree. It changes "
             "nothing, and exits with 1 if something is wrong."
@@ -27,8 +28,8 @@ def build_parser(program: str = "lh doctor") -> argparse.ArgumentParser:
         metavar="DIR",
         type=Path,
         help=(
-            "directory with every segment that the log ever had, if you kept them: the stores must equal a replay "
-            "from the first entry"
+            "a directory with all segments of the log since its start, if you kept them; the stores are compared with "
+            "a full replay"
         ),
     )
     parser.add_argument(
