@@ -495,7 +495,7 @@ def test_a_user_task_is_cancelled(client: Client, real_lh: Lh) -> None:
     )
     run = client.start(client.deploy("asks", lambda thread: thread.assign_user_task(form, user_id="bob") and None))
     assert "CANCELLED" in done(real_lh(f"user-task cancel {run.id.id} 0-1"))
-    check_refused(real_lh(f"user-task complete {run.id.id} 0-1 --user bob --result x=y"), "is CANCELLED")
+    check_refused(real_lh(f"user-task complete {run.id.id} 0-1 --user bob --result x=y"), "was cancelled")
 
 
 def test_the_tree_of_a_run_with_threads_and_failures(client: Client, real_lh: Lh) -> None:

@@ -86,10 +86,10 @@ def _plan_table(old: WfSpec, new: WfSpec, plan: PutWorkflowMigrationPlanRequest)
                 targets.add((entry.new_thread_name, target))
                 table.rows.append([name, step, target])
             else:
-                table.rows.append([name, step, "(WfRuns move when they reach the next step)"])
+                table.rows.append([name, step, "(runs move when they reach the next step)"])
     for name in _threads_of(new):
         added = [step for step in steps_of(new.thread_specs[name]) if (name, step) not in targets]
-        table.rows += [[name, "(new)", f"{step} (WfRuns that are past it do not execute it)"] for step in added]
+        table.rows += [[name, "(new)", f"{step} (runs that are past it do not execute it)"] for step in added]
     return table
 
 
@@ -98,10 +98,10 @@ def _python_table(migration: Migration) -> Table:
     table = Table(["STEP", "BECOMES"], complete=["STEP", "BECOMES"])
     for pair in migration.pairs:
         table.rows.append(
-            [pair.old, f"{pair.new} (WfRuns do not move here: {pair.obstacle})" if pair.obstacle else pair.new]
+            [pair.old, f"{pair.new} (runs do not move here: {pair.obstacle})" if pair.obstacle else pair.new]
         )
-    table.rows += [[step, "(WfRuns move when they reach the next step)"] for step in migration.unmatched]
-    table.rows += [["(new)", f"{step} (WfRuns that are past it do not execute it)"] for step in migration.added]
+    table.rows += [[step, "(runs move when they reach the next step)"] for step in migration.unmatched]
+    table.rows += [["(new)", f"{step} (runs that are past it do not execute it)"] for step in migration.added]
     return table
 
 
