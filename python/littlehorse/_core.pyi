@@ -99,6 +99,8 @@ class Engine:
         """
     def flush(self, shard: int, /) -> None:
         """Brings the store of run shard `shard` up to everything acknowledged so far."""
+    def flush_all(self, shards: list[int], timeout_ms: int, /) -> list[int]:
+        """Flushes several run shards at once; returns those that succeed in time. `flush` gives the others' errors."""
     def propose(self, shard: int, commands: list[bytes], timeout_ms: int, /) -> list[str | None]:
         """Applies serialized `lhinternal.Command`s to a run shard; returns for each why it was rejected, or None.
 
@@ -106,6 +108,8 @@ class Engine:
         """
     def metrics(self, /) -> list[tuple[str, list[tuple[str, str]], float]]:
         """Returns the metrics of this server: names, labels and values. Never waits."""
+    def member_metrics(self, /) -> list[tuple[str, list[tuple[str, str]], float]]:
+        """Returns only the metrics about its disk space, its clock, its removal and the other servers."""
     def queue_lengths(self, timeout_ms: int, /) -> list[tuple[str, str, int]]:
         """Returns the non-empty task queues of all shards: tenant, TaskDef, number of waiting tasks."""
     def group_statuses(
@@ -146,6 +150,8 @@ class Engine:
 
         RpcError: the error of the other server, or UNAVAILABLE if it cannot be reached.
         """
+    def call_servers(self, rpc: str, requests: list[tuple[int, bytes]], timeout_ms: int, /) -> list[tuple[int, bytes]]:
+        """Calls several servers at once, each with its request; returns those that succeed in time, with responses."""
     def transfer_leadership(self, shard: int, server: int, /) -> None:
         """Starts to transfer the leadership to another voter; see `group_statuses`. Errors as above."""
     def listen_for_peers(self, address: str, advertised: str | None = None, /) -> str:

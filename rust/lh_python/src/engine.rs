@@ -320,6 +320,11 @@ impl Engine {
         self.request(py, |engine| engine.flush(shard))
     }
 
+    #[pyo3(signature = (shards, timeout_ms, /))]
+    fn flush_all(&self, py: Python<'_>, shards: Vec<u32>, timeout_ms: u64) -> PyResult<Vec<u32>> {
+        self.request(py, |engine| engine.flush_all(shards, Duration::from_millis(timeout_ms)))
+    }
+
     #[pyo3(signature = (shard, commands, timeout_ms, /))]
     fn propose(
         &self,
@@ -336,6 +341,11 @@ impl Engine {
     #[pyo3(signature = (/))]
     fn metrics(&self) -> Vec<Sample> {
         self.engine.metrics()
+    }
+
+    #[pyo3(signature = (/))]
+    fn member_metrics(&self) -> Vec<Sample> {
+        self.engine.member_metrics()
     }
 
     #[pyo3(signature = (timeout_ms, /))]
@@ -403,6 +413,20 @@ impl Engine {
         let timeout = Duration::from_millis(timeout_ms);
         let response = self.request(py, |engine| engine.call_server(server, rpc, request, timeout))?;
         Ok(PyBytes::new(py, &response))
+    }
+
+    #[pyo3(signature = (rpc, requests, timeout_ms, /))]
+    fn call_servers<'py>(
+        &self,
+        py: Python<'py>,
+        rpc: String,
+        requests: Vec<(u64, Bound<'py, PyBytes>)>,
+        timeout_ms: u64,
+    ) -> PyResult<Vec<(u64, Bound<'py, PyBytes>)>> {
+        let requests = requests.iter().map(|(server, request)| (*server, request.as_bytes().to_vec())).collect();
+        let timeout = Duration::from_millis(timeout_ms);
+        let responses = self.request(py, |engine| engine.call_servers(rpc, requests, timeout))?;
+        Ok(responses.iter().map(|(server, response)| (*server, PyBytes::new(py, response))).collect())
     }
 
     #[pyo3(signature = (shard, server, /))]

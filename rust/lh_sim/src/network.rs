@@ -178,7 +178,7 @@ impl Network {
             sleep(there).await;
             let Some(other) = network.process(to) else { return };
             other.faults.pause.wait_resumed().await;
-            let response = other.statuses.encode_response(&ServerStatuses::encode_request());
+            let response = other.statuses.encode_response(&ServerStatuses::encode_request(), || None);
             sleep(back).await;
             let Some(requester) = network.process(from) else { return };
             requester.faults.pause.wait_resumed().await;

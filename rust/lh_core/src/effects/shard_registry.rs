@@ -38,7 +38,8 @@ impl ShardRegistry {
         self.handles.wait().await
     }
 
-    fn get(&self, shard: u32) -> Option<&ShardHandle> {
+    /// Returns the handle of a shard; `None` if this server lacks it, or before [`ShardRegistry::set_handles`].
+    pub fn get(&self, shard: u32) -> Option<&ShardHandle> {
         let handles = self.handles.get()?;
         if shard == MachineConfig::META_SHARD { Some(&handles.meta) } else { handles.run.get(shard as usize) }
     }

@@ -33,8 +33,13 @@ pub fn shard_samples(metrics: &ServerMetrics, samples: &mut Vec<Sample>) {
     }
     samples.push(("lh_log_write_seconds_count", Vec::new(), cumulative_counts[LOG_WRITE_BUCKETS_NS.len()] as f64));
     samples.push(("lh_log_write_seconds_sum", Vec::new(), seconds(metrics.log_writes.total_ns())));
-    samples.push(("lh_disk_space", Vec::new(), f64::from(metrics.disk_space.get() as u8)));
+    samples.push(disk_space_sample(metrics));
     samples.push(("lh_log_write_pending_seconds", Vec::new(), seconds(metrics.log_writes.current_write_ns())));
+}
+
+/// Returns the sample of the free space on the disk.
+pub fn disk_space_sample(metrics: &ServerMetrics) -> Sample {
+    ("lh_disk_space", Vec::new(), f64::from(metrics.disk_space.get() as u8))
 }
 
 fn append_shard(shard: &ShardMetrics, samples: &mut Vec<Sample>) {
@@ -108,7 +113,8 @@ pub fn peer_samples(peers: &Peers, samples: &mut Vec<Sample>) {
     if let Some(offset_us) = statuses.clock.offset_us() {
         samples.push(("lh_clock_ahead_seconds", Vec::new(), offset_us as f64 / 1e6));
     }
-    for (server, space) in statuses.remote_disk_space() {
+    for (server, _) in peers.responses() {
+        let Some(space) = statuses.disk_space_of(server) else { continue };
         samples.push(("lh_other_disk_space", vec![("server", server.to_string())], f64::from(space as u8)));
     }
 }

@@ -17,6 +17,7 @@ pub mod definitions;
 pub mod directory_lock;
 pub mod doctor;
 mod engine_threads;
+mod fan_out;
 pub mod fatal_error;
 mod listeners;
 pub mod log_copy;
@@ -62,8 +63,8 @@ use crate::{
     frontend::{call_metrics::CallMetrics, caller::audit::AuditQueue, cold_handler::ColdHandler},
     peers::Peers,
     ports::{
-        GroupRequest, GroupStatus, MemberChange, MetaSnapshot, QueueLength, ServerCallHandler, ServerMetrics,
-        ShardError, ShardMessage, Store,
+        GroupRequest, MemberChange, MetaSnapshot, QueueLength, ServerCallHandler, ServerMetrics, ShardError,
+        ShardMessage, Store,
     },
     shard::log::{SegmentPin, SegmentPins, SyncedExtent},
 };
@@ -262,6 +263,14 @@ impl Engine {
         samples
     }
 
+    /// Returns the few metrics that describe this server and the others as members of a cluster. Never waits.
+    pub fn member_metrics(&self) -> Vec<Sample> {
+        let mut samples = vec![metrics::disk_space_sample(&self.metrics)];
+        let parts = self.measured_parts().clone();
+        parts.into_iter().for_each(|(_, peers)| metrics::peer_samples(&peers, &mut samples));
+        samples
+    }
+
     /// Returns the non-empty task queues of all shards.
     pub fn queue_lengths(&self, timeout: Duration) -> Result<Vec<QueueLength>, EngineError> {
         let mut queues = Vec::new();
@@ -271,23 +280,14 @@ impl Engine {
         Ok(queues)
     }
 
-    /// Returns the group status of each shard, as this server sees it: run shards by number, then the metadata group.
-    pub fn group_statuses(&self) -> Result<Vec<(u32, GroupStatus)>, EngineError> {
-        let shards = (0..self.run_shards()?).chain([MachineConfig::META_SHARD]);
-        shards
-            .map(|shard| Ok((shard, self.send_group_request(shard, |reply| GroupRequest::Status { reply })?)))
-            .collect()
-    }
-
     /// Returns the server that leads a shard; `None` if this one does not know it.
     pub fn leader(&self, shard: u32) -> Result<Option<u64>, EngineError> {
-        let status = self.send_group_request(shard, |reply| GroupRequest::Status { reply })?;
-        if status.leader != 0 {
-            return Ok(Some(status.leader));
-        }
-        // The group may have removed this server while it was down. The replica hears nothing then.
         let running = self.lock();
-        Ok(running.as_ref().and_then(|running| running.peers.statuses.leaders.get(shard)))
+        let running = running.as_ref().ok_or(EngineError::NotRunning)?;
+        let unknown = || ShardError::Unavailable(format!("this server has no shard {shard}"));
+        let handle = running.effects.shards.get(shard).ok_or_else(unknown)?;
+        // The group may have removed this server while it was down. The replica hears nothing then.
+        Ok(handle.leader.get().filter(|_| !handle.is_remote()).or_else(|| running.peers.statuses.leaders.get(shard)))
     }
 
     /// Returns the metadata that this server has applied. Other servers may have newer entries, but this works without
@@ -313,6 +313,10 @@ impl Engine {
         Ok(self.lock().as_ref().ok_or(EngineError::NotRunning)?.effects.shards.run().count() as u32)
     }
 
+    fn peers(&self) -> Result<Arc<Peers>, EngineError> {
+        self.lock().as_ref().map(|running| running.peers.clone()).ok_or(EngineError::NotRunning)
+    }
+
     /// Calls a procedure of another server, and returns its response.
     pub fn call_server(
         &self,
@@ -321,8 +325,7 @@ impl Engine {
         request: &[u8],
         timeout: Duration,
     ) -> Result<Vec<u8>, EngineError> {
-        let peers = self.lock().as_ref().map(|running| running.peers.clone()).ok_or(EngineError::NotRunning)?;
-        let response = peers.call(server, rpc, request);
+        let response = self.peers()?.call(server, rpc, request);
         let outcome = self.run_on_engine(timeout, |_| Box::pin(response))?;
         let unreachable = || ShardError::Unavailable(format!("server {server} cannot be reached"));
         Ok(outcome.unwrap_or_else(|_| Err(unreachable()))?)
@@ -424,8 +427,7 @@ impl Engine {
     /// # Errors
     /// The engine is not running, or the address cannot be used.
     pub fn listen_for_peers(&self, address: &str, advertised: Option<String>) -> io::Result<String> {
-        let peers = self.lock().as_ref().map(|running| running.peers.clone());
-        let peers = peers.ok_or_else(|| io::Error::other(EngineError::NotRunning))?;
+        let peers = self.peers().map_err(io::Error::other)?;
         let address = address.to_owned();
         let result =
             self.run_on_engine(REPLY_TIMEOUT, |_| Box::pin(async move { peers.listen(&address, advertised).await }));
@@ -434,7 +436,7 @@ impl Engine {
 
     /// Sets the address HOST:PORT at which another server of the cluster was found.
     pub fn set_peer_address(&self, server: u64, address: String) -> Result<(), EngineError> {
-        let peers = self.lock().as_ref().map(|running| running.peers.clone()).ok_or(EngineError::NotRunning)?;
+        let peers = self.peers()?;
         self.run_on_engine(REPLY_TIMEOUT, |_| Box::pin(async move { peers.set_address(server, address) }))
     }
 

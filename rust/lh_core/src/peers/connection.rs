@@ -1,10 +1,11 @@
-//! Maintains the connection to one other server: two streams, which are opened again whenever they break.
+//! Maintains the connection to one other server: two streams, which are opened again whenever they break, as long as
+//! the connection is in use.
 
 use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicUsize, Ordering::Relaxed},
     },
 };
 
@@ -13,7 +14,7 @@ use tokio::{
     net::TcpStream,
     sync::{
         mpsc::{UnboundedSender, unbounded_channel},
-        oneshot,
+        oneshot, watch,
     },
     task::AbortHandle,
     time::timeout,
@@ -31,6 +32,17 @@ use crate::{
     ports::{ShardError, ShardMessage},
 };
 
+/// State of the request stream to a server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ConnectionState {
+    /// It is not in use, or the first attempt to open it is in progress.
+    #[default]
+    Closed,
+    Alive,
+    /// It has broken, or cannot be opened.
+    Broken,
+}
+
 /// Connection to a server. Dropping it closes the streams.
 pub struct PeerConnection {
     messages: UnboundedSender<Frame>,
@@ -38,7 +50,11 @@ pub struct PeerConnection {
     queued_bytes: Arc<AtomicUsize>,
     requests: UnboundedSender<PeerRequest>,
     pending_requests: Arc<PendingRequests>,
-    is_alive: Arc<AtomicBool>,
+    state: watch::Receiver<ConnectionState>,
+    /// Whether the streams should be open.
+    is_wanted: watch::Sender<bool>,
+    /// Calls of [`PeerConnection::close_if_unused`] since its latest use.
+    unused_rounds: u32,
     raft_sender: AbortHandle,
 }
 
@@ -47,10 +63,16 @@ impl PeerConnection {
     pub fn open(peers: Arc<Peers>, server: u64) -> Self {
         let (messages, outgoing) = unbounded_channel();
         let (requests, request_receiver) = unbounded_channel();
-        let (queued_bytes, is_alive) = (Arc::<AtomicUsize>::default(), Arc::<AtomicBool>::default());
+        let queued_bytes = Arc::<AtomicUsize>::default();
+        let ((state_sender, state), is_wanted) = (watch::channel(ConnectionState::Closed), watch::Sender::new(true));
         let pending_requests = Arc::<PendingRequests>::default();
-        let connector =
-            |stream_kind| PeerConnector { peers: peers.clone(), server, stream_kind, last_refusal: String::new() };
+        let connector = |stream_kind| PeerConnector {
+            peers: peers.clone(),
+            server,
+            stream_kind,
+            is_wanted: is_wanted.subscribe(),
+            last_refusal: String::new(),
+        };
         let raft_task =
             tokio::spawn(raft_messages::send_messages(connector(StreamKind::Raft), outgoing, queued_bytes.clone()));
         let request_loop = requests::send_requests(
@@ -58,14 +80,40 @@ impl PeerConnection {
             requests.downgrade(),
             request_receiver,
             pending_requests.clone(),
-            is_alive.clone(),
+            state_sender,
         );
         tokio::spawn(request_loop);
-        Self { messages, queued_bytes, requests, pending_requests, is_alive, raft_sender: raft_task.abort_handle() }
+        Self {
+            messages,
+            queued_bytes,
+            requests,
+            pending_requests,
+            state,
+            is_wanted,
+            unused_rounds: 0,
+            raft_sender: raft_task.abort_handle(),
+        }
+    }
+
+    /// Records a use, and opens the streams if they are closed.
+    pub fn keep_open(&mut self) {
+        if std::mem::take(&mut self.unused_rounds) >= limits::UNUSED_ROUNDS_MAX {
+            self.is_wanted.send_replace(true);
+        }
+    }
+
+    /// Counts a round without a use. Returns true if that has closed the streams.
+    pub fn close_if_unused(&mut self) -> bool {
+        if !self.pending_requests.is_empty() {
+            self.keep_open();
+        }
+        self.unused_rounds = self.unused_rounds.saturating_add(1);
+        self.unused_rounds == limits::UNUSED_ROUNDS_MAX && self.is_wanted.send_replace(false)
     }
 
     /// Sends a Raft message. It is dropped if more than [`limits::SEND_QUEUE_BYTES_MAX`] would wait for a slow server.
-    pub fn send(&self, shard: u32, message: Vec<u8>) {
+    pub fn send(&mut self, shard: u32, message: Vec<u8>) {
+        self.keep_open();
         let bytes = message.len();
         if self.queued_bytes.load(Relaxed) + bytes > limits::SEND_QUEUE_BYTES_MAX {
             return;
@@ -76,12 +124,14 @@ impl PeerConnection {
     }
 
     /// Sends a request; returns it if it cannot be sent any more.
-    pub fn send_request(&self, shard: u32, message: ShardMessage) -> Option<ShardMessage> {
+    pub fn send_request(&mut self, shard: u32, message: ShardMessage) -> Option<ShardMessage> {
+        self.keep_open();
         self.requests.send(PeerRequest::ToLeader(shard, message)).err().and_then(|unsent| unsent.0.into_message())
     }
 
     /// Sends an encoded call of the server itself. If it cannot be sent any more, `reply` is dropped.
-    pub fn send_call(&self, call: Vec<u8>, reply: oneshot::Sender<Result<Vec<u8>, ShardError>>) {
+    pub fn send_call(&mut self, call: Vec<u8>, reply: oneshot::Sender<Result<Vec<u8>, ShardError>>) {
+        self.keep_open();
         let _ = self.requests.send(PeerRequest::ToServer(call, reply));
     }
 
@@ -90,9 +140,9 @@ impl PeerConnection {
         self.pending_requests.abandon(shard)
     }
 
-    /// Returns whether the server responds.
-    pub fn is_alive(&self) -> bool {
-        self.is_alive.load(Relaxed)
+    /// Returns the state of the request stream.
+    pub fn state(&self) -> ConnectionState {
+        *self.state.borrow()
     }
 }
 
@@ -109,11 +159,30 @@ pub struct PeerConnector {
     /// Number of the server to connect to.
     pub server: u64,
     stream_kind: StreamKind,
+    is_wanted: watch::Receiver<bool>,
     /// Reason of the last refusal. Each reason is logged once, not on every reconnect.
     last_refusal: String,
 }
 
 impl PeerConnector {
+    /// Returns whether the stream should be open.
+    pub fn is_wanted(&self) -> bool {
+        *self.is_wanted.borrow()
+    }
+
+    /// Waits until the stream should be open; returns false if the connection was dropped while it was closed.
+    pub async fn wait_wanted(&mut self) -> bool {
+        self.is_wanted.wait_for(|is_wanted| *is_wanted).await.is_ok()
+    }
+
+    /// Waits until the stream should be closed because it is unused.
+    pub async fn wait_unused(&mut self) {
+        if self.is_wanted.wait_for(|is_wanted| !is_wanted).await.is_err() {
+            // The stream of a dropped connection ends with its queue.
+            std::future::pending().await
+        }
+    }
+
     /// Connects and completes the handshake. Most errors are temporary: the caller retries.
     pub async fn connect_until_accepted(&mut self) -> io::Result<Box<dyn PeerStream>> {
         let result = timeout(limits::CONNECT_TIMEOUT, self.dial()).await.unwrap_or_else(|elapsed| Err(elapsed.into()));

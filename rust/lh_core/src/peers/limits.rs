@@ -25,8 +25,9 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before a server that could not be reached is tried again: well below an election timeout.
 pub const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
-/// Interval of pings on a stream without other messages.
-pub const PING_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval of pings on a stream without other messages: a little longer than [`STATUS_INTERVAL`], so that a request
+/// stream needs none.
+pub const PING_INTERVAL: Duration = Duration::from_millis(1_100);
 
 /// A stream that receives nothing for this time is dead, even if it was not closed: the other server has stopped, or
 /// the network drops what is sent. This is longer than a loaded machine delays a process; the longest message needs a
@@ -42,6 +43,18 @@ pub const PENDING_HANDSHAKES_MAX: usize = 64;
 
 /// Interval of status requests: a disk fills in minutes, and clocks drift even more slowly.
 pub const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Number of servers to which a server stays connected besides the leader of the metadata group: enough to outvote a
+/// wrong clock, and all others in the usual clusters of up to seven servers.
+pub const NEIGHBOURS: usize = 6;
+
+/// Number of [`STATUS_INTERVAL`]s after which an unused connection closes. A handshake costs about as much as its pings
+/// in this time.
+pub const UNUSED_ROUNDS_MAX: u32 = 20;
+
+/// Time in ns without a summary after which a server connects to all others: longer than the election of another leader
+/// of the metadata group, which would otherwise open every connection of the cluster.
+pub const SUMMARY_TTL_NS: u64 = 5_000_000_000;
 
 /// Time in ns within which a server must have responded to be available. It is shorter than the election of another
 /// leader in place of one that is silent, so that no request waits for the silent one.

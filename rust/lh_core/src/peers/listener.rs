@@ -20,7 +20,10 @@ use super::{
     handshake::{self, AcceptedPeer},
     limits, stream_io,
 };
-use crate::{logging::warn, ports::ShardMessage};
+use crate::{
+    logging::warn,
+    ports::{PeerNetwork, ShardMessage},
+};
 
 /// Accepts streams of other servers until its task is aborted, which also ends the streams.
 pub async fn listen(peers: Arc<Peers>, listener: TcpListener) {
@@ -137,6 +140,10 @@ fn handle_request(peers: &Peers, request: Frame, responses: &UnboundedSender<Fra
                 }
             });
         }
-        _ => send(peers.statuses.encode_response(&body).unwrap_or_else(codec::unsupported_request)),
+        _ => {
+            let leads_metadata = || peers.metadata_leader() == Some(peers.identity.server);
+            let status = peers.statuses.encode_response(&body, || leads_metadata().then(|| peers.responsive_servers()));
+            send(status.unwrap_or_else(codec::unsupported_request));
+        }
     }
 }

@@ -1,10 +1,11 @@
 //! Connects the servers of a cluster: carries messages of their Raft groups, and requests of followers to leaders.
 //!
 //! ```text
-//!   shards ──PeerNetwork──► connection.rs: two streams to each other server ──► its listener.rs ──PeerInbox──► its shards
+//!   shards ──PeerNetwork──► connection.rs: two streams to another server ──► its listener.rs ──PeerInbox──► its shards
 //!                             raft_messages.rs    messages of Raft groups, of all shards
 //!                             requests.rs         requests and their responses: a large one delays no heartbeat
 //!   server_status.rs  cluster_clock.rs            status of the servers: time, free space on their disks
+//!   on_demand.rs                                  which connections stay open
 //!   shard_leaders.rs                              leaders of shards that this server does not store
 //!   handshake.rs  frames.rs  stream_io.rs         start of a stream, its content, and whether it is alive
 //!   codec.rs  messages as bytes                   directory.rs  members of the cluster and their addresses
@@ -23,6 +24,7 @@ mod frames;
 pub mod handshake;
 pub mod limits;
 mod listener;
+mod on_demand;
 mod raft_messages;
 mod requests;
 pub mod security;
@@ -49,7 +51,7 @@ use tokio::{
 };
 
 use self::{
-    connection::PeerConnection,
+    connection::{ConnectionState, PeerConnection},
     directory::{PeerDirectory, PeerRecord},
     handshake::{AcceptedPeer, ServerIdentity},
     security::PeerSecurity,
@@ -128,7 +130,7 @@ impl Peers {
     /// Calls another server. The receiver gets its response; it is closed if the server is unknown.
     pub fn call(&self, server: u64, rpc: &str, request: &[u8]) -> oneshot::Receiver<Result<Vec<u8>, ShardError>> {
         let (reply, receiver) = oneshot::channel();
-        if let Some(connection) = self.lock().connections.get(&server) {
+        if let Some(connection) = self.lock().connections.get_mut(&server) {
             connection.send_call(codec::encode_server_call(rpc, request), reply);
         }
         receiver
@@ -151,7 +153,9 @@ impl Peers {
         addresses.iter().try_for_each(|address| self.security.check(*address))?;
         let listener = TcpListener::bind(&*addresses).await.map_err(with_address)?;
         let address = advertised.unwrap_or(listener.local_addr()?.to_string());
-        let listen_task = tokio::spawn(listener::listen(self.clone(), listener)).abort_handle();
+        let (accept, maintain) =
+            (listener::listen(self.clone(), listener), on_demand::maintain_connections(self.clone()));
+        let listen_task = tokio::spawn(async { tokio::join!(accept, maintain) }).abort_handle();
         let mut state = self.lock();
         state.address.clone_from(&address);
         if let Some(previous) = state.listener.replace(listen_task) {
@@ -230,12 +234,24 @@ impl Peers {
 
     /// Returns the other servers by number, and whether each of them responds now.
     pub fn responses(&self) -> Vec<(u64, bool)> {
-        self.lock().connections.iter().map(|(server, connection)| (*server, connection.is_alive())).collect()
+        self.lock()
+            .connections
+            .iter()
+            .map(|(server, connection)| (*server, self.responds(*server, connection)))
+            .collect()
     }
 
     /// Returns whether this server responds now.
     pub fn is_alive(&self, server: u64) -> bool {
-        self.lock().connections.get(&server).is_some_and(PeerConnection::is_alive)
+        self.lock().connections.get(&server).is_some_and(|connection| self.responds(server, connection))
+    }
+
+    fn responds(&self, server: u64, connection: &PeerConnection) -> bool {
+        match connection.state() {
+            ConnectionState::Alive => true,
+            ConnectionState::Broken => false,
+            ConnectionState::Closed => self.statuses.responds_in_summary(server),
+        }
     }
 
     /// Closes the listener and all streams for good.
@@ -250,13 +266,13 @@ impl Peers {
 impl PeerNetwork for Peers {
     fn send(&self, shard: u32, to: u64, message: Vec<u8>) {
         // A server that is not in the directory gets no messages.
-        if let Some(connection) = self.lock().connections.get(&to) {
+        if let Some(connection) = self.lock().connections.get_mut(&to) {
             connection.send(shard, message);
         }
     }
 
     fn forward_request(&self, shard: u32, to: u64, message: ShardMessage) {
-        let unsent = match self.lock().connections.get(&to) {
+        let unsent = match self.lock().connections.get_mut(&to) {
             Some(connection) => connection.send_request(shard, message),
             None => Some(message),
         };

@@ -23,11 +23,12 @@ pub async fn send_messages(
         queued_bytes.fetch_sub(frame.body.len(), Relaxed);
         Some(frame)
     };
-    loop {
+    while connector.wait_wanted().await {
         if let Ok(stream) = connector.connect_until_accepted().await {
             let (reading, writing) = split(stream);
             // The cause does not matter: Raft repeats lost messages, and the stream is opened again.
             tokio::select! {
+                () = connector.wait_unused() => continue,
                 _broken = stream_io::write_frames(writing, &mut outgoing, dequeue) => {}
                 // The other server sends only pings on this stream.
                 _broken = stream_io::read_frames(BufReader::new(reading), |_| {}) => {}

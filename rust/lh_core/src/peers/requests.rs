@@ -3,22 +3,26 @@
 use std::{
     collections::BTreeMap,
     future::pending,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use tokio::{
     io::{BufReader, split},
     sync::{
         mpsc::{UnboundedReceiver, WeakUnboundedSender},
-        oneshot,
+        oneshot, watch,
     },
     time::sleep,
 };
 
-use super::{Peers, codec, connection::PeerConnector, frames::Frame, limits, server_status::ServerStatuses, stream_io};
+use super::{
+    Peers, codec,
+    connection::{ConnectionState, PeerConnector},
+    frames::Frame,
+    limits,
+    server_status::ServerStatuses,
+    stream_io,
+};
 use crate::ports::{ShardError, ShardMessage};
 
 /// A request to another server.
@@ -93,6 +97,12 @@ impl PendingRequests {
         Some(Frame { shard, number, body })
     }
 
+    /// Returns whether no request or call waits for its response.
+    pub fn is_empty(&self) -> bool {
+        let state = self.lock();
+        state.by_number.is_empty() && state.calls.is_empty()
+    }
+
     /// Removes the requests of one shard and returns them. Later responses to them are ignored.
     pub fn abandon(&self, shard: u32) -> Vec<ShardMessage> {
         let requests = &mut self.lock().by_number;
@@ -100,30 +110,44 @@ impl PendingRequests {
     }
 }
 
-/// Keeps a request stream to one server open until the queue is closed. When the stream breaks, pending commands fail
-/// and pending reads return to their shard.
+/// Keeps a request stream to one server open while it is in use, until the queue is closed. When the stream breaks,
+/// pending commands fail and pending reads return to their shard.
 pub async fn send_requests(
     mut connector: PeerConnector,
     status_sender: WeakUnboundedSender<PeerRequest>,
     mut requests: UnboundedReceiver<PeerRequest>,
     pending_requests: Arc<PendingRequests>,
-    is_alive: Arc<AtomicBool>,
+    state: watch::Sender<ConnectionState>,
 ) {
     let (peers, server) = (connector.peers.clone(), connector.server);
     loop {
+        if !connector.is_wanted() {
+            state.send_replace(ConnectionState::Closed);
+        }
+        if !connector.wait_wanted().await {
+            return;
+        }
         if let Ok(stream) = connector.connect_until_accepted().await {
-            is_alive.store(true, Relaxed);
+            state.send_replace(ConnectionState::Alive);
             let (reading, writing) = split(stream);
+            let exchange = async {
+                tokio::select! {
+                    _broken = stream_io::write_frames(writing, &mut requests, |request| {
+                        pending_requests.register(request, &peers.statuses)
+                    }) => {}
+                    _broken = stream_io::read_frames(BufReader::new(reading), |response| {
+                        complete_request(&peers, server, &pending_requests, &response)
+                    }) => {}
+                    () = request_status_periodically(&status_sender) => {}
+                }
+            };
             tokio::select! {
-                _broken = stream_io::write_frames(writing, &mut requests, |request| {
-                    pending_requests.register(request, &peers.statuses)
-                }) => {}
-                _broken = stream_io::read_frames(BufReader::new(reading), |response| {
-                    complete_request(&peers, server, &pending_requests, &response)
-                }) => {}
-                () = request_status_periodically(&status_sender) => {}
+                biased;
+                // No request is pending, and a new one stays in the queue for the next stream.
+                () = connector.wait_unused() => continue,
+                () = exchange => {}
             }
-            is_alive.store(false, Relaxed);
+            state.send_replace(ConnectionState::Broken);
             // Dropping the senders informs their callers.
             pending_requests.lock().calls.clear();
             let lost = std::mem::take(&mut pending_requests.lock().by_number);
@@ -131,6 +155,7 @@ pub async fn send_requests(
                 codec::fail_request(message).into_iter().for_each(|message| peers.return_request(shard, message));
             }
         }
+        state.send_replace(ConnectionState::Broken);
         while let Ok(request) = requests.try_recv() {
             if let PeerRequest::ToLeader(shard, message) = request {
                 peers.return_request(shard, message);

@@ -1,7 +1,7 @@
 //! Exchanges the status of the servers periodically, independently of their shards.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
 };
 
@@ -19,6 +19,15 @@ pub struct ServerStatuses {
     /// Leaders of all shards, as far as they are known.
     pub leaders: ShardLeaders,
     remote: Mutex<BTreeMap<u64, RemoteStatus>>,
+    summary: Mutex<Option<ReceivedSummary>>,
+}
+
+/// The latest summary from the leader of the metadata group.
+struct ReceivedSummary {
+    /// Time of its arrival, on the local monotonic clock.
+    received_ns: u64,
+    responding: BTreeSet<u64>,
+    disk_spaces: BTreeMap<u64, DiskSpace>,
 }
 
 /// Status of another server.
@@ -34,7 +43,7 @@ impl ServerStatuses {
     /// Creates the status of a server that knows no other one yet, with its clock and its metrics.
     pub fn new(clock: Arc<dyn Clock>, metrics: Arc<ServerMetrics>) -> Self {
         let clock = Arc::new(ClusterClock::new(clock));
-        Self { clock, metrics, leaders: ShardLeaders::default(), remote: Mutex::default() }
+        Self { clock, metrics, leaders: ShardLeaders::default(), remote: Mutex::default(), summary: Mutex::default() }
     }
 
     /// Returns the leaders of the shards that this server stores.
@@ -57,12 +66,18 @@ impl ServerStatuses {
         internal::PeerCall { kind: Some(Kind::Status(true)) }.encode_to_vec()
     }
 
-    /// Encodes the response to a status request; returns `None` if this is another request.
-    pub fn encode_response(&self, request: &[u8]) -> Option<Vec<u8>> {
+    /// Encodes the response to a status request; returns `None` if this is another request. On the leader of the
+    /// metadata group, `responding` returns the servers that respond to it, and the response has a summary.
+    pub fn encode_response(&self, request: &[u8], responding: impl FnOnce() -> Option<Vec<u64>>) -> Option<Vec<u8>> {
         let kind = internal::PeerCall::decode(request).ok()?.kind?;
         matches!(kind, Kind::Status(_)).then(|| {
             let (wall_us, space) = (self.clock.local_us(), self.metrics.disk_space.get() as u32);
-            let report = internal::StatusReport { wall_us, space, leaders: self.local_leaders() };
+            let summary = responding().map(|responding| internal::ClusterSummary {
+                responding,
+                spaces: self.remote_disk_space().into_iter().map(|(server, space)| (server, space as u32)).collect(),
+                leaders: self.leaders.all(),
+            });
+            let report = internal::StatusReport { wall_us, space, leaders: self.local_leaders(), summary };
             internal::PeerReply { outcome: Some(Outcome::Status(report)) }.encode_to_vec()
         })
     }
@@ -72,12 +87,37 @@ impl ServerStatuses {
     pub fn record_response(&self, server: u64, requested_ns: u64, response: &[u8]) {
         let response = internal::PeerReply::decode(response).ok().and_then(|response| response.outcome);
         let mut status = RemoteStatus { last_response_ns: self.now_ns(), disk_space: None };
-        if let Some(Outcome::Status(internal::StatusReport { wall_us, space, leaders })) = response {
+        if let Some(Outcome::Status(internal::StatusReport { wall_us, space, leaders, summary })) = response {
             leaders.into_iter().for_each(|leader| self.leaders.record(leader));
             self.clock.record_sample(server, requested_ns, wall_us);
-            status.disk_space = Some(DiskSpace::from_u8(u8::try_from(space).unwrap_or(u8::MAX)));
+            status.disk_space = Some(to_disk_space(space));
+            summary.into_iter().for_each(|summary| self.record_summary(summary));
         }
         self.lock().insert(server, status);
+    }
+
+    fn record_summary(&self, summary: internal::ClusterSummary) {
+        summary.leaders.into_iter().for_each(|leader| self.leaders.record(leader));
+        *self.summary() = Some(ReceivedSummary {
+            received_ns: self.now_ns(),
+            responding: summary.responding.into_iter().collect(),
+            disk_spaces: summary.spaces.into_iter().map(|(server, space)| (server, to_disk_space(space))).collect(),
+        });
+    }
+
+    fn summary(&self) -> MutexGuard<'_, Option<ReceivedSummary>> {
+        self.summary.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether a summary has arrived within [`limits::SUMMARY_TTL_NS`].
+    pub fn has_recent_summary(&self) -> bool {
+        let received_ns = self.summary().as_ref().map(|summary| summary.received_ns);
+        received_ns.is_some_and(|received_ns| self.now_ns().saturating_sub(received_ns) < limits::SUMMARY_TTL_NS)
+    }
+
+    /// Returns whether a server responds to the leader of the metadata group, according to the latest summary.
+    pub fn responds_in_summary(&self, server: u64) -> bool {
+        self.summary().as_ref().is_some_and(|summary| summary.responding.contains(&server))
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, RemoteStatus>> {
@@ -101,8 +141,23 @@ impl ServerStatuses {
         self.lock().remove(&server);
     }
 
-    /// Returns the latest known free space on the disks of the other servers.
+    /// Returns the free space that the other servers have last reported to this one.
     pub fn remote_disk_space(&self) -> Vec<(u64, DiskSpace)> {
         self.lock().iter().filter_map(|(server, status)| Some((*server, status.disk_space?))).collect()
     }
+
+    /// Returns the latest known free space on the disk of another server, from its own status or from the summary.
+    pub fn disk_space_of(&self, server: u64) -> Option<DiskSpace> {
+        let reported = self.lock().get(&server).and_then(|status| status.disk_space);
+        let summarized = self.summary().as_ref().and_then(|summary| summary.disk_spaces.get(&server).copied());
+        if self.is_responsive(server) || !self.has_recent_summary() {
+            reported.or(summarized)
+        } else {
+            summarized.or(reported)
+        }
+    }
+}
+
+fn to_disk_space(number: u32) -> DiskSpace {
+    DiskSpace::from_u8(u8::try_from(number).unwrap_or(u8::MAX))
 }

@@ -21,6 +21,11 @@ impl ShardLeaders {
         }
     }
 
+    /// Returns the latest known leaders of all shards.
+    pub fn all(&self) -> Vec<ShardLeader> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).values().copied().collect()
+    }
+
     /// Returns the latest known leader of a shard.
     pub fn get(&self, shard: u32) -> Option<u64> {
         let leaders = self.0.lock().unwrap_or_else(PoisonError::into_inner);

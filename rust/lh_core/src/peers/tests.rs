@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use lh_machine::{
-    Command, Read, Reply,
+    Command, MachineConfig, Read, Reply,
     internal::{command::Kind, hello::StreamKind},
     pb,
 };
@@ -20,7 +20,7 @@ use tokio::{
 use super::{frames::Frame, *};
 use crate::{
     environment::SystemClock,
-    ports::{DiskSpace, ServerMetrics, SharedDiskSpace},
+    ports::{DiskSpace, ServerMetrics, ShardMetrics, SharedDiskSpace},
 };
 
 const CLUSTER: [u8; 16] = *b"cluster of tests";
@@ -58,6 +58,7 @@ struct Server {
     shard: UnboundedReceiver<InboxItem>,
     address: String,
     space: SharedDiskSpace,
+    metrics: Arc<ServerMetrics>,
 }
 
 impl Drop for Server {
@@ -71,16 +72,29 @@ impl Server {
         let clock = Arc::new(SystemClock::new());
         let metrics = Arc::new(ServerMetrics::new(clock.clone()));
         let space = metrics.disk_space.clone();
-        let statuses = Arc::new(ServerStatuses::new(clock, metrics));
+        let statuses = Arc::new(ServerStatuses::new(clock, metrics.clone()));
         let peers = Arc::new(Peers::new(ServerIdentity { cluster: CLUSTER, server }, PeerSecurity::Loopback, statuses));
         let (items, shard) = unbounded_channel();
         peers.add_inbox(SHARD, Arc::new(Shard(items)));
         let address = peers.listen("127.0.0.1:0", None).await.unwrap();
-        Self { peers, shard, address, space }
+        Self { peers, shard, address, space, metrics }
     }
 
     fn add_peer(&self, server: u64, address: &str) {
         self.peers.update_directory([(server, PeerRecord { address: address.to_owned(), is_removed: false })]);
+    }
+
+    /// Gives this server a replica of a shard with this leader.
+    fn store_shard(&self, shard: u32, leader: u64) {
+        self.metrics.register_shard(ShardMetrics { shard, leader: leader.into(), ..ShardMetrics::default() });
+    }
+
+    /// Lets enough rounds pass for unused connections to close; returns the servers to which one is open.
+    fn open_connections_after_pause(&self) -> Vec<u64> {
+        (0..limits::UNUSED_ROUNDS_MAX).for_each(|_| self.peers.update_connections());
+        let state = self.peers.lock();
+        let open = state.connections.iter().filter(|(_, connection)| connection.state() == ConnectionState::Alive);
+        open.map(|(server, _)| *server).collect()
     }
 
     async fn next(&mut self) -> InboxItem {
@@ -289,4 +303,53 @@ async fn a_removed_server_stays_out() {
     let identity = ServerIdentity { cluster: CLUSTER, server: 1 };
     let error = handshake::initiate(&mut stream, identity, String::new(), 2, StreamKind::Raft).await.unwrap_err();
     assert!(error.to_string().starts_with("server 1 was removed from the cluster"), "{error}");
+}
+
+async fn wait_until(condition: impl Fn() -> bool) {
+    let wait = async {
+        while !condition() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(TIMEOUT, wait).await.expect("the condition becomes true");
+}
+
+/// An idle server stays connected to its neighbours and the leader of the metadata group, from which it learns about
+/// the others. A request opens a connection, and the loss of that leader opens all.
+#[tokio::test]
+async fn connections_open_on_demand() {
+    let mut servers = Vec::new();
+    for number in 1..=11 {
+        let server = Server::start(number).await;
+        server.store_shard(MachineConfig::META_SHARD, 1);
+        servers.push(server);
+    }
+    for server in &servers {
+        (1..).zip(&servers).for_each(|(number, other)| server.add_peer(number, &other.address));
+    }
+    let [eleven, mut ten, _nine] = [(); 3].map(|()| servers.pop().unwrap());
+    let (leader, two) = (servers.remove(0), servers.remove(0));
+    let always_open = [1, 3, 4, 5, 6, 7, 8];
+    wait_until(|| two.peers.statuses.remote_disk_space().len() == 10).await;
+    wait_until(|| two.open_connections_after_pause() == always_open).await;
+    wait_until(|| leader.open_connections_after_pause().len() == 10).await;
+    wait_until(|| two.peers.responsive_servers().len() == 10).await;
+
+    ten.store_shard(SHARD, 10);
+    ten.space.set(DiskSpace::Low);
+    drop(eleven);
+    wait_until(|| two.peers.leader_of(SHARD) == Some(10) && !two.peers.is_alive(11)).await;
+    wait_until(|| two.peers.statuses.disk_space_of(10) == Some(DiskSpace::Low)).await;
+    assert_eq!(two.open_connections_after_pause(), always_open);
+
+    let (message, receiver) = proposal();
+    two.peers.forward_request(SHARD, 10, message);
+    let ShardMessage::Propose { reply: Some(sender), .. } = ten.next_request().await else { panic!("another one") };
+    assert!(two.open_connections_after_pause().contains(&10), "a request waits for its response");
+    sender.send(Ok(Reply::Done)).unwrap();
+    assert_eq!(timeout(TIMEOUT, receiver).await.unwrap().unwrap(), Ok(Reply::Done));
+    wait_until(|| two.open_connections_after_pause() == always_open).await;
+
+    drop(leader);
+    wait_until(|| two.open_connections_after_pause() == [3, 4, 5, 6, 7, 8, 9, 10]).await;
 }

@@ -177,6 +177,12 @@ pub const SCAN_ENTRIES: usize = 10_000;
 /// Tick of Raft in ms: heartbeats every two ticks, elections after ten to twenty.
 pub const TICK_MS: u64 = 100;
 
+/// Tick in ms of a shard that only other servers store, while it has no requests. A server may have a thousand.
+pub const IDLE_TICK_MS: u64 = 1_000;
+
+/// Ticks without a request after which such a shard is idle: by then, a queued request has expired.
+pub const TICKS_BEFORE_IDLE: u64 = LEADERLESS_TIMEOUT.as_secs() * 1_000 / TICK_MS;
+
 /// Longest time between two ticks that counts towards heartbeat timeouts, in ms. After a longer one, the process was
 /// paused, and heartbeats may still wait in its sockets.
 pub const COUNTED_PAUSE_MAX_MS: u64 = 500;

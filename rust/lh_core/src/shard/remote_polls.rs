@@ -45,7 +45,8 @@ impl RemotePolls {
     /// dropped.
     pub fn on_tick<C: Consensus>(&mut self, core: &ReplicaCore<C>) {
         let state = &core.parts.state;
-        let peers = other_servers(core);
+        let is_idle = self.remote_queues.is_empty() && state.queues().is_empty();
+        let peers = if is_idle { Vec::new() } else { other_servers(core) };
         if peers.is_empty() {
             return *self = Self::default();
         }

@@ -1,22 +1,22 @@
 //! Represents a shard that other servers store: forwards its requests to the leader.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc};
 
 use tokio::{
     sync::{
         mpsc::{UnboundedReceiver, UnboundedSender},
         oneshot,
     },
-    time::{MissedTickBehavior, interval},
+    time::sleep_until,
 };
 
 use super::{event::ShardEvent, former_leaders::FormerLeaders, limits};
 use crate::{
     ports::{
-        ClaimSource, CommitReplica, GroupRequest, GroupStatus, PeerNetwork, ShardActivity, ShardError, ShardMessage,
-        SharedLeader, StoredReplica,
+        ClaimSource, Clock, CommitReplica, GroupRequest, GroupStatus, PeerNetwork, ShardActivity, ShardError,
+        ShardMessage, SharedLeader, StoredReplica,
     },
-    shard::replication::leaderless_requests::LeaderlessRequests,
+    shard::replication::{leaderless_requests::LeaderlessRequests, ticks::next_tick},
 };
 
 /// The channels of a shard, which stay the same whether or not the server stores it.
@@ -33,6 +33,7 @@ pub struct RemoteShard {
     pub channels: ShardChannels,
     pub network: Arc<dyn PeerNetwork>,
     pub polls: Arc<dyn ClaimSource>,
+    pub clock: Arc<dyn Clock>,
     /// Publishes the leader to the other components of the server.
     pub leader: SharedLeader,
 }
@@ -53,6 +54,7 @@ struct RequestForwarder {
     leader: SharedLeader,
     leaderless_requests: LeaderlessRequests,
     former_leaders: FormerLeaders,
+    ticks_since_request: u64,
 }
 
 impl RemoteShard {
@@ -64,12 +66,13 @@ impl RemoteShard {
             leader: self.leader.clone(),
             leaderless_requests: LeaderlessRequests::default(),
             former_leaders: FormerLeaders::default(),
+            ticks_since_request: 0,
         };
         forwarder.update_leader();
         unfinished.into_iter().for_each(|message| forwarder.handle(message));
-        let mut ticks = interval(Duration::from_millis(limits::TICK_MS));
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = pin!(sleep_until(next_tick(self.clock.as_ref(), limits::TICK_MS)));
         loop {
+            let (was_idle, mut has_ticked) = (forwarder.is_idle(), false);
             tokio::select! {
                 biased;
                 Some(event) = self.channels.events.1.recv() => match event {
@@ -94,14 +97,28 @@ impl RemoteShard {
                     }
                     message => forwarder.handle(message),
                 },
-                _ = ticks.tick() => forwarder.on_tick(),
+                () = &mut tick => {
+                    forwarder.on_tick();
+                    has_ticked = true;
+                }
+            }
+            if has_ticked || was_idle != forwarder.is_idle() {
+                let interval_ms = if forwarder.is_idle() { limits::IDLE_TICK_MS } else { limits::TICK_MS };
+                tick.as_mut().reset(next_tick(self.clock.as_ref(), interval_ms));
             }
         }
     }
 }
 
 impl RequestForwarder {
+    fn is_idle(&self) -> bool {
+        self.ticks_since_request >= limits::TICKS_BEFORE_IDLE
+    }
+
     fn handle(&mut self, message: ShardMessage) {
+        if self.is_idle() {
+            self.update_leader();
+        }
         // The receivers may have been dropped.
         match message {
             ShardMessage::Propose { .. }
@@ -128,6 +145,7 @@ impl RequestForwarder {
     /// Forwards a request to the leader, or queues it if none is known. A request of a disconnected caller is dropped:
     /// the caller may have repeated it at another server, and it would take effect a second time.
     fn forward(&mut self, message: ShardMessage) {
+        self.ticks_since_request = 0;
         match self.leader.get() {
             _ if message.is_abandoned() => {}
             Some(leader) => self.network.forward_request(self.shard, leader, message),
@@ -138,6 +156,7 @@ impl RequestForwarder {
 
     /// Forwards a request again if another server leads by now.
     fn on_returned(&mut self, message: ShardMessage) {
+        self.ticks_since_request = 0;
         if self.update_leader() {
             self.forward(message);
         } else if !message.is_ephemeral() {
@@ -146,6 +165,7 @@ impl RequestForwarder {
     }
 
     fn on_tick(&mut self) {
+        self.ticks_since_request += 1;
         self.leaderless_requests.fail_expired();
         self.update_leader();
         let leader = self.leader.get().unwrap_or_default();

@@ -10,7 +10,7 @@
 //! One batch is in flight at a time. Runs are evicted only between two batches, so that the records that a batch was
 //! closed with are still in memory when it is applied.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::sync::atomic::Ordering::Relaxed;
 
 use lh_machine::{
     internal::command::Kind,
@@ -34,6 +34,8 @@ use super::{
 use crate::shard::replication::{
     consensus::{CommittedEntry, Consensus, EntryId, EntryPayload},
     membership,
+    raft::HEARTBEAT_TICKS,
+    ticks::next_tick,
 };
 use crate::{
     environment::warn,
@@ -86,10 +88,10 @@ impl<C: Consensus> Replica<C> {
     pub fn new(parts: ReplicaParts<C>) -> Self {
         let follower = if parts.consensus.is_sole_voter() { Follower::for_startup() } else { Follower::default() };
         Self {
+            next_tick: next_tick(parts.clock.as_ref(), limits::TICK_MS),
             core: ReplicaCore::new(parts),
             role: Role::Follower(Box::new(follower)),
             stopping: None,
-            next_tick: Instant::now() + Duration::from_millis(limits::TICK_MS),
             former_leaders: FormerLeaders::default(),
             closing: None,
         }
@@ -239,9 +241,8 @@ impl<C: Consensus> Replica<C> {
     }
 
     fn tick(&mut self) {
-        let now = Instant::now();
-        if now >= self.next_tick {
-            self.next_tick = now + Duration::from_millis(limits::TICK_MS);
+        if Instant::now() >= self.next_tick {
+            self.next_tick = next_tick(self.core.parts.clock.as_ref(), limits::TICK_MS);
             self.core.parts.consensus.tick();
             self.core.flushes.check_log_length = true;
             membership::update_metrics(&self.core);
@@ -393,6 +394,10 @@ impl<C: Consensus> Replica<C> {
         if has_new_leader {
             self.former_leaders.on_leader_changed(former_leader);
             membership::update_metrics(&self.core);
+            if consensus.is_leader() && !consensus.is_sole_voter() {
+                // Its heartbeats then leave in the same ticks as those of the other groups.
+                self.next_tick = next_tick(self.core.parts.clock.as_ref(), HEARTBEAT_TICKS as u64 * limits::TICK_MS);
+            }
         }
         if let Role::Leader(leader) = &self.role
             && !(consensus.is_leader() && consensus.term() == leader.term)

@@ -106,6 +106,7 @@ impl<C: Consensus> ShardHost<C> {
                 channels,
                 network: opener.config.replication.network.clone(),
                 polls: opener.polls.clone(),
+                clock: opener.environment.clock.clone(),
                 leader: handle.leader.clone(),
             };
             let Some((channels, request)) = remote.run(std::mem::take(&mut unfinished)).await else { return };

@@ -8,4 +8,5 @@ mod peer_id;
 pub mod raft;
 pub(super) mod raft_storage;
 pub(super) mod read_index;
+pub mod ticks;
 pub mod vote_transfer;

@@ -33,7 +33,7 @@ use crate::shard::{
 const ELECTION_TICKS: usize = 10;
 
 /// Ticks between heartbeats.
-const HEARTBEAT_TICKS: usize = 2;
+pub const HEARTBEAT_TICKS: usize = 2;
 
 /// Ticks between the election attempts of two followers after the leader was lost.
 const CAMPAIGN_STAGGER_TICKS: usize = 1;
@@ -191,6 +191,16 @@ impl Raft {
         }
     }
 
+    /// Drops the heartbeats to learners that a read has added behind the first `queued` messages. Only voters confirm a
+    /// read, and the metadata group has nearly all servers as learners.
+    fn drop_heartbeats_to_learners(&mut self, queued: usize) {
+        let raft = &mut self.node.raft;
+        let mut added = raft.msgs.split_off(queued);
+        let learners = raft.prs().conf().learners();
+        added.retain(|message| message.msg_type != MessageType::MsgHeartbeat as i32 || !learners.contains(&message.to));
+        raft.msgs.append(&mut added);
+    }
+
     /// Returns the id of the member on this server. A server without one is represented by its number.
     fn peer_on(&self, server: u64) -> u64 {
         peer_on(&self.node.raft.prs().conf().to_conf_state(), server).unwrap_or(server)
@@ -274,7 +284,11 @@ impl Consensus for Raft {
              is an older copy or has lost files. Remove this server from the cluster, and let a new one join",
             message.commit
         );
+        let (is_read, queued) = (message.msg_type == MessageType::MsgReadIndex as i32, self.node.raft.msgs.len());
         let result = self.node.step(message);
+        if is_read {
+            self.drop_heartbeats_to_learners(queued);
+        }
         self.randomize_election_timeout();
         match result {
             // A reply of a removed peer, or a proposal that was dropped: neither has an effect.
@@ -316,7 +330,9 @@ impl Consensus for Raft {
         if self.is_leader() && self.is_sole_voter() {
             return ReadIndexOutcome::Confirmed;
         }
+        let queued = self.node.raft.msgs.len();
         self.node.read_index(token.to_le_bytes().to_vec());
+        self.drop_heartbeats_to_learners(queued);
         ReadIndexOutcome::Pending
     }
 

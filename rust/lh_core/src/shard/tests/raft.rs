@@ -118,3 +118,26 @@ fn a_change_of_members_is_committed_with_the_new_state() {
     process_all(&mut raft);
     assert!(raft.is_leader());
 }
+
+/// A read costs messages to the voters only, whether the leader or a learner asks; regular heartbeats reach all.
+#[test]
+fn learners_do_not_confirm_reads() {
+    let mut raft = sole_voter(RaftConfig::default());
+    process_all(&mut raft);
+    for change in [MemberChange::AddLearner(3), MemberChange::AddVoter(2)] {
+        raft.change_members(&[change]).unwrap();
+        process_all(&mut raft);
+    }
+    let receivers = |raft: &mut Raft| {
+        let heartbeats = raft.node.raft.msgs.drain(..).filter(|it| it.msg_type == MessageType::MsgHeartbeat as i32);
+        heartbeats.map(|message| message.to).collect::<BTreeSet<u64>>()
+    };
+    assert_eq!(raft.read_index(1), ReadIndexOutcome::Pending);
+    assert_eq!(receivers(&mut raft), [2].into());
+    let entries = vec![Entry { data: b"token".to_vec(), ..Entry::default() }];
+    let read = Message { msg_type: MessageType::MsgReadIndex as i32, from: 3, to: 1, entries, ..Message::default() };
+    raft.step(&read.encode_to_vec()).unwrap();
+    assert_eq!(receivers(&mut raft), [2].into());
+    (0..HEARTBEAT_TICKS).for_each(|_| raft.tick());
+    assert_eq!(receivers(&mut raft), [2, 3].into());
+}
