@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import Protocol
 
 from littlehorse.admin.admin_pb2 import CallerProfile
 from littlehorse.server.definitions import Definitions
 from littlehorse.server.engine_port import EnginePort, KeyLayout, RunStore
+from littlehorse.shard.scan import View
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +41,17 @@ class StoppedShardFinder(Protocol):
     def __call__(self, *, only_remote: bool = False) -> list[int]: ...
 
 
+class ViewSetOpener(Protocol):
+    """Opens views of many run shards at once, after a flush if wanted. It leaves out those that would delay the others.
+
+    Reads after `until` (s of `time.monotonic`) raise TimeoutError.
+    """
+
+    def __call__(
+        self, shards: Sequence[int], until: float, *, is_flushed: bool
+    ) -> AbstractContextManager[Mapping[int, View]]: ...
+
+
 @dataclass(frozen=True, slots=True)
 class DataServices:
     """Access to the stored data. `stores` are those of the run shards, in order."""
@@ -49,3 +62,4 @@ class DataServices:
     stores: Sequence[RunStore]
     clock_ms: Callable[[], int] = field(default=wall_clock_ms)
     stopped_shards: StoppedShardFinder = field(default=lambda **_: [], kw_only=True)
+    open_views: ViewSetOpener = field(default=lambda *_, **__: nullcontext({}), kw_only=True)

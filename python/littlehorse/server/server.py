@@ -285,6 +285,7 @@ class Server:
             wake_jobs=self._wake_jobs,
             dashboard_url=link_url(self._config),
             metadata_store=self._replicas.metadata_store,
+            open_views=self._replicas.open_views,
         )
 
     def _with_shard_backups(self, services: Services) -> Services:

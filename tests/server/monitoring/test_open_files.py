@@ -24,8 +24,8 @@ INFINITE = resource.RLIM_INFINITY
         (INFINITE, INFINITE, SHARDS_MAX, OpenFiles(512, 10_000), None),
         (1_024, 4_096, 1, OpenFiles(384, 2_560), 3_840),
         (1_024, 1_024, 1, OpenFiles(96, 256), None),
-        (20_000, 20_000, 37, OpenFiles(233, 9_760), None),
-        (1_024, 4_096, SHARDS_MAX, OpenFiles(32, 1_504), 4_096),
+        (20_000, 20_000, 37, OpenFiles(224, 9_760), None),
+        (1_024, 4_096, 64, OpenFiles(32, 1_504), 4_096),
     ],
 )
 def test_shares(
@@ -66,7 +66,7 @@ def test_largest_number_of_shards(monkeypatch: pytest.MonkeyPatch, hard: int) ->
 
 @pytest.mark.parametrize(
     ("hard", "first", "last"),
-    [(INFINITE, 1, SHARDS_MAX), (20_000, 1, SHARDS_MAX), (20_000, 37, SHARDS_MAX), (1_024, 1, 3)],
+    [(INFINITE, 1, SHARDS_MAX), (65_536, 1, SHARDS_MAX), (20_000, 1, 64), (20_000, 37, 64), (1_024, 1, 3)],
 )
 def test_files_for_added_shards(monkeypatch: pytest.MonkeyPatch, hard: int, first: int, last: int) -> None:
     """A running server adds stores within its limit, and can start again with all of them."""
@@ -79,7 +79,7 @@ def test_files_for_added_shards(monkeypatch: pytest.MonkeyPatch, hard: int, firs
         assert in_use <= limits[-1][0]
     assert hard == INFINITE or in_use <= hard
     assert last <= open_files.shards_max()
-    if last < SHARDS_MAX:
+    if last < open_files.RESERVED_SHARDS_MIN:
         with pytest.raises(OSError, match="leaves none for another store"):
             open_files.reserve_for_store(in_use, last)
 

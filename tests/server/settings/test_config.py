@@ -57,6 +57,7 @@ def test_flags() -> None:
         ("--listen localhost:99999", "is not HOST:PORT"),
         ("--advertise http://x:1", "is not HOST:PORT"),
         ("--shards 0", "is not a number from 1"),
+        ("--shards 1025", "is not a number from 1 to 1024"),
         ("--shards two", "is not a number from 1"),
         ("--threads 65", "is not a number from 1 to 64"),
         ("--memory-limit 1", "is too small"),

@@ -27,6 +27,7 @@ from littlehorse.server.cluster.membership.discovery import (
     NoAnswer,
     ask_all,
 )
+from littlehorse.server.cluster.membership.member_registry import PROTOCOL_VERSION
 from littlehorse.server.cluster.membership.peer_address import local_host_towards, reachable
 from littlehorse.server.cluster.membership.waiting_listener import WaitingListener
 from littlehorse.server.cluster.transfer.copy_client import CopyInterrupted
@@ -88,6 +89,7 @@ def _join_request(config: ServerConfig, listeners: Sequence[Listener], member: s
         contacted_address=member,
         release=installed_version(),
         machine_version=engine.machine_version(),
+        protocol_version=PROTOCOL_VERSION,
         zone=config.zone,
         addresses=[reachable(address, local_host_towards(member)) for address in addresses],
     )

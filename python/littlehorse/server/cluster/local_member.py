@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from littlehorse.admin.admin_pb2 import JoinRequest, RunMove
+from littlehorse.server.cluster.compat import shard_limit
 from littlehorse.server.cluster.membership.expulsion import record_expulsion
 from littlehorse.server.cluster.membership.group_plan import (
     MemberState,
@@ -33,7 +34,6 @@ from littlehorse.server.cluster.membership.readiness import NOT_CAUGHT_UP, Readi
 from littlehorse.server.cluster.placement.group_controller import GroupController
 from littlehorse.server.cluster.placement.placement_registry import is_spare
 from littlehorse.server.cluster.placement.replica_service import ReplicaService
-from littlehorse.server.cluster.placement.server_report import led_groups
 from littlehorse.server.cluster.placement.slot_plan import owners_of
 from littlehorse.server.cluster.transfer.copy_provider import CopyProvider
 from littlehorse.server.data_services import wall_clock_ms
@@ -94,6 +94,7 @@ class Membership:
             self._zones,
             self.plan,
             lambda: self._needed,
+            lambda: draining_full_servers(member_states(self.known_servers()), self.full_servers()),
         )
         self._needed: set[int] = set()
         self.readiness = Readiness(this.number, self._groups_in_use, self._catch_up, self.plan)
@@ -168,8 +169,8 @@ class Membership:
         return parse_groups(self._engine.group_statuses())
 
     def samples(self) -> MetricSamples:
-        """Returns the metrics of this server."""
-        return MetricSamples(self._engine.metrics())
+        """Returns the metrics of this server as a member; those of its shards are not among them."""
+        return MetricSamples(self._engine.member_metrics())
 
     def plan(self) -> dict[int, PlannedReplicas]:
         """Returns the servers that should store each run shard."""
@@ -189,6 +190,10 @@ class Membership:
         if own := entries.get(self.this.number):
             self.this.write_to(own)
         return list(entries.values())
+
+    def servers_below(self, run_shards: int) -> list[int]:
+        """Returns the members whose release is too old for this number of shards."""
+        return shard_limit.servers_below(self.described_servers(), run_shards)
 
     def responding_servers(self) -> set[int]:
         """Returns the other servers that respond to this one."""
@@ -266,6 +271,13 @@ class Membership:
                 f"The new server has an older release ({request.release}) than all other servers: install a newer one "
                 "there.",
             )
+        table, supported = self.slot_table(), shard_limit.shards_max(request.protocol_version)
+        if max(table.shards, table.wanted_shards, len(self.replicas.run_stores)) > supported:
+            raise RpcError(
+                Code.FAILED_PRECONDITION,
+                f"The cluster has more than the {supported} shards that the release of the new server can run: install "
+                "a newer one there.",
+            )
         with self._join_lock:
             if not self.this.peer_address:
                 try:
@@ -275,7 +287,8 @@ class Membership:
             self._register()
             self._start_threads()
         replaced = self._former_selves(request.addresses)
-        entry = ServerEntry(zone=request.zone, machine_version=request.machine_version, addresses=request.addresses)
+        entry = ServerEntry(zone=request.zone, addresses=request.addresses)
+        entry.machine_version, entry.protocol_version = request.machine_version, request.protocol_version
         number = self.members.add(entry, has_stopped_shards=has_stopped_shards)
         logger.info("server %d is joining the cluster", number)
         for server in replaced:
@@ -376,9 +389,10 @@ class Membership:
         table = self.slot_table()
         members = dict.fromkeys(range(table.shards), frozenset(self.known_servers()))
         members |= dict.fromkeys(range(table.shards, table.wanted_shards), frozenset(table.first_voters))
-        groups = [group for group in self.groups() if group.shard == METADATA_SHARD]
-        groups += led_groups(self.replicas.reports())
-        return members | {group.shard: group.members for group in sorted(groups, key=lambda group: group.term)}
+        groups = [(it.term, it.shard, it.members) for it in self.groups() if it.shard == METADATA_SHARD]
+        led = (group for report in self.replicas.reports().values() for group in report.groups)
+        groups += [(it.term, it.shard, frozenset(it.voters[:] + it.learners[:])) for it in led]
+        return members | {shard: found for _, shard, found in sorted(groups, key=lambda group: group[0])}
 
     def full_servers(self) -> set[int]:
         """Returns the servers whose disks have no space for new work, as far as this server knows."""

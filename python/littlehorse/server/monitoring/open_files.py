@@ -21,6 +21,10 @@ CONNECTIONS_MIN = 64
 FILES_OF_PROCESS = 512
 # If the limit is low, the stores leave up to this share of their files to those of shards that are added later.
 RESERVED_SHARE = 0.25
+# From this limit on, files are reserved for the largest number of shards.
+LIMIT_FOR_ALL_SHARDS = 65_536
+# Below it, they are reserved for twice the present number of shards, and for at least so many.
+RESERVED_SHARDS_MIN = 64
 # A store that is added gets this share of the files that no other one needs.
 ADDED_STORE_SHARE = 0.125
 
@@ -68,7 +72,7 @@ def divide(wanted_connections: int, run_shards: int) -> OpenFiles:
             connections, wanted_connections, limit, limit - connections,
         )  # fmt: skip
     for_stores = available - connections
-    reserved = min((SHARDS_MAX - run_shards) * OPEN_FILES_MIN, int(for_stores * RESERVED_SHARE))
+    reserved = min(_files_for_growth(run_shards), int(for_stores * RESERVED_SHARE))
     files = OpenFiles(max(OPEN_FILES_MIN, min(per_store, (for_stores - reserved) // stores)), connections)
     _raise_soft_limit(files.total(run_shards))
     return files
@@ -82,10 +86,15 @@ def reserve_for_store(in_use: int, run_shards: int) -> int:
     left = _hard_limit() - in_use
     if left < OPEN_FILES_MIN:
         raise OSError(errno.EMFILE, "its limit of open files (`ulimit -Hn`) leaves none for another store")
-    spare = max(0, left - (SHARDS_MAX - run_shards) * OPEN_FILES_MIN)
+    spare = max(0, left - _files_for_growth(run_shards))
     files = min(OPEN_FILES_MIN + int(spare * ADDED_STORE_SHARE), OPEN_FILES_MAX)
     _raise_soft_limit(in_use + files)
     return files
+
+
+def _files_for_growth(run_shards: int) -> int:
+    shards = SHARDS_MAX if _hard_limit() >= LIMIT_FOR_ALL_SHARDS else max(2 * run_shards, RESERVED_SHARDS_MIN)
+    return (min(shards, SHARDS_MAX) - run_shards) * OPEN_FILES_MIN
 
 
 def _raise_soft_limit(needed: int) -> None:

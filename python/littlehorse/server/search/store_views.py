@@ -56,7 +56,8 @@ def open_stores(services: DataServices, *, is_exact: bool, without: Collection[i
                     raise RpcError(Code.UNAVAILABLE, "This server lacks the newest shards: ask another one.")
                 shards = [shard for shard in range(table.shards) if shard not in without]
                 _require_readable(services, shards, is_exact=is_exact)
-                views = {shard: open_view(shard, is_flushed=is_exact) for shard in shards}
+                at_once = stack.enter_context(services.open_views(shards, until, is_flushed=is_exact))
+                views = {shard: at_once.get(shard) or open_view(shard, is_flushed=is_exact) for shard in shards}
                 if before is None:
                     if opened == len(services.stores):
                         break

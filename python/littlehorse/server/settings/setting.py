@@ -20,7 +20,10 @@ UNITS = {
     **{f"{letter}{end}": 1 << 10 * power for power, letter in enumerate("kmgt", 1) for end in ("", "i", "ib")},
     **{f"{letter}b": 1000**power for power, letter in enumerate("kmgt", 1)},
 }
-SHARDS_MAX = 64
+SHARDS_MAX = 1024
+"""Each shard needs at least one of the 1,024 hash slots."""
+THREADS_MAX = 64
+"""All threads of a server share one log."""
 CONNECTIONS_MAX = 1_000_000
 LOG_FORMATS = ("text", "json")
 OFF = "off"
@@ -78,8 +81,8 @@ def parse_shards(text: str) -> int:
 
 
 def parse_threads(text: str) -> int:
-    """Parses a number of threads; more threads than shards have no use. Raises ValueError."""
-    return _count(text, SHARDS_MAX)
+    """Parses a number of threads. Raises ValueError."""
+    return _count(text, THREADS_MAX)
 
 
 def parse_connections(text: str) -> int:

@@ -287,7 +287,8 @@ def size_of(directory: Path) -> int:
     for folder, _, names in os.walk(directory):
         for name in names:
             with suppress(FileNotFoundError):
-                size += Path(folder, name).stat().st_size
+                # A Path would cost more than the call, and a server measures all its stores every few seconds.
+                size += os.stat(f"{folder}/{name}").st_size
     return size
 
 

@@ -52,25 +52,27 @@ class ShardStores:
             if path is not None:
                 self._stores[shard] = Store(path, self._memory)
         # Only now: the lock of the metadata store proves that no other server uses the directory.
+        paths = self.directory.stores
         for shard in range(self.directory.run_shards):
-            path = self.directory.stores[shard]
+            path = paths[shard]
             shutil.rmtree(path.with_name(f"{shard}.copy"), ignore_errors=True)
             if self.directory.remote_marker(shard).exists():
                 shutil.rmtree(path, ignore_errors=True)
 
     def _paths(self) -> dict[int, Path | None]:
-        numbers = [*range(self.directory.run_shards), METADATA_SHARD]
-        return dict(zip(numbers, self.directory.own_stores, strict=True))
+        return dict(zip(self._shards(), self.directory.own_stores, strict=True))
+
+    def _shards(self) -> list[int]:
+        return [*range(self.directory.run_shards), METADATA_SHARD]
 
     def in_order(self) -> list[Store | None]:
         """Returns the stores of the run shards by number, then that of metadata; None = other servers have it."""
         with self._changed:
-            return [self._stores.get(shard) for shard in self._paths()]
+            return [self._stores.get(shard) for shard in self._shards()]
 
     def get(self, shard: int) -> Store | None:
         """Returns the store of a shard; None if this server has none."""
-        with self._changed:
-            return self._stores.get(shard)
+        return self._stores.get(shard)
 
     def age(self, shard: int) -> float | None:
         """Returns the seconds since the store of a shard was added, infinite if the server began with it; None if this
@@ -135,7 +137,7 @@ class ShardStores:
 
     def each_in_use(self) -> Iterator[tuple[int, Store]]:
         """Yields the shards that this server stores; none is closed while the caller works with it."""
-        for shard in self._paths():
+        for shard in self._shards():
             with self._use(shard) as store:
                 if store is not None:
                     yield shard, store

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from littlehorse.admin.admin_pb2 import ClusterStatusRequest
 from littlehorse.server.cluster.membership.discovery import Answer, Member, NoAnswer
-from littlehorse.server.cluster.membership.peer_finder import PROBLEM_AFTER_SECONDS, PeerFinder
+from littlehorse.server.cluster.membership.peer_finder import ASKED_MAX, PROBLEM_AFTER_SECONDS, PeerFinder
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
 
 CLUSTER = b"c" * 16
@@ -55,3 +57,18 @@ def test_only_a_working_cluster_expels_others() -> None:
         servers = Servers({}, has_majority=has_majority)
         servers.finder.find(0)
         assert servers.expected == expected
+
+
+@pytest.mark.parametrize(("has_majority", "per_round"), [(True, ASKED_MAX), (False, 20)])
+def test_a_working_cluster_asks_silent_members_in_turn(per_round: int, *, has_majority: bool) -> None:
+    """Otherwise each server would call all servers of a failed zone in every round."""
+    silent, asked = {it: ServerEntry(number=it, addresses=[f"{it}:1"]) for it in range(2, 22)}, list[str]()
+
+    def ask(address: str, _request: ClusterStatusRequest) -> Answer:
+        asked.append(address)
+        return NoAnswer("refused")
+
+    finder = PeerFinder(CLUSTER, 1, [], lambda: silent, lambda: has_majority, lambda *_: None, ask)
+    for _ in range(len(silent) // per_round):
+        finder.find(0)
+    assert len(asked) == len(set(asked)) == len(silent)

@@ -44,7 +44,7 @@ class FakeEngine:
     def known_metadata(self, prefix: bytes, /) -> list[bytes]:
         return []
 
-    def metrics(self, /) -> list[Sample]:
+    def member_metrics(self, /) -> list[Sample]:
         return []
 
     def listen_for_peers(self, address: str, advertised: str | None = None, /) -> str:
@@ -70,6 +70,23 @@ def test_only_led_groups_are_changed() -> None:
     engine = FakeEngine(row(0, 1), row(1, 2))
     controller(engine, SERVERS | {4: MemberState.JOINING}).reconcile()
     assert engine.requests == [(0, ("learner", 4))]
+
+
+def test_only_a_step_that_seems_due_costs_a_read_of_the_metadata() -> None:
+    """The result of that read decides: the drain that this server knows has ended."""
+    engine, known, reads = FakeEngine(row(0, 1)), dict(SERVERS), list[bool]()
+
+    def read() -> Mapping[int, MemberState]:
+        reads.append(True)
+        return SERVERS
+
+    plan = plan_for_all([0], SERVERS)
+    group_controller = GroupController(engine, read, lambda: None, 1, plan=lambda: plan, known_servers=lambda: known)
+    group_controller.reconcile()
+    assert not reads
+    known[1] = MemberState.DRAINING
+    group_controller.reconcile()
+    assert (reads, engine.requests) == ([True], [])
 
 
 def test_a_stopping_server_transfers_its_shards() -> None:

@@ -1,6 +1,7 @@
 """Tests which hash slots move to which shard."""
 
 import random
+from collections import Counter
 
 import pytest
 
@@ -30,9 +31,18 @@ def test_new_shards_get_a_fair_share(before: int, after: int) -> None:
     assert moved == sum(counts[before:]), "only new shards receive slots, each of them once"
 
 
+@pytest.mark.parametrize(("before", "after"), [(16, 300), (16, 600), (64, SLOTS)])
+def test_no_shard_keeps_the_remainder_of_many_shares(before: int, after: int) -> None:
+    """With 600 shards, 424 slots remain if each gets one."""
+    table, _ = move_all(SlotTable(shards=after, owners=owners_of(SlotTable(shards=before))))
+    counts = Counter(table.owners)
+    assert len(counts) == after
+    assert max(counts.values()) <= SLOTS // after + 1
+
+
 def test_an_even_table_stays() -> None:
     """A directory that was created with its number of shards never moves anything."""
-    for shards in (1, 2, 3, 7, 64):
+    for shards in (1, 2, 3, 7, 64, 600, SLOTS):
         assert next_move(SlotTable(shards=shards), 1) is None
 
 

@@ -28,7 +28,7 @@ LARGE = {0: STORE_BYTES_MAX + 1, 1: STORE_BYTES_MAX + 2}
     ("size", "wanted", "split"),
     [
         pytest.param(ClusterSize(6, {}), 6, None, id="three servers with two threads each"),
-        pytest.param(ClusterSize(1000, {}), SHARDS_MAX, None, id="more threads than shards can have"),
+        pytest.param(ClusterSize(2000, {}), SHARDS_MAX, None, id="more threads than shards can have"),
         pytest.param(ClusterSize(2, LARGE), 3, 1, id="the largest store"),
         pytest.param(ClusterSize(0, LARGE), 3, 1, id="a number that the operator has chosen"),
     ],

@@ -2,5 +2,6 @@
 
 ```text
 whole_server.py   copies with all run shards, for releases that do not fetch them one by one
+shard_limit.py    the number of shards that they can run
 ```
 """

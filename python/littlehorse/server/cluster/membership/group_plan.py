@@ -11,7 +11,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Container, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 
@@ -48,7 +48,7 @@ class PlannedReplicas:
     @property
     def servers(self) -> frozenset[int]:
         """All servers that should store the shard."""
-        return self.voters | self.learners
+        return self.voters | self.learners if self.learners else self.voters
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,10 +70,10 @@ def next_step(
     """
     if group.leader != this or group.is_changing:
         return None
-    staying = {server: state for server, state in servers.items() if server in planned.voters}
+    staying = {server: servers[server] for server in planned.voters if server in servers}
     if staying.get(this) is not MemberState.MEMBER and (successor := best_successor(group, staying)):
         return GroupStep(transfer_to=successor)
-    if missing := (planned.servers & servers.keys()) - group.members:
+    if missing := [server for server in planned.servers - group.members if server in servers]:
         role = "learner" if planned.has_all_members else "replica"
         return GroupStep(tuple((role, server) for server in sorted(missing)))
     states = dict.fromkeys(planned.voters, MemberState.DRAINING) | staying
@@ -82,7 +82,7 @@ def next_step(
     going = group.voters - planned.voters - {this}
     if voters != planned.voters:
         # As long as a planned server cannot vote, the others keep their votes. A lost one only raises the majority.
-        lost = frozenset(server for server in going - servers.keys() if not group.progress[server].is_active)
+        lost = frozenset(server for server in going if server not in servers and not group.progress[server].is_active)
         going = lost if len(voters | (group.voters - lost)) >= VOTERS_MIN else frozenset()
     # A leader that must leave but has no successor needs another voter in any case.
     promoted = ready if len(voters) >= VOTERS_MIN or this not in planned.voters else set()
@@ -125,17 +125,15 @@ def plan_metadata(
     return PlannedReplicas(frozenset(chosen), frozenset({*servers, *leaving} - chosen), has_all_members=True)
 
 
-def draining_full_servers(servers: Mapping[int, MemberState], full: Container[int]) -> dict[int, MemberState]:
+def draining_full_servers(servers: Mapping[int, MemberState], full: Collection[int]) -> dict[int, MemberState]:
     """Returns the same servers, with those in `full` as draining, because they would reject work that others can
     accept.
 
     If all disks are full, nothing changes.
     """
     has_space = any(state is MemberState.MEMBER and server not in full for server, state in servers.items())
-    return {
-        server: MemberState.DRAINING if has_space and state is MemberState.MEMBER and server in full else state
-        for server, state in servers.items()
-    }
+    draining = [server for server in full if has_space and servers.get(server) is MemberState.MEMBER]
+    return {**servers, **dict.fromkeys(draining, MemberState.DRAINING)}
 
 
 def is_eligible(group: GroupStatus, server: int, servers: Mapping[int, MemberState]) -> bool:

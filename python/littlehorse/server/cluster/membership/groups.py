@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.monitoring.metric_samples import Sample
+from littlehorse.server.settings.setting import SHARDS_MAX
 
 
 def shard_name(shard: int) -> str:
@@ -81,7 +83,7 @@ class GroupEngine(Protocol):
 
     def known_metadata(self, prefix: bytes, /) -> list[bytes]: ...
 
-    def metrics(self, /) -> list[Sample]: ...
+    def member_metrics(self, /) -> list[Sample]: ...
 
     def flush(self, shard: int, /) -> None: ...
 
@@ -97,5 +99,12 @@ def parse_groups(rows: Iterable[Row]) -> list[GroupStatus]:
             shard, leader, term, frozenset(voters), frozenset(learners), is_changing, applied, last,
             {server: PeerProgress(matched, active, lacks) for server, matched, active, lacks in peers}, needs_data_copy,
         )
+        if voters or learners or term or needs_data_copy else _remote_group(shard, leader)
         for shard, leader, term, voters, learners, is_changing, applied, last, peers, needs_data_copy in rows
     ]  # fmt: skip
+
+
+@functools.lru_cache(maxsize=2 * SHARDS_MAX)
+def _remote_group(shard: int, leader: int) -> GroupStatus:
+    """Returns the group of a shard that this server does not store. In a large cluster, these are nearly all."""
+    return GroupStatus(shard, leader, 0, frozenset(), frozenset(), False, 0, 0)

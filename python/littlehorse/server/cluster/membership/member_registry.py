@@ -22,7 +22,7 @@ Response = TypeVar("Response")
 
 FIRST_SERVER = 1
 """Number of the server that started the cluster, or was never in one."""
-PROTOCOL_VERSION = 1
+PROTOCOL_VERSION = 2
 """Version of the procedures between servers; `compat/` has what earlier versions need."""
 LEAVING_STATES = (SERVER_LEAVING, SERVER_REMOVED)
 """States from which a server never becomes a member again."""

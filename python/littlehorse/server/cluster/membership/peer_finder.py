@@ -21,6 +21,8 @@ logger = logging.getLogger(__name__)
 
 FIND_SECONDS = 2.0
 """Interval between rounds. Members connect within it after a restart, unless their addresses have changed."""
+ASKED_MAX = 4
+"""Addresses that a server asks in a round while the cluster works: the other servers look for the same members."""
 PROBLEM_AFTER_SECONDS = 10.0
 """A member that is silent for longer is a problem: a restart takes less time."""
 
@@ -49,6 +51,8 @@ class PeerFinder:
         self._ask = ask
         self._found: dict[int, str] = {}
         self._silent_since: dict[int, float] = {}
+        self._in_other_cluster: set[int] = set()
+        self._rounds = 0
         self.problems: list[str] = []
         """Members that do not respond, for `littlehorse.server.monitoring.server_status`."""
         self._stopping = threading.Event()
@@ -86,23 +90,32 @@ class PeerFinder:
         silent = self._silent()
         self._silent_since = {server: self._silent_since.get(server, now) for server in silent}
         by_address = {entry.addresses[0]: server for server, entry in silent.items() if entry.addresses}
-        others = set()
-        for address in dict.fromkeys([*by_address, *self._configured]) if silent else ():
-            request = ClusterStatusRequest()
-            if address in by_address and self._has_majority():
-                request = ClusterStatusRequest(expected_cluster=self._cluster, expected_server=by_address[address])
+        self._in_other_cluster &= silent.keys()
+        has_majority = bool(silent) and self._has_majority()
+        addresses = list(dict.fromkeys([*by_address, *self._configured])) if silent else []
+        for address in self._next_of(addresses) if has_majority else addresses:
+            request, expected = ClusterStatusRequest(), by_address.get(address, 0)
+            if expected and has_majority:
+                request = ClusterStatusRequest(expected_cluster=self._cluster, expected_server=expected)
             answer = self._ask(address, request)
+            self._in_other_cluster.discard(expected)
             if not isinstance(answer, Member) or not answer.cluster:
                 continue
             if answer.cluster != self._cluster:
-                others.add(by_address.get(address))
+                self._in_other_cluster.add(expected)
             elif answer.server in silent and answer.peer_address:
                 self._use(answer.server, answer.peer_address)
         self.problems = [
-            self._problem(server, entry, has_other_cluster=server in others)
+            self._problem(server, entry, has_other_cluster=server in self._in_other_cluster)
             for server, entry in silent.items()
             if now - self._silent_since[server] >= PROBLEM_AFTER_SECONDS
         ]
+
+    def _next_of(self, addresses: list[str]) -> list[str]:
+        """Returns the addresses of this round. Each server begins at another one."""
+        self._rounds += 1
+        first = (self._this + self._rounds) * ASKED_MAX % len(addresses)
+        return (addresses[first:] + addresses[:first])[:ASKED_MAX]
 
     def _use(self, server: int, address: str) -> None:
         if self._found.get(server) != address:

@@ -18,6 +18,8 @@ from littlehorse.server.errors import RpcError
 logger = logging.getLogger(__name__)
 
 CHECK_SECONDS = 0.5
+READY_CHECK_SECONDS = 1.0
+"""Interval while the server is ready: probes ask less often."""
 NOT_CAUGHT_UP = "it has not applied everything yet that the other servers have acknowledged"
 
 
@@ -53,7 +55,7 @@ class Readiness:
         self._stopping.set()
 
     def _run(self) -> None:
-        while not self._stopping.wait(CHECK_SECONDS):
+        while not self._stopping.wait(CHECK_SECONDS if self.obstacle else READY_CHECK_SECONDS):
             try:
                 self.check()
             except RuntimeError:  # the engine is stopping

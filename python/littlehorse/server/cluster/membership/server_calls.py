@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError, Message
@@ -18,6 +18,14 @@ class CallingEngine(Protocol):
     """Method of `littlehorse._core.Engine` for calls of other servers."""
 
     def call_server(self, server: int, rpc: str, request: bytes, timeout_ms: int, /) -> bytes: ...
+
+
+class FanOutEngine(Protocol):
+    """Method of `littlehorse._core.Engine` for calls of several servers at once."""
+
+    def call_servers(
+        self, rpc: str, requests: list[tuple[int, bytes]], timeout_ms: int, /
+    ) -> list[tuple[int, bytes]]: ...
 
 
 class ServerCalls:
@@ -47,3 +55,14 @@ def call(
     """Calls a procedure of another server. Raises RpcError."""
     name = request.DESCRIPTOR.name
     return response.FromString(engine.call_server(server, name, request.SerializeToString(), timeout_ms))
+
+
+def call_each(
+    engine: FanOutEngine, requests: Mapping[int, Message], response: type[Response], timeout_ms: int
+) -> dict[int, Response]:
+    """Calls one procedure of several servers at once; returns the responses of those that succeed in time."""
+    if not requests:
+        return {}
+    name = next(iter(requests.values())).DESCRIPTOR.name
+    serialized = [(server, request.SerializeToString()) for server, request in requests.items()]
+    return {server: response.FromString(it) for server, it in engine.call_servers(name, serialized, timeout_ms)}

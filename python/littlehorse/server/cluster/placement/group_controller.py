@@ -6,7 +6,7 @@ import contextlib
 import logging
 import threading
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from littlehorse.server.cluster.membership.group_plan import (
     GroupStep,
@@ -49,6 +49,7 @@ class GroupController:
         zones: Callable[[], Mapping[int, str]] = dict,
         plan: Callable[[], Mapping[int, PlannedReplicas]] = dict,
         needed: Callable[[], Collection[int]] = tuple,
+        known_servers: Callable[[], Mapping[int, MemberState]] | None = None,
     ) -> None:
         """`servers` reads the members from metadata, and `register` writes the addresses of this server there; both
         raise RpcError while metadata is unavailable.
@@ -56,10 +57,12 @@ class GroupController:
         `resync_if_needed` is called in every round with whether this server lacks entries of the metadata that the
         others no longer retain. `zones` returns the zones by server; a zone can fail as a whole. `plan` returns the
         servers that should store each run shard. `needed` returns the leaving servers that still have replicas of run
-        shards, and need the metadata for as long.
+        shards, and need the metadata for as long. `known_servers` is like `servers`, but may be outdated and needs no
+        call of another server.
         """
         self._engine = engine
         self._servers = servers
+        self._known_servers = known_servers or servers
         self._register = register
         self._is_registered = False
         self._resync_if_needed = resync_if_needed
@@ -133,16 +136,27 @@ class GroupController:
         led = [group for group in parse_groups(self._engine.group_statuses()) if group.leader == self._this]
         if not led:
             return
-        self._known = self._servers()
-        # Only now does this server have every acknowledged change of the plan.
-        plan = dict(self._plan())
-        copies = max((len(planned.voters) for planned in plan.values()), default=0)
+        leads_metadata = any(group.shard == METADATA_SHARD for group in led)
+        # A read of the metadata costs messages to its leader, so it only confirms a step that seems to be due.
+        if not leads_metadata and not any(self._steps(led, self._known_servers())):
+            return
+        for group, step in self._steps(led, self._servers()):
+            self._apply_step(group, step)
+
+    def _steps(
+        self, led: Sequence[GroupStatus], servers: Mapping[int, MemberState]
+    ) -> Iterator[tuple[GroupStatus, GroupStep]]:
+        self._known = servers
+        # The plan is at least as new as the servers, since it is read later.
+        plan = self._plan()
         for group in led:
+            planned = plan.get(group.shard)
             if group.shard == METADATA_SHARD:
-                plan[group.shard] = plan_metadata(group, self._known, self._zones(), self._needed(), copies)
+                copies = max((len(it.voters) for it in plan.values()), default=0)
+                planned = plan_metadata(group, servers, self._zones(), self._needed(), copies)
             # A new shard keeps its first voters until it is part of the plan.
-            if group.shard in plan and (step := next_step(group, self._this, self._known, plan[group.shard])):
-                self._apply_step(group, step)
+            if planned and (step := next_step(group, self._this, servers, planned)):
+                yield group, step
 
     def _update_problems(self, groups: Sequence[GroupStatus], now: float) -> None:
         """`now` is in seconds of a monotonic clock."""

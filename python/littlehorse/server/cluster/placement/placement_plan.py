@@ -157,9 +157,10 @@ def _empty_full_disks(placement: Placement) -> Iterator[Move]:
 
 def _spread_over_zones(placement: Placement) -> Iterator[Move]:
     """Moves copies from zones that have at least two more of a shard than another one with space."""
+    zones = {server: usage.zone for server, usage in placement.usage.items()}
     for shard in sorted(placement.settled):
         replicas = placement.replicas[shard]
-        if len({placement.usage[server].zone for server in replicas}) == len(replicas):
+        if len(set(map(zones.get, replicas))) == len(replicas):
             continue
         sizes = placement.zone_sizes(replicas)
         most = max(sizes.values())
@@ -181,17 +182,25 @@ def _spread_over_zones(placement: Placement) -> Iterator[Move]:
 def _balance(placement: Placement) -> Iterator[Move]:
     """Moves replicas from servers with much data or load to those with little."""
     usage = placement.usage
-    sources = [server for server in usage if usage[server].state.is_staying and not usage[server].is_sending]
-    sources.sort(key=lambda server: -usage[server].pressure)
-    data_max = max((usage[server].relative_data for server in sources), default=0.0) - DATA_DIFFERENCE_MIN
-    load_max = max((usage[server].relative_load for server in sources), default=0.0) - LOAD_DIFFERENCE_MIN
+    ranked = sorted(usage, key=lambda server: -usage[server].pressure)
+    sources = {
+        server: (usage[server].relative_data, usage[server].relative_load)
+        for server in ranked
+        if usage[server].state.is_staying and not usage[server].is_sending
+    }
+    data_max = max((data for data, _ in sources.values()), default=0.0)
+    load_max = max((load for _, load in sources.values()), default=0.0)
     for target in sorted(placement.receivers, key=lambda server: (usage[server].pressure, server)):
-        if usage[target].relative_data >= data_max and usage[target].relative_load >= load_max:
+        data_min = usage[target].relative_data + DATA_DIFFERENCE_MIN
+        load_min = usage[target].relative_load + LOAD_DIFFERENCE_MIN
+        if data_max <= data_min and load_max <= load_min:
             continue
-        for source in sources:
+        for source in [server for server, (data, load) in sources.items() if data > data_min or load > load_min]:
             if move := _best_exchange(placement, source, target):
-                sources.remove(source)
                 yield placement.begin(move)
+                del sources[source]
+                if target in sources:
+                    sources[target] = usage[target].relative_data, usage[target].relative_load
                 break
 
 
@@ -200,10 +209,13 @@ def _best_exchange(placement: Placement, source: int, target: int) -> Move | Non
     origin, destination = placement.usage[source], placement.usage[target]
     data_difference = origin.relative_data - destination.relative_data
     load_difference = origin.relative_load - destination.relative_load
-    if data_difference <= DATA_DIFFERENCE_MIN and load_difference <= LOAD_DIFFERENCE_MIN:
-        return None
     data_factor = (1 / origin.data_share + 1 / destination.data_share) / 2
     load_factor = (1 / origin.load_share + 1 / destination.load_share) / 2
+    # Most pairs of a large cluster are too similar for the smallest replica.
+    data, load = placement.smallest_cost
+    has_data_gap = data_difference - data * data_factor > DATA_DIFFERENCE_MIN
+    if not has_data_gap and load_difference - load * load_factor <= LOAD_DIFFERENCE_MIN:
+        return None
     best, best_gain = None, 0.0
     for shard in sorted(placement.movable(source, target)):
         data, load = placement.cost(shard)

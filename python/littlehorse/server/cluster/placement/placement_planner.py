@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import TypeVar
 
 from littlehorse.server.cluster.membership.group_plan import CAUGHT_UP_ENTRIES
 from littlehorse.server.cluster.placement.copies import CopiesRegistry, agreed_copies, provisional_copies
@@ -31,6 +32,8 @@ from littlehorse.server.internal.cluster_pb2 import (
 from littlehorse.server.internal.server_calls_pb2 import LedGroup, ServerReport
 
 logger = logging.getLogger(__name__)
+
+Amount = TypeVar("Amount", int, float)
 
 INTERVAL_SECONDS = 3.0
 GAP_SECONDS = 60.0
@@ -88,14 +91,18 @@ class PlacementPlanner:
         groups = {group.shard: (leader, group) for leader, it in reports.items() for group in it.groups}
         groups.pop(METADATA_SHARD, None)
         members = sum(entry.state in (SERVER_MEMBER, SERVER_DRAINING) for entry in entries.values())
-        has_all_leaders = all(shard in groups for report in reports.values() for shard in report.store_bytes)
+        sizes = _largest(report.store_bytes for report in reports.values())
+        loads = _largest(report.loads for report in reports.values())
+        # The load of the busiest replica, as far as it matters.
+        loads = {shard: load - IDLE_LOAD for shard, load in loads.items() if load > IDLE_LOAD}
         is_moving = False
-        if copies and (plan or (members > copies and has_all_leaders)):
+        if copies and (plan or (members > copies and sizes.keys() <= groups.keys())):
             capacities = self._capacities(entries, reports)
             plan |= self._plan_present_members(plan, capacities, groups)
-            is_moving = self._move_replicas(plan, copies, capacities, reports, groups)
+            shards = {shard: ShardLoad(it, sizes.get(shard, 0), loads.get(shard, 0.0)) for shard, it in plan.items()}
+            is_moving = self._move_replicas(shards, copies, capacities, groups)
         if not is_moving:
-            self._balance_leaders(entries, groups, {shard for shard in groups if _load(shard, reports) > HOT_LOAD})
+            self._balance_leaders(entries, groups, {shard for shard in groups if loads.get(shard, 0.0) > HOT_LOAD})
         self._replace_leaving_leaders(entries, groups)
         return INTERVAL_SECONDS
 
@@ -120,14 +127,13 @@ class PlacementPlanner:
 
     def _move_replicas(
         self,
-        plan: Mapping[int, frozenset[int]],
+        loads: Mapping[int, ShardLoad],
         copies: int,
         capacities: Mapping[int, ServerCapacity],
-        reports: Mapping[int, ServerReport],
         groups: Mapping[int, tuple[int, LedGroup]],
     ) -> bool:
         """Stores the next moves; returns whether any are under way."""
-        loads = {shard: ShardLoad(plan[shard], _size(shard, reports), _load(shard, reports)) for shard in plan}
+        plan = {shard: load.servers for shard, load in loads.items()}
         moving = {shard: move for shard in plan if (move := _move_under_way(shard, plan[shard], groups.get(shard)))}
         moves = plan_moves(capacities, loads, copies, moving)
         self.latest = PlannedRound(
@@ -157,9 +163,9 @@ class PlacementPlanner:
         """Takes shards from leaders that leave the cluster. One that has left the metadata group cannot read the plan,
         so it would neither continue the moves of its shards nor give them up."""
         members = {number for number, entry in entries.items() if entry.state == SERVER_MEMBER}
+        leaving = {number for number, entry in entries.items() if entry.state == SERVER_LEAVING}
         for shard, (leader, group) in groups.items():
-            successors = _up_to_date(group) & set(group.voters) & members
-            if leader in entries and entries[leader].state == SERVER_LEAVING and successors:
+            if leader in leaving and (successors := _up_to_date(group) & set(group.voters) & members):
                 logger.info("shard %d: server %d becomes the leader", shard, min(successors))
                 self._transfer(leader, shard, min(successors))
 
@@ -224,13 +230,14 @@ class PlacementPlanner:
                 self._transfer(leaders[shard], shard, server)
 
 
-def _size(shard: int, reports: Mapping[int, ServerReport]) -> int:
-    return max((report.store_bytes.get(shard, 0) for report in reports.values()), default=0)
-
-
-def _load(shard: int, reports: Mapping[int, ServerReport]) -> float:
-    """Returns the load of the busiest replica, as far as it matters."""
-    return max(0.0, max((report.loads.get(shard, 0.0) for report in reports.values()), default=0.0) - IDLE_LOAD)
+def _largest(reported: Iterable[Mapping[int, Amount]]) -> dict[int, Amount]:
+    """Returns the largest amount that any server has reported for each shard."""
+    largest: dict[int, Amount] = {}
+    for amounts in reported:
+        for shard in amounts:
+            if (amount := amounts[shard]) >= largest.get(shard, amount):
+                largest[shard] = amount
+    return largest
 
 
 def _up_to_date(group: LedGroup) -> set[int]:
@@ -247,9 +254,12 @@ def _move_under_way(shard: int, planned: frozenset[int], led: tuple[int, LedGrou
     if led is None:
         return Move(shard, None, None)
     group = led[1]
+    voters = set(group.voters[:])
+    if voters == planned:
+        return None
     # A learner that is up to date may wait for a second one, because two voters tolerate no failure.
-    coming = sorted(planned - set(group.voters) - _up_to_date(group))
-    going = sorted(set(group.voters) - planned)
+    coming = sorted(planned - voters - _up_to_date(group))
+    going = sorted(voters - planned)
     if not coming and not going:
         return None
     return Move(shard, coming[0] if coming else None, going[0] if going else None)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
@@ -11,6 +12,7 @@ from littlehorse.server.data_services import wall_clock_ms
 from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind, MetadataChange
 from littlehorse.server.engine_port import EnginePort
 from littlehorse.server.internal.server_calls_pb2 import Placement
+from littlehorse.server.settings.setting import SHARDS_MAX
 
 NONE = PlannedReplicas(frozenset())
 
@@ -43,7 +45,11 @@ class PlacementRegistry:
 
     def current(self) -> dict[int, PlannedReplicas]:
         """Returns the plan including every acknowledged change. Raises RpcError."""
-        return self._by_shard(stored.value for stored in self._definitions.all(Kind.PLACEMENT, CLUSTER_SCOPE))
+        return self._by_shard(value for _, _, value in self._rows())
+
+    def _rows(self) -> list[tuple[bytes, int, bytes]]:
+        """Returns key, version and value of all entries."""
+        return self._engine.meta_scan(self._prefix, self._prefix, SHARDS_MAX)
 
     def store_voters(self, voters: Mapping[int, frozenset[int]]) -> None:
         """Stores the servers of some shards. Raises RpcError."""
@@ -70,9 +76,10 @@ class PlacementRegistry:
 
     def _change(self, change: Callable[[Mapping[int, PlannedReplicas]], Mapping[int, PlannedReplicas]]) -> None:
         def evaluate() -> MetadataChange[None]:
-            stored = {entry.name: entry for entry in self._definitions.all(Kind.PLACEMENT, CLUSTER_SCOPE)}
+            rows = self._rows()
+            versions = {key: version for key, version, _ in rows}
             result: MetadataChange[None] = MetadataChange(None)
-            for shard, planned in change(self._by_shard(entry.value for entry in stored.values())).items():
+            for shard, planned in change(self._by_shard(value for _, _, value in rows)).items():
                 entry = Placement(
                     shard=shard,
                     servers=sorted(planned.voters),
@@ -81,14 +88,20 @@ class PlacementRegistry:
                     cluster=self.cluster,
                 )
                 key = self._definitions.key(Kind.PLACEMENT, CLUSTER_SCOPE, str(shard))
-                result.put(key, entry.SerializeToString(), stored.get(str(shard)))
+                result.writes.append((key, entry.SerializeToString()))
+                result.expects[key] = versions.get(key, 0)
             return result
 
         self._definitions.change_unread(evaluate)
 
     def _by_shard(self, values: Iterable[bytes]) -> dict[int, PlannedReplicas]:
-        return {
-            entry.shard: PlannedReplicas(frozenset(entry.servers), frozenset(entry.learners), entry.planned_ms)
-            for entry in map(Placement.FromString, values)
-            if entry.cluster in (b"", self.cluster)
-        }
+        clusters = b"", self.cluster
+        return {shard: planned for cluster, shard, planned in map(_decode, values) if cluster in clusters}
+
+
+@functools.lru_cache(maxsize=2 * SHARDS_MAX)
+def _decode(value: bytes) -> tuple[bytes, int, PlannedReplicas]:
+    """Returns cluster, shard and servers of an entry. Each server reads all entries several times a second."""
+    entry = Placement.FromString(value)
+    planned = PlannedReplicas(frozenset(entry.servers), frozenset(entry.learners), entry.planned_ms)
+    return entry.cluster, entry.shard, planned

@@ -15,7 +15,7 @@ import random
 import shutil
 import threading
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
@@ -39,7 +39,6 @@ from littlehorse.server.internal.server_calls_pb2 import (
     ReadReplicaResponse,
 )
 from littlehorse.server.ports import Store
-from littlehorse.server.settings.setting import SHARDS_MAX
 from littlehorse.server.storage.data_copy import FREE_SPACE_MIN_BYTES
 from littlehorse.server.storage.shard_stores import ShardStores
 from littlehorse.shard.durable import sync, sync_file
@@ -114,7 +113,7 @@ class ReplicaKeeper:
         ]
         self._deleters = ThreadPoolExecutor(CONCURRENT_DELETIONS, thread_name_prefix="replica-deletion")
         self._deletions: dict[int, Future[None]] = {}
-        self._shard_locks = [threading.Lock() for _ in range(SHARDS_MAX)]
+        self._shard_locks = defaultdict[int, threading.Lock](threading.Lock)
         self.problems: list[str] = []
         """Problems that need attention, for `littlehorse.server.monitoring.server_status`."""
         self.copy: CopyProgress | None = None
@@ -195,16 +194,17 @@ class ReplicaKeeper:
         Raises an error with the reasons if some shards had to wait: OSError if the disk is among them, else RpcError.
         """
         plan = self._plan()
-        if all(planned.servers == {self._this} for planned in plan.values()) and None not in self._stores.in_order():
+        if all(it.servers == {self._this} for it in plan.values()) and None not in self._stores.in_order():
             return
         errors: list[RpcError | OSError] = []
         for group in parse_groups(self._engine.group_statuses()):
             if self._stopping.is_set():
                 return
-            if group.shard in plan:
+            planned = plan.get(group.shard)
+            if planned and (self._this in planned.servers or self._stores.get(group.shard) is not None):
                 try:
                     with self._shard_locks[group.shard]:
-                        self._follow_plan(group, plan[group.shard])
+                        self._follow_plan(group, planned)
                 except (RpcError, OSError) as error:
                     errors.append(error)
         if any(isinstance(error, OSError) for error in errors):

@@ -30,6 +30,7 @@ from littlehorse.server.cluster.placement.server_report import (
 )
 from littlehorse.server.cluster.transfer.remote_views import ShardStore, ViewProvider
 from littlehorse.server.cluster.transfer.replica_source import ReplicaSource
+from littlehorse.server.cluster.transfer.view_sets import ViewSets
 from littlehorse.server.definitions import Definitions
 from littlehorse.server.engine import Engine
 from littlehorse.server.engine_port import METADATA_SHARD
@@ -42,9 +43,11 @@ from littlehorse.server.internal.server_calls_pb2 import (
     FinishReplicaRequest,
     GroupMembersRequest,
     OpenViewRequest,
+    OpenViewsRequest,
     PrepareReplicaRequest,
     ReadReplicaRequest,
     ReadViewRequest,
+    ReadViewsRequest,
     ServerReport,
     ServerReportRequest,
     SlotLoadRequest,
@@ -87,6 +90,7 @@ class ReplicaService:
         self.calls = ServerCalls()
         self.run_stores = [ShardStore(shard, stores, engine) for shard in range(stores.directory.run_shards)]
         self.metadata_store = ShardStore(METADATA_SHARD, stores, engine)
+        self.open_views = ViewSets(stores, engine)
         self._stores = stores
         self._threads = threads
         self._meter = LoadMeter()
@@ -105,6 +109,8 @@ class ReplicaService:
         self._backup_lock = threading.Lock()
         self.calls.offer(OpenViewRequest, self._views.open)
         self.calls.offer(ReadViewRequest, self._views.read)
+        self.calls.offer(OpenViewsRequest, self._views.open_all)
+        self.calls.offer(ReadViewsRequest, self._views.read_all)
         self.calls.offer(CloseViewRequest, self._views.close)
         self.calls.offer(PrepareReplicaRequest, self._source.prepare)
         self.calls.offer(ReadReplicaRequest, self._source.read)
@@ -145,6 +151,8 @@ class ReplicaService:
 
     def plan(self) -> dict[int, PlannedReplicas]:
         """Returns the servers that should store each run shard, as far as this server knows, which needs no leader."""
+        if stored := self._registry.known():
+            return stored
         # The members are read first: a server that was admitted after the plan was stored has no place in all shards.
         members = member_states(self._servers()) or {FIRST_SERVER: MemberState.MEMBER}
         return self._registry.known() or plan_for_all(range(len(self.run_stores)), members)

@@ -148,10 +148,7 @@ class Placement:
                 self.replicas[shard] = planned_servers(self.replicas[shard], move)
         for server in sorted(frozenset[int]().union(*self.replicas.values()) - servers.keys()):
             self.usage[server] = ServerUsage(server, ServerState.REMOVED, False, 0)
-        for shard, replicas in self.replicas.items():
-            for server in replicas:
-                self._add(shard, server)
-                self.usage[server].disk_bytes += shards[shard].bytes
+        self._add_present_replicas()
         for server, capacity in servers.items():
             usage = self.usage[server]
             reserve = max(FREE_BYTES_MIN, (1 - DISK_USE_MAX) * usage.disk_bytes)
@@ -176,6 +173,23 @@ class Placement:
         """Shards without a move, all of whose replicas respond and stay."""
         self._blocked: dict[int, defaultdict[str | int, set[int]]] = {}
         """By server and zone: settled shards that would have more copies in the zone than they have in the server's."""
+
+    def _add_present_replicas(self) -> None:
+        sizes = {shard: it.bytes for shard, it in self.shards.items()}
+        loads = {shard: it.load for shard, it in self.shards.items()}
+        for shard, replicas in self.replicas.items():
+            for server in replicas:
+                self.usage[server].shards.add(shard)
+        for usage in self.usage.values():
+            usage.stored_bytes = sum(map(sizes.__getitem__, usage.shards))
+            usage.disk_bytes += usage.stored_bytes
+            usage.data = usage.stored_bytes + REPLICA_BYTES * len(usage.shards)
+            usage.load = math.fsum(map(loads.__getitem__, usage.shards)) + REPLICA_LOAD * len(usage.shards)
+        self.smallest_cost: tuple[float, float] = (
+            min(sizes.values(), default=0) + REPLICA_BYTES,
+            min(loads.values(), default=0.0) + REPLICA_LOAD,
+        )
+        """No replica adds less data, and none less load."""
 
     def begin(self, move: Move) -> Move:
         """Accounts for a move, and returns it."""

@@ -3,58 +3,43 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterable
 
 from google.protobuf.message import Message
 
 from littlehorse.server.cluster.membership.groups import GroupEngine, GroupStatus, PeerProgress, parse_groups
-from littlehorse.server.cluster.membership.server_calls import CallingEngine, Response, call
+from littlehorse.server.cluster.membership.server_calls import FanOutEngine, Response, call_each
 from littlehorse.server.engine_port import METADATA_SHARD
-from littlehorse.server.errors import RpcError
 from littlehorse.server.internal.server_calls_pb2 import LedGroup, ServerReport, ServerReportRequest
 from littlehorse.server.storage.data_copy import size_of
 from littlehorse.server.storage.shard_stores import ShardStores
 
 REPORT_TIMEOUT_MS = 4_000
 """A server at full load may need seconds. Without its report, no replica moves."""
-CALLS_AT_ONCE = 16
 
 
 def own_report(engine: GroupEngine, stores: ShardStores, this: int) -> ServerReport:
     """Returns the groups that this server leads, and its storage."""
-    directory = stores.directory
-    report = ServerReport(free_bytes=shutil.disk_usage(directory.path).free)
-    for shard, path in enumerate(directory.own_stores[:-1]):
-        if path is not None:
-            report.store_bytes[shard] = size_of(path)
+    report = ServerReport(free_bytes=shutil.disk_usage(stores.directory.path).free)
+    for shard, store in enumerate(stores.in_order()[:-1]):
+        if store is not None:
+            report.store_bytes[shard] = size_of(store.path)
     for group in parse_groups(engine.group_statuses()):
         if group.leader == this:
             report.groups.append(_encode(group))
     return report
 
 
-def reports_of(engine: CallingEngine, servers: Iterable[int]) -> dict[int, ServerReport]:
+def reports_of(engine: FanOutEngine, servers: Iterable[int]) -> dict[int, ServerReport]:
     """Returns the reports of those servers that respond."""
     return responses_of(engine, servers, ServerReportRequest(), ServerReport)
 
 
 def responses_of(
-    engine: CallingEngine, servers: Iterable[int], request: Message, response: type[Response]
+    engine: FanOutEngine, servers: Iterable[int], request: Message, response: type[Response]
 ) -> dict[int, Response]:
     """Calls a procedure of several servers at once; returns the responses of those that respond."""
-
-    def ask(server: int) -> tuple[int, Response | None]:
-        try:
-            return server, call(engine, server, request, response, REPORT_TIMEOUT_MS)
-        except RpcError:
-            return server, None
-
-    wanted = list(servers)
-    if not wanted:
-        return {}
-    with ThreadPoolExecutor(min(CALLS_AT_ONCE, len(wanted)), "report") as threads:
-        return {server: found for server, found in threads.map(ask, wanted) if found is not None}
+    return call_each(engine, dict.fromkeys(servers, request), response, REPORT_TIMEOUT_MS)
 
 
 def all_groups(engine: GroupEngine, ask: Callable[[set[int]], dict[int, ServerReport]]) -> list[GroupStatus]:
@@ -64,11 +49,6 @@ def all_groups(engine: GroupEngine, ask: Callable[[set[int]], dict[int, ServerRe
     reports = ask({leader for leader in remote.values() if leader})
     led = {group.shard: _decode(server, group) for server, report in reports.items() for group in report.groups}
     return [led.get(group.shard, group) if group.shard in remote else group for group in groups]
-
-
-def led_groups(reports: Mapping[int, ServerReport]) -> list[GroupStatus]:
-    """Returns the groups of these servers, each as its leader sees it."""
-    return [_decode(server, group) for server, report in reports.items() for group in report.groups]
 
 
 def _encode(group: GroupStatus) -> LedGroup:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import math
+from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from littlehorse.server.internal.record_pb2 import SlotMove, SlotTable
 
 SLOTS = 1024
 """Number of hash slots (`SLOTS` in rust/lh_machine/src/key.rs)."""
+ROUNDED_UP_BELOW = 16
+"""A new shard gets its share rounded up if that has fewer slots."""
 LOAD_SHARE_MIN = 0.2
 """A split that would take less of the load from a shard is not worth another shard."""
 
@@ -28,11 +32,13 @@ def next_move(table: SlotTable, number: int) -> SlotMove | None:
         slots = [slot for slot, owner in enumerate(owners) if owner == table.split_shard]
         moving_slots = table.split_slots or slots[(len(slots) + 1) // 2 :]
         return SlotMove(number=number, source=table.split_shard, target=table.shards - 1, slots=moving_slots)
-    counts = [owners.count(shard) for shard in range(table.shards)]
+    counts = Counter(owners)
     share = SLOTS // table.shards
     source = max(range(table.shards), key=counts.__getitem__)
     target = min(range(table.shards), key=counts.__getitem__)
-    moving = min(counts[source] - share, share - counts[target])
+    # With few slots for each shard, the remainder of the division would be a large load for the first shards.
+    wanted = math.ceil(SLOTS / table.shards) if share < ROUNDED_UP_BELOW else share
+    moving = min(counts[source] - share, wanted - counts[target])
     if counts[target] >= share / 2 or moving <= 0:
         return None
     slots = [slot for slot, owner in enumerate(owners) if owner == source]

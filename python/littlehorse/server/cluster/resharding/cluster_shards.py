@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
+from littlehorse.server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.member_registry import LEAVING_STATES
 from littlehorse.server.cluster.membership.server_calls import CallingEngine, call
@@ -14,6 +15,7 @@ from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import RpcError
 from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING
 from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest, AddShardsResponse
+from littlehorse.server.settings.setting import SHARDS_MAX
 
 
 class ClusterShards:
@@ -51,6 +53,13 @@ class ClusterShards:
         # A server with an older release responds, but has no status.
         return sorted(lacking & responding), sorted(lacking - responding)
 
+    def release_problems(self, run_shards: int) -> list[str]:
+        """Returns the upgrades that this number of shards waits for."""
+        return [
+            f"the cluster gets {run_shards} shards when server {server} has a newer release"
+            for server in self._cluster.servers_below(run_shards)
+        ]
+
     def add_shards(self, others: Sequence[int], silent: Sequence[int], request: AddShardsRequest) -> list[str]:
         """Has this server and the `others` open the shards; returns what those still wait for."""
         this, goal = self._cluster.this.number, f"the cluster gets {request.run_shards} shards when server"
@@ -81,6 +90,9 @@ class ClusterShards:
         groups = {group.shard: group for group in self._cluster.groups()}
         if known_shards not in groups and not self._replicas.plan()[0].has_all_members:
             plan = self._replicas.latest_plan
+            if known_shards >= EARLIER_SHARDS_MAX and not (plan and known_shards - 1 in plan.shards):
+                # The same servers would get the next shards, too.
+                return []
             return (first_servers(plan.servers, plan.shards, plan.copies) if plan else []) or self._planned_voters()
         group = groups.get(known_shards, groups[METADATA_SHARD])
         return [] if group.is_changing else sorted(group.voters)
@@ -111,7 +123,9 @@ class ClusterShards:
         shards_min = 0
         if copies and not self._replicas.plan()[0].has_all_members:
             shards_min = shards_for_all(zones, copies_wanted(copies, len(staying)))
-        return ClusterSize(sum(threads) if all(threads) else 0, store_bytes, loads, responding_threads, shards_min)
+        shards_max = EARLIER_SHARDS_MAX if self._cluster.servers_below(SHARDS_MAX) else SHARDS_MAX
+        all_threads = sum(threads) if all(threads) else 0
+        return ClusterSize(all_threads, store_bytes, loads, responding_threads, shards_min, shards_max)
 
     def slot_load(self, shard: int) -> dict[int, int]:
         """Returns the recent load of the hash slots of a shard, in proportion to each other."""

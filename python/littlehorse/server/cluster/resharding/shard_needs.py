@@ -47,6 +47,8 @@ class ClusterSize:
     """Number of engine threads of the servers that respond."""
     shards_min: int = 0
     """Number of shards with which each server can have a replica."""
+    shards_max: int = SHARDS_MAX
+    """Number of shards that all servers can run."""
 
 
 def shards_for_all(zones: Mapping[int, str], copies: int) -> int:
@@ -99,7 +101,7 @@ class GrowthPolicy:
             # A server spreads its shards over its threads by number. Both halves on one thread would gain nothing.
             threads = size.loads[shard].threads
             shards = table.shards + 1 + (threads > 1 and (table.shards - shard) % threads == 0)
-            if now - self._busy_since[shard] < BUSY_SECONDS or shards > SHARDS_MAX:
+            if now - self._busy_since[shard] < BUSY_SECONDS or shards > size.shards_max:
                 continue
             own = [slot for slot, owner in enumerate(owners_of(table)) if owner == shard]
             if slots := half_of_load(own, self._slot_load(shard)):
@@ -111,10 +113,10 @@ class GrowthPolicy:
 
 def _needed(table: SlotTable, size: ClusterSize) -> tuple[int, int | None] | None:
     """Returns the number of shards that servers, threads and data need, and the shard to split; None = no more."""
-    if (shards := min(max(size.threads, size.shards_min), SHARDS_MAX)) > table.shards:
+    if (shards := min(max(size.threads, size.shards_min), size.shards_max)) > table.shards:
         return shards, None
     slots = Counter(owners_of(table))
     large = {
         shard: bytes_ for shard, bytes_ in size.store_bytes.items() if bytes_ > STORE_BYTES_MAX and slots[shard] > 1
     }
-    return (table.shards + 1, max(large, key=large.__getitem__)) if large and table.shards < SHARDS_MAX else None
+    return (table.shards + 1, max(large, key=large.__getitem__)) if large and table.shards < size.shards_max else None

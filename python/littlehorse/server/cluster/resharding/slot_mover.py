@@ -20,6 +20,7 @@ from operator import itemgetter
 from typing import Protocol
 
 from littlehorse.admin.admin_pb2 import RunMove
+from littlehorse.server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
 from littlehorse.server.cluster.membership.groups import shard_name
 from littlehorse.server.cluster.placement.slot_plan import SLOTS, next_move, owners_of, settled, switched
 from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
@@ -60,6 +61,8 @@ FAILURES_RETRIED = 20
 """So many failed steps in a row are repeated at once, because a part may be frozen while a shard elects a leader."""
 PAUSE_SECONDS = 0.5
 """Pause while a server lacks the new shards."""
+SHARDS_AT_ONCE = 8
+"""Beyond `EARLIER_SHARDS_MAX`, shards are added in groups of this size, since a group begins on the same servers."""
 CHECK_SECONDS = 60.0
 """Time between two checks of whether more shards are needed."""
 
@@ -202,10 +205,14 @@ class SlotMover:
         Returns the seconds to pause.
         """
         run_shards, wanted = len(self._services.stores), self.wanted_shards
-        late, silent = self._cluster.servers_without(wanted - 1)
-        if late or silent or run_shards < wanted:
+        if run_shards < wanted and (upgrades := self._cluster.release_problems(wanted)):
+            self.problems = upgrades
+            return PAUSE_SECONDS
+        next_shards = min(wanted, max(table.shards + SHARDS_AT_ONCE, run_shards, EARLIER_SHARDS_MAX))
+        late, silent = self._cluster.servers_without(next_shards - 1)
+        if late or silent or run_shards < next_shards:
             if table.wanted_shards == wanted and self._cluster.are_known(table.first_voters):
-                request = AddShardsRequest(run_shards=wanted, first_voters=table.first_voters)
+                request = AddShardsRequest(run_shards=next_shards, first_voters=table.first_voters)
                 self.problems = self._cluster.add_shards(late, silent, request)
             elif voters := self._cluster.first_voters(table.shards):
                 table.wanted_shards, table.first_voters[:] = wanted, voters
@@ -223,6 +230,8 @@ class SlotMover:
             install = InstallDefinitions(sequence=sequence, records=records, deleted_keys=deleted)
             self._propose(shard, Command(install_definitions=install))
         new = SlotTable(shards=run_shards, owners=owners_of(table))
+        if run_shards < wanted:
+            new.wanted_shards = wanted
         if table.HasField("split_shard"):
             new.split_shard, new.split_slots[:] = table.split_shard, table.split_slots
         # If something was deployed in the meantime, the next step begins again.

@@ -10,7 +10,7 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from littlehorse.server.cluster.membership.server_calls import CallingEngine, call
 from littlehorse.server.errors import Code, RpcError
@@ -19,18 +19,27 @@ from littlehorse.server.internal.server_calls_pb2 import (
     CloseViewResponse,
     OpenViewRequest,
     OpenViewResponse,
+    OpenViewsRequest,
+    OpenViewsResponse,
     ReadViewRequest,
     ReadViewResponse,
+    ReadViewsRequest,
+    ReadViewsResponse,
 )
+from littlehorse.server.settings.setting import SHARDS_MAX
 from littlehorse.server.storage.shard_stores import ShardStores
 from littlehorse.shard.scan import View
 
-READ_AHEAD_MIN = 32
+Entries = list[tuple[bytes, bytes]]
+
+READ_AHEAD_MIN = 16
 READ_AHEAD_MAX = 2048
 RESPONSE_BYTES = 4 << 20
 """Size of the entries after which a response ends."""
-VIEWS_MAX = 256
-"""Views that other servers may have open on this one."""
+VIEWS_MAX = 4 * SHARDS_MAX
+"""Views that other servers may have open on this one: a search has one of each shard."""
+FLUSH_ALL_TIMEOUT_MS = 1_000
+"""How long the flush of many shards waits for a slow one, which is then flushed by itself."""
 LEADER_TIMEOUT = 10.0
 """How long a search waits for a shard without a leader."""
 POLL_SECONDS = 0.1
@@ -44,6 +53,31 @@ class StoreEngine(CallingEngine, Protocol):
     def leader(self, shard: int, /) -> int | None: ...
 
     def flush(self, shard: int, /) -> None: ...
+
+    def flush_all(self, shards: list[int], timeout_ms: int, /) -> list[int]: ...
+
+
+class RangeRead(NamedTuple):
+    """A read of the first entries with start <= key < end, or of the last ones."""
+
+    start: bytes
+    end: bytes
+    limit: int
+    descending: bool = False
+
+    def to_request(self, view: int) -> ReadViewRequest:
+        """Returns the request for the view with this number."""
+        return ReadViewRequest(view=view, start=self.start, end=self.end, limit=self.limit, descending=self.descending)
+
+
+def entries_of(response: ReadViewResponse) -> Entries:
+    """Returns the keys and values of a response."""
+    return [(entry.key, entry.value) for entry in response.entries]
+
+
+def remaining_ms(until: float) -> int:
+    """Returns the time until a deadline (s of `time.monotonic`), at least 1."""
+    return max(int((until - time.monotonic()) * 1000), 1)
 
 
 class ShardStore:
@@ -77,8 +111,7 @@ class ShardStore:
         deadline = min(time.monotonic() + LEADER_TIMEOUT, until)
         while True:
             server = self._engine.leader(self._shard)
-            remaining_ms = max(int((until - time.monotonic()) * 1000), 1)
-            request = OpenViewRequest(shard=self._shard, timeout_ms=remaining_ms)
+            request = OpenViewRequest(shard=self._shard, timeout_ms=remaining_ms(until))
             try:
                 if server is None:
                     raise RpcError(Code.UNAVAILABLE, f"Shard {self._shard} has no leader at the moment.")
@@ -100,7 +133,7 @@ class RemoteView:
 
     def get(self, key: bytes, /) -> bytes | None:
         """Returns the value of this key, or None."""
-        return next((value for _, value in self._read(key, key + b"\0", 1)), None)
+        return next((value for _, value in self._read(RangeRead(key, key + b"\0", 1))), None)
 
     def get_many(self, keys: Sequence[bytes], /) -> Iterator[bytes | None]:
         """Yields the value of each key, or None, with one call for many keys."""
@@ -120,7 +153,7 @@ class RemoteView:
     def scan(self, start: bytes, end: bytes, /) -> Iterator[tuple[bytes, bytes]]:
         """Yields the entries with start <= key < end, ascending; reads them on demand."""
         limit = READ_AHEAD_MIN
-        while entries := self._read(start, end, limit):
+        while entries := self._read(RangeRead(start, end, limit)):
             yield from entries
             if _is_last(entries, limit):
                 return
@@ -130,19 +163,17 @@ class RemoteView:
     def scan_back(self, start: bytes, end: bytes, /) -> Iterator[tuple[bytes, bytes]]:
         """Yields the same entries, descending."""
         limit = READ_AHEAD_MIN
-        while entries := self._read(start, end, limit, descending=True):
+        while entries := self._read(RangeRead(start, end, limit, descending=True)):
             yield from entries
             if _is_last(entries, limit):
                 return
             end = entries[-1][0]
             limit = min(limit * 4, READ_AHEAD_MAX)
 
-    def _read(self, start: bytes, end: bytes, limit: int, *, descending: bool = False) -> list[tuple[bytes, bytes]]:
+    def _read(self, read: RangeRead) -> Entries:
         if time.monotonic() > self._until:
             raise TimeoutError
-        request = ReadViewRequest(view=self._number, start=start, end=end, limit=limit, descending=descending)
-        response = call(self._engine, self._server, request, ReadViewResponse)
-        return [(entry.key, entry.value) for entry in response.entries]
+        return entries_of(call(self._engine, self._server, read.to_request(self._number), ReadViewResponse))
 
 
 def get_many(view: View, keys: Sequence[bytes]) -> Iterator[bytes | None]:
@@ -150,7 +181,7 @@ def get_many(view: View, keys: Sequence[bytes]) -> Iterator[bytes | None]:
     return view.get_many(keys) if isinstance(view, RemoteView) else map(view.get, keys)
 
 
-def _is_last(entries: list[tuple[bytes, bytes]], limit: int) -> bool:
+def _is_last(entries: Entries, limit: int) -> bool:
     """Returns whether a response has ended for lack of entries, so that no further call is needed."""
     return len(entries) < limit and sum(len(key) + len(value) for key, value in entries) < RESPONSE_BYTES
 
@@ -185,8 +216,21 @@ class ViewProvider:
             # A replica that opens after the flush would lack acknowledged writes.
             raise RpcError(Code.UNAVAILABLE, "This server does not store the shard.")
         self._engine.flush(request.shard)
-        until = time.monotonic() + request.timeout_ms / 1000
-        context = self._stores.view(request.shard, until)
+        return OpenViewResponse(view=self._open_flushed(request.shard, request.timeout_ms))
+
+    def open_all(self, request: OpenViewsRequest) -> OpenViewsResponse:
+        """Opens such views of those shards that can be flushed at once. Raises RpcError."""
+        self._close_expired()
+        response = OpenViewsResponse()
+        stored = [shard for shard in request.shards if self._stores.get(shard) is not None]
+        for shard in self._engine.flush_all(stored, FLUSH_ALL_TIMEOUT_MS):
+            with contextlib.suppress(RpcError):  # the reader calls `open` for it, and gets the reason
+                response.views[shard] = self._open_flushed(shard, request.timeout_ms)
+        return response
+
+    def _open_flushed(self, shard: int, timeout_ms: int) -> int:
+        until = time.monotonic() + timeout_ms / 1000
+        context = self._stores.view(shard, until)
         view = context.__enter__()
         if view is None or len(self._views) >= VIEWS_MAX:
             context.__exit__(None, None, None)
@@ -194,27 +238,46 @@ class ViewProvider:
             raise RpcError(Code.UNAVAILABLE, reason)
         number = next(self._numbers)
         with self._lock:
-            self._views[number] = OpenedView(request.shard, context, view, until)
-        return OpenViewResponse(view=number)
+            self._views[number] = OpenedView(shard, context, view, until)
+        return number
 
     def read(self, request: ReadViewRequest) -> ReadViewResponse:
         """Reads entries of a view. Raises RpcError."""
+        response = ReadViewResponse()
+        self._read_into(response, request.view, request)
+        return response
+
+    def read_all(self, request: ReadViewsRequest) -> ReadViewsResponse:
+        """Executes each read in each view, until the response is large or a view has ended."""
+        response, size = ReadViewsResponse(), 0
+        for number, read in itertools.product(request.views, request.reads):
+            try:
+                size += self._read_into(response.results.add(), number, read)
+            except RpcError:  # the reader calls `read` for the rest, and gets the reason
+                del response.results[-1]
+                break
+            if size >= request.bytes_max:
+                break
+        return response
+
+    def _read_into(self, response: ReadViewResponse, number: int, request: ReadViewRequest) -> int:
         with self._lock:
-            opened = self._views.get(request.view)
+            opened = self._views.get(number)
         if opened is not None:
             # The view ends if its store is about to be closed.
             with opened.lock, contextlib.suppress(TimeoutError):
-                if request.view in self._views:
-                    return _read(opened.view, request)
+                if number in self._views:
+                    return _read(opened.view, request, response)
         raise RpcError(Code.UNAVAILABLE, "The server that stored the shard has restarted or given it up: search again.")
 
     def close(self, request: CloseViewRequest) -> CloseViewResponse:
-        """Closes a view."""
-        with self._lock:
-            opened = self._views.pop(request.view, None)
-        if opened is not None:
-            with opened.lock:
-                opened.context.__exit__(None, None, None)
+        """Closes views."""
+        for number in (request.view, *request.others):
+            with self._lock:
+                opened = self._views.pop(number, None)
+            if opened is not None:
+                with opened.lock:
+                    opened.context.__exit__(None, None, None)
         return CloseViewResponse()
 
     def _close_expired(self) -> None:
@@ -230,8 +293,9 @@ class ViewProvider:
             self.close(CloseViewRequest(view=number))
 
 
-def _read(view: View, request: ReadViewRequest) -> ReadViewResponse:
-    response, size = ReadViewResponse(), 0
+def _read(view: View, request: ReadViewRequest, response: ReadViewResponse) -> int:
+    """Adds the requested entries to the response; returns their size."""
+    size = 0
     for key in request.keys:
         response.keys_read += 1
         if (found := view.get(key)) is not None:
@@ -240,11 +304,11 @@ def _read(view: View, request: ReadViewRequest) -> ReadViewResponse:
         if size >= RESPONSE_BYTES:
             break
     if request.keys:
-        return response
+        return size
     scan = view.scan_back if request.descending else view.scan
     for key, value in itertools.islice(scan(request.start, request.end), request.limit):
         response.entries.add(key=key, value=value)
         size += len(key) + len(value)
         if size >= RESPONSE_BYTES:
             break
-    return response
+    return size
