@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds durable-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups docs status clean
+.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups docs status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -167,6 +167,9 @@ sim: $(STAMPS)/requirements ## replay a seed of the simulator (SEED=7), or run m
 
 sim-mutants: $(STAMPS)/requirements ## count the seeds in which the simulator finds each planted bug (SEEDS=100)
 	@cargo run --locked --profile sim --quiet -p lh_sim -- mutants --seeds $(or $(SEEDS),100)
+
+placement-seeds: build ## step the control loops of 200 simulated servers with 1,024 shards under failures (SEEDS=1000)
+	LH_LARGE_SEEDS=$(or $(SEEDS),1000) $(PY) -m pytest -q -n auto tests/server/cluster/simulation/test_large_cluster.py
 
 control-seeds: $(STAMPS)/requirements ## apply random operations to random runs, and check them against a model (SEEDS=10000 FIRST=0, or SEED=7)
 	@CONTROL_SEED=$(SEED) CONTROL_FIRST=$(FIRST) CONTROL_SEEDS=$(or $(SEEDS),10000) \

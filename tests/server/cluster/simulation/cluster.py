@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import contextlib
 import random
-from collections.abc import Callable
+from bisect import bisect_left
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
-from littlehorse.server.cluster.membership.member_registry import MemberRegistry
+from littlehorse.server.cluster.membership.member_registry import PROTOCOL_VERSION, MemberRegistry
 from littlehorse.server.cluster.placement.copies import CopiesRegistry
 from littlehorse.server.cluster.placement.placement_planner import INTERVAL_SECONDS
 from littlehorse.server.cluster.placement.placement_registry import PlacementRegistry, plan_for_all
@@ -35,21 +37,37 @@ SKIPPED_STEPS = 0.1
 class Metadata(FakeEngine):
     """The metadata of all servers."""
 
-    writes = 0
+    def __init__(self) -> None:
+        super().__init__(FakeKeys())
+        self.writes = 0
+        self.on_write: Callable[[bytes], None] = lambda _key: None
+        self._writes_by_kind = Counter[int]()
+        self._rows = defaultdict[int, dict[bytes, tuple[bytes, int, bytes]]](dict)
 
     def put(self, key: bytes, value: bytes) -> None:
         self.writes += 1
+        self._writes_by_kind[key[0]] += 1
         super().put(key, value)
+        self._rows[key[0]][key] = (key, *self.meta[key])
+        self.on_write(key)
 
-    def cached(self, read: Callable[[], Value]) -> Callable[[], Value]:
-        """Returns a function that reads again only after a write. Decoding would take most of the time."""
+    def meta_scan(self, prefix: bytes, start: bytes, limit: int, /) -> list[tuple[bytes, int, bytes]]:
+        rows = sorted(self._rows[prefix[0]].values())
+        return rows[bisect_left(rows, (max(start, prefix),)) : bisect_left(rows, (prefix + b"\xff",))][:limit]
+
+    def known_metadata(self, prefix: bytes, /) -> list[bytes]:
+        return [value for _, _, value in self.meta_scan(prefix, prefix, len(self.meta))]
+
+    def cached(self, read: Callable[[], Value], *kinds: Kind) -> Callable[[], Value]:
+        """Returns a function that reads again only after a write of these kinds: decoding takes most of the time."""
         found: dict[int, Value] = {}
 
         def get() -> Value:
-            if self.writes not in found:
+            writes = sum(map(self._writes_by_kind.__getitem__, kinds))
+            if writes not in found:
                 found.clear()
-                found[self.writes] = read()
-            return found[self.writes]
+                found[writes] = read()
+            return found[writes]
 
         return get
 
@@ -63,14 +81,14 @@ class SimulatedCluster:
         self.now = 0.0
         self.changes = self.copied = 0
         """Numbers of the changes that groups were asked for, and of the copied replicas."""
-        self.metadata = Metadata(FakeKeys())
+        self.metadata = Metadata()
         self.definitions = Definitions(self.metadata, self.metadata.keys)
         self.members = MemberRegistry(self.definitions, b"", lambda: 0)
-        self.members.all = self.metadata.cached(self.members.all)  # type: ignore[method-assign]
+        self.members.all = self.metadata.cached(self.members.all, Kind.SERVER)  # type: ignore[method-assign]
         self.registry = PlacementRegistry(self.metadata, self.definitions)
         self.copies = CopiesRegistry(self.metadata, self.definitions)
-        self.known_copies = self.metadata.cached(self.copies.known)
-        self.plan = self.metadata.cached(self._plan)
+        self.known_copies = self.metadata.cached(self.copies.known, Kind.PLACEMENT)
+        self.plan = self.metadata.cached(self._plan, Kind.PLACEMENT, Kind.SERVER, Kind.SLOT_TABLE)
         self.groups = {METADATA_SHARD: Group(METADATA_SHARD, {1}, {1})}
         self.sizes: dict[int, int] = {}
         self._add_shards(shards, [1])
@@ -82,6 +100,11 @@ class SimulatedCluster:
     @property
     def run_shards(self) -> int:
         return len(self.sizes)
+
+    @property
+    def activity(self) -> tuple[int, int, int]:
+        """Numbers that stay the same while the cluster is at rest."""
+        return self.changes, self.copied, self.metadata.writes
 
     def _plan(self) -> dict[int, PlannedReplicas]:
         return self.registry.known() or plan_for_all(range(self.run_shards), self.members.member_states())
@@ -95,20 +118,32 @@ class SimulatedCluster:
 
     def join(self, zone: str = "") -> int:
         """Admits a server, which starts when it has the metadata; returns its number."""
-        number = self.members.add(ServerEntry(zone=zone))
+        number = self.members.add(ServerEntry(zone=zone, protocol_version=PROTOCOL_VERSION))
         self.zones[number] = zone
         return number
 
     def start(self, server: int) -> None:
         """Starts a new process of a server."""
-        self.running[server] = SimulatedServer(self, server, self.zones[server])
-        self._elect()
+        self.running[server] = self.create_server(server)
+        self._elect(self.groups_of(server))
+
+    def create_server(self, server: int) -> SimulatedServer:
+        """Returns a new process of a server."""
+        return SimulatedServer(self, server, self.zones[server])
+
+    def groups_of(self, _server: int) -> Iterable[Group]:
+        """Returns the groups that the start or stop of a server may change."""
+        return self.groups.values()
+
+    def touch(self, shard: int) -> None:
+        """Called when a control loop changes a group."""
 
     def stop(self, server: int, *, for_long: bool = False) -> None:
         """Kills a server. After a long absence, it lacks entries of the run shards that have continued."""
         del self.running[server]
-        self._elect()
-        for group in self.groups.values():
+        groups = self.groups_of(server)
+        self._elect(groups)
+        for group in groups:
             if (
                 for_long
                 and group.shard != METADATA_SHARD
@@ -119,10 +154,11 @@ class SimulatedCluster:
 
     def can_lose(self, servers: set[int]) -> bool:
         """Returns whether every group would keep its majority without these servers."""
-        return all(group.has_majority(self.running.keys() - servers) for group in self.groups.values())
+        remaining = self.running.keys() - servers
+        return all(group.has_majority(remaining) for group in self.groups.values())
 
-    def _elect(self) -> None:
-        for group in self.groups.values():
+    def _elect(self, groups: Iterable[Group]) -> None:
+        for group in groups:
             group.elect(self.running, self.chance)
 
     def run(self, seconds: float) -> None:
@@ -131,14 +167,20 @@ class SimulatedCluster:
             self.now += INTERVAL_SECONDS
             self._step()
 
-    def _step(self) -> None:
+    def start_and_end_servers(self) -> None:
+        """Starts the servers that have got the metadata, and ends those that were removed."""
         metadata = self.groups[METADATA_SHARD]
         for server in sorted(metadata.learners - metadata.copies):
             metadata.copies.add(server)
             self.start(server)
-        for number in [it for it in self.running if self.members.all()[it].state == SERVER_REMOVED]:
+        entries = self.members.all()
+        for number in [it for it in self.running if entries[it].state == SERVER_REMOVED]:
             assert not any(number in group.members for group in self.groups.values())
             self.stop(number)
+
+    def _step(self) -> None:
+        self.start_and_end_servers()
+        metadata = self.groups[METADATA_SHARD]
         steps: list[Callable[[], object]] = [server.keeper.step for server in self.running.values()]
         if metadata.leader:
             steps += [server.member.controller.reconcile for server in self.running.values()]
@@ -157,4 +199,4 @@ class SimulatedCluster:
         is_whole = self.members.member_states().keys() <= self.running.keys()
         if wanted and is_whole and (voters := leader.shards.first_voters(self.run_shards)):
             self._add_shards(wanted.wanted_shards, voters)
-            self._elect()
+            self._elect(self.groups.values())

@@ -44,12 +44,14 @@ class SimulatedKeeper(ReplicaKeeper):
         group.copies.add(self._this)
         group.outdated.discard(self._this)
         self._cluster.copied += 1
+        self._cluster.touch(shard)
 
     def _delete(self, shard: int) -> None:
         group = self._cluster.groups[shard]
         assert self._this not in group.members, group
         group.copies.remove(self._this)
         group.outdated.discard(self._this)
+        self._cluster.touch(shard)
 
 
 class SimulatedServer:
@@ -68,6 +70,7 @@ class SimulatedServer:
         self.member = Membership(this, ports, cluster.definitions, ports, ports, ports, ports, (), ports, 0)
         self.member.members = cluster.members
         self.member.known_servers = cluster.members.all  # type: ignore[method-assign]
+        self.member.responding_servers = lambda: cluster.running.keys() - {number}  # type: ignore[method-assign]
         self.keeper = SimulatedKeeper(self)
         self.planner = PlacementPlanner(
             cluster.registry,
@@ -103,15 +106,16 @@ class SimulatedServer:
     def change_members(self, shard: int, changes: list[tuple[str, int]]) -> None:
         self.cluster.changes += 1
         self.cluster.groups[shard].change(changes, self.cluster.running)
+        self.cluster.touch(shard)
 
     def transfer_leadership(self, shard: int, server: int) -> None:
         self.cluster.changes += 1
         self.cluster.groups[shard].transfer(server, self.cluster.running)
+        self.cluster.touch(shard)
 
-    def metrics(self) -> list[Sample]:
-        if self.leader(METADATA_SHARD) != self.number:
-            return []
-        return [("lh_other_responds", [("server", str(it))], 1.0) for it in self.cluster.running if it != self.number]
+    def member_metrics(self) -> list[Sample]:
+        """Returns none: no disk is full, and `responding_servers` is replaced."""
+        return []
 
     def call_server(self, _server: int, rpc: str, request: bytes, _timeout_ms: int) -> bytes:
         assert rpc == GroupMembersRequest.DESCRIPTOR.name

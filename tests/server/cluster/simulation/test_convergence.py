@@ -11,6 +11,7 @@ from collections import Counter
 
 import pytest
 
+from littlehorse.server.cluster.membership.group_plan import MemberState
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING, SERVER_MEMBER, SERVER_REMOVED
 from tests.server.cluster.simulation.cluster import SimulatedCluster
@@ -49,16 +50,17 @@ def cause_trouble(cluster: SimulatedCluster, zones: list[str], events: int) -> N
         cluster.run(chance.choice([0, 3, 9, 90]))
     for server in away:
         cluster.start(server)
-    for server in cluster.running.keys() & cluster.members.member_states().keys():
-        cluster.running[server].member.drain(server, ends=True)
+    for server, state in cluster.members.member_states().items():
+        if server in cluster.running and state is not MemberState.MEMBER:
+            cluster.running[server].member.drain(server, ends=True)
 
 
 def await_rest(cluster: SimulatedCluster) -> None:
     """Runs until nothing has changed for long."""
     for _ in range(RESTS_MAX):
-        before = cluster.changes, cluster.copied, cluster.metadata.writes
+        before = cluster.activity
         cluster.run(REST_SECONDS)
-        if (cluster.changes, cluster.copied, cluster.metadata.writes) == before:
+        if cluster.activity == before:
             return
     pytest.fail(f"the cluster keeps changing: {cluster.groups}")
 
@@ -73,6 +75,7 @@ def check(cluster: SimulatedCluster) -> None:
     assert metadata.members == servers
     assert len(metadata.voters) >= min(len(servers), 5) or len(servers) == 2
     zone = {server: cluster.zones[server] or server for server in servers}
+    zones = len({*zone.values()})
     # Of four servers, three or all may store a shard with five copies.
     copies = {min(cluster.flag or len(servers), len(servers))} | ({3} if cluster.flag and len(servers) == 4 else set())
     for group in groups:
@@ -80,7 +83,7 @@ def check(cluster: SimulatedCluster) -> None:
         assert group.members == (group.copies & servers) - group.outdated == group.copies & servers, group
         assert len(group.members) in copies, group
         assert not group.learners or len(group.members) == 2, group
-        assert len({zone[server] for server in group.members}) == min(len(group.members), len({*zone.values()})), group
+        assert len({zone[server] for server in group.members}) == min(len(group.members), zones), group
     assert {server for group in groups for server in group.members} == servers, "no server is empty"
     leads = Counter(group.leader for group in groups)
     assert all(leads[group.leader] - leads[server] <= 1 for group in groups for server in group.voters)
@@ -101,7 +104,7 @@ def test_a_small_cluster_comes_to_rest(seed: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_a_large_cluster_comes_to_rest() -> None:
+def test_a_cluster_grows_to_a_hundred_servers() -> None:
     """A hundred servers in ten zones begin with too few shards. A whole zone fails for long, then single servers."""
     zones = list("abcdefghij")
     cluster = SimulatedCluster(random.Random(0), 16, 3, zones[0])
