@@ -48,6 +48,7 @@ class Sizes:
     followers: int = 1_000
     ballast_mb: int = 0
     unit_size: int = 1_000
+    cluster_servers: int = 16
 
 
 SMALL = Sizes(
@@ -69,6 +70,7 @@ SMALL = Sizes(
     reports=5,
     followers=20,
     unit_size=100,
+    cluster_servers=4,
 )
 """Amounts that only show that every case runs."""
 
