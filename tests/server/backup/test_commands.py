@@ -113,7 +113,7 @@ def test_an_archive_continues_after_an_outage_and_a_kill(
     archived_until(server.start(), moment_ms)
     server.kill()
     assert [secret for secret in (KEY_ID, SECRET) if secret in server.log()] == []
-    assert "archive reach from" in run_lh("backup", address, "--list")
+    assert "archive covers the time from" in run_lh("backup", address, "--list")
     until = f"{moment_ms // 1000}.{moment_ms % 1000:03}"
     assert restored_runs(script, address, tmp_path / "restored", "--until", until) == 2
 

@@ -20,7 +20,7 @@ from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_
 from littlehorse.cli.commands.runs.reverse_search import newest_page
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.display.show import error_text, result_text, wf_spec_id
-from littlehorse.cli.display.spelling import is_current
+from littlehorse.cli.display.spelling import is_current, word
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input.durations import between, second_text
 from littlehorse.cli.input.statuses import task_status
@@ -296,7 +296,8 @@ def _with_objects(
 def _result(reply: Any, table: Table) -> CommandResult:
     note = ""
     if reply.HasField("bookmark"):
-        note = f"There are more results. For the next page, add --bookmark {base64.b64encode(reply.bookmark).decode()}"
+        lead = word("There are more results. For the next page, add", "There are more results; for the next page:")
+        note = f"{lead} --bookmark {base64.b64encode(reply.bookmark).decode()}"
     return CommandResult(reply, [table], next_page=note)
 
 
