@@ -33,7 +33,7 @@ PICTURES = {
     "workflow": ("workflow?name=order", "light", "failed at"),
     "inbox": ("inbox?list=free&run=back-4711&task=0-2", "light", "Take it"),
 }
-HEIGHTS = {"timeline": 940}
+HEIGHTS = {"timeline": 940, "workflow": 900}
 
 
 def main(folder: Path) -> None:

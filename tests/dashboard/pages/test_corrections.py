@@ -122,8 +122,8 @@ def test_the_start_page_shows_repairs_of_every_kind(
     kinds = [*STATUS_BY_ACTION, "future"]
     listed = [numbers | {"id": kind, "workflow": f"to-{kind}", "does": kind, "state": "tried"} for kind in kinds]
     monkeypatch.setattr(repairs, "unfinished", lambda _client: listed)
-    rows = open_page("now").get_by_role("listitem").filter(has_text="waits for you")
-    done = [re.findall(r"waits for you, 1 (\w+)", text)[0] for text in rows.all_inner_texts()]
+    rows = open_page("now").get_by_role("listitem").filter(has_text="waiting for you")
+    done = [re.findall(r"waiting for you, 1 (\w+)", text)[0] for text in rows.all_inner_texts()]
     assert len(set(done)) == len(kinds), done
 
 

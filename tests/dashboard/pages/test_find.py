@@ -108,7 +108,7 @@ def test_a_value_is_found_in_the_form_in_which_it_was_given(
         page = open_page(f"run?id={run}")
         page.get_by_role("link", name=str(value), exact=True).first.click()
         page.get_by_role("button", name=f"No longer filter by {variable}").wait_for()
-        page.locator("tbody tr").filter(has_text=run).wait_for()
+        page.locator(f"tbody a[href*='{run}']").wait_for()
         assert main(["search", "wf-run", name, "--var", f"{variable}={value}"]) == 0
         assert run in capsys.readouterr().out
         with RunClient() as client:
@@ -149,7 +149,7 @@ def test_suggestions_appear_while_typing(open_page: Callable[..., Any]) -> None:
     box.press_sequentially("charge")
     page.get_by_role("option", name="charge-card").click()
     page.get_by_role("heading", name="charge-card").wait_for()
-    box.press_sequentially("Numb")
+    box.press_sequentially("Metr")
     box.press("ArrowDown")
     box.press("Escape")
     page.get_by_role("listbox", name="Suggestions").wait_for(state="hidden")

@@ -22,7 +22,7 @@ def test_a_channel_is_set_up_on_the_page(open_page: Callable[..., Any]) -> None:
         page.get_by_text("write it as 22:00-07:00").wait_for()
         page.get_by_label("Quiet hours").fill("")
         page.get_by_role("button", name="Notify", exact=True).click()
-        page.get_by_text("signs all of them with this secret").wait_for()
+        page.get_by_text("signs every message with this secret").wait_for()
         card = page.get_by_role("listitem").filter(has_text="on-call")
         card.get_by_text(re.compile(r"\d+ messages?, the last")).wait_for()
         card.get_by_text(
