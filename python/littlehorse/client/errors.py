@@ -41,7 +41,7 @@ class InvalidRequest(ClientError, ValueError):
 
 
 class Conflict(ClientError):
-    """The object exists already, or its state does not allow the operation."""
+    """The object already exists, or its state does not allow the operation."""
 
 
 class NotAllowed(ClientError):

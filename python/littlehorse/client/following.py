@@ -74,13 +74,13 @@ class Progress:
     task: str
     """Name of the task."""
     value: Any
-    """The reported value; None if the task has only said how far it is. A masked task shows `*****`."""
+    """The reported value; None if the task reported only a fraction. A masked task shows `*****`."""
     fraction: float | None
     """Part of the work that is done, from 0 to 1, if the task says so."""
     attempt: int
     """Number of earlier attempts of the task. A retry starts its report again."""
     number: int
-    """Number of the report within its attempt, from 1 on. Gaps mean that reports were lost."""
+    """Number of the report within its attempt, starting at 1. Gaps mean that reports were lost."""
     thread: int
     """Number of the thread of the task's step."""
     position: int

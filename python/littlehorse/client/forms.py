@@ -31,7 +31,7 @@ class Field:
     required: bool
     """Whether the form cannot be completed without an answer."""
     description: str
-    """Further explanation, or an empty text."""
+    """Further explanation, or an empty string."""
 
 
 def field_of(field: UserTaskField) -> Field:

@@ -89,7 +89,7 @@ class WorkerContext(_Log):
 
     @property
     def cancelled(self) -> bool:
-        """Whether the function should stop: its attempt times out, its run was stopped, or its worker stops.
+        """Whether the function should stop: its attempt is timing out, or its run or worker was stopped.
 
         Functions that run in threads check it and raise any exception. An `async` function is interrupted by a
         CancelledError instead.
@@ -182,8 +182,9 @@ class WorkerContext(_Log):
         """Returns the result of `callable`, which is executed at most once over all attempts of this task (PY-39).
 
         `callable` may be a coroutine function. A result that an earlier attempt stored is converted to the annotated
-        return type of `callable`, without annotation to a plain dict, list or scalar. Raises RuntimeError if the server
-        says that this attempt must end. A result that is too large for the server fails the attempt, without a retry.
+        return type of `callable`, or, without an annotation, to a plain dict, list or scalar. Raises RuntimeError if
+        the server says that this attempt must end. A result that is too large for the server fails the attempt, without
+        a retry.
         """
         if self._checkpoints < self._scheduled_task.total_observed_checkpoints:
             checkpoint_id = CheckpointId(task_run=self.task_run_id, checkpoint_number=self._checkpoints)

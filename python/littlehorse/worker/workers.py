@@ -161,14 +161,14 @@ class Workers:
     functions run in the event loop, others in threads, and those listed in `in_processes` in separate processes.
     `config` defaults to that of the environment. With `registers`, TaskDefs are registered or extended. `drain_seconds`
     is the time for running tasks to finish; containers are usually killed 10 seconds after the request to stop.
-    `concurrency` is the maximum number of concurrent tasks, for all functions or by name; functions without one have
+    `concurrency` is the maximum number of concurrent tasks, for all functions or by name; other functions use
     LHW_NUM_WORKER_THREADS, which is 8 by default, and in processes at most the number of processors. In a cluster, it
     applies to each server that has tasks for this program. Each of `hooks` takes a TaskInfo and returns a context
-    manager, which surrounds the function in its thread or process; the first is the outermost. `heartbeat_timeout` is
-    the number of seconds after which the attempts of a dead worker time out, or 0 for none. A single number replaces
-    the default of 15 for functions that can be cancelled. By name, it replaces the option of `@task`, and may be given
-    to a function in a thread that checks `context.cancelled`.
-    Raises ValueError for a function that cannot be a task, and for a name that no TaskDef can have.
+    manager, which wraps the function in its thread or process; the first is the outermost. `heartbeat_timeout` is the
+    number of seconds after which the attempts of a dead worker time out, or 0 for none. A single number replaces the
+    default of 15 for functions that can be cancelled. By name, it replaces the option of `@task`, and may be given to a
+    function in a thread that checks `context.cancelled`. Raises ValueError for a function that cannot be a task, and
+    for a name that no TaskDef can have.
     """
 
     def __init__(

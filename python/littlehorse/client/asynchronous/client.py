@@ -107,7 +107,7 @@ class AsyncClient:
             run = await client.start(checkout, order, key=order.number)
             run = await client.start("checkout", key=order.number, inputs={"order": order})
 
-        Therefore a request that arrives twice, or is repeated after Unreachable, starts one run. The inputs of the
+        A request that arrives twice, or is retried after Unreachable, therefore starts only one run. The inputs of the
         first call apply: those of a later call are ignored, and `run.is_new` is False.
 
         Raises NotFound for an unknown workflow, InvalidRequest for inputs that it does not take, and Conflict if a run
@@ -117,8 +117,8 @@ class AsyncClient:
         Args:
             workflow: The decorated function or the name of the workflow; its latest deployed version runs.
             args: The inputs of a function, as in its call.
-            key: A text, integer or UUID that identifies what the run is for, such as an order number. None starts a new
-                run each time.
+            key: A string, integer or UUID that identifies what the run is for, such as an order number. None starts a
+                new run each time.
             inputs: For a workflow that is given by name, values by the names of its variables: all types that tasks
                 accept, including dataclasses.
             named: The inputs of a function by name.
@@ -194,10 +194,10 @@ class AsyncClient:
             run = await client.run_task(charge, 9.9, key="invoice-7", retries=5)
             receipt = await run.result(str)
 
-        The job is a run of the workflow `task-NAME`, which this method registers, so it is found, shown and repaired
-        like all runs. Raises NotFound for an unknown task, Conflict if another run has the key, and TypeError for
-        inputs that the task does not take. `key`, `retries` or `delay` is a TypeError, too, if it may be meant for a
-        parameter of that name; `task` keeps options and inputs apart.
+        The job is a run of the workflow `task-NAME`, which this method registers, so you can find, inspect and repair
+        it like any other run. Raises NotFound for an unknown task, Conflict if another run has the key, and TypeError
+        for inputs that the task does not take. `key`, `retries` or `delay` also raises TypeError if it could be meant
+        for a parameter of that name; `task` keeps options and inputs apart.
 
         Args:
             task: The function of the task, or the name of its TaskDef. A function is registered if necessary.
@@ -253,10 +253,10 @@ class AsyncClient:
 
         Args:
             task: The function of the task, or the name of its TaskDef. A function is registered if necessary.
-            key: A text, integer or UUID that identifies the job: repeated calls with this key start the task once. Keys
-                are shared with `start`.
-            retries: How often the server retries the task after a failure or a timeout; never by default. The delay
-                between two attempts is a second at first and doubles each time, up to ten minutes.
+            key: A string, integer or UUID that identifies the job: repeated calls with this key start the task once.
+                Keys are shared with `start`.
+            retries: How many times the server retries the task after a failure or a timeout; never by default. The
+                delay between two attempts starts at one second and doubles each time, up to ten minutes.
             timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
             delay: Time until the task starts, in seconds or as a timedelta.
         """
@@ -305,7 +305,7 @@ class AsyncClient:
         return outcomes
 
     def as_completed(self, runs: Iterable[AsyncRun[R]], *, timeout: float | None = None) -> AsyncIterator[AsyncRun[R]]:
-        """Yields each of these runs or jobs when it has ended, with a result or a failure.
+        """Yields each of these runs or jobs as it ends, with a result or a failure.
 
             async for run in client.as_completed(runs, timeout=600):
                 print(run.id, await run.result())
@@ -342,15 +342,15 @@ class AsyncClient:
 
             await client.schedule("report", "0 9 * * MON-FRI", key="daily report")
 
-        A program can call this at each start: the same key with the same arguments is the same schedule. Raises
+        A program can call this every time it starts: the same key with the same arguments is the same schedule. Raises
         Conflict if the key belongs to another one, NotFound or InvalidRequest for an unknown workflow, and
         InvalidRequest for inputs that it does not take or an expression that never matches.
 
         Args:
-            workflow: The workflow or its name; each run uses the version that is the latest then. `task-NAME` starts
+            workflow: The workflow or its name; each run uses the latest version at that time. `task-NAME` starts
                 jobs of the task NAME.
             cron: Minute, hour, day of month, month and day of week, as in a crontab.
-            key: A text, integer or UUID that identifies the schedule. None creates a new schedule each time.
+            key: A string, integer or UUID that identifies the schedule. None creates a new schedule each time.
             inputs: Values by the names of the workflow's variables.
         """
         name = workflow_name(workflow)
@@ -409,7 +409,7 @@ class AsyncClient:
         earliest: datetime | None = None,
         latest: datetime | None = None,
     ) -> AsyncIterator[AsyncRun]:
-        """Finds runs, the oldest first. Fetches the next page only when the caller has read the previous one.
+        """Finds runs, oldest first. Fetches the next page only when the caller has read the previous one.
 
         Raises InvalidRequest for an unknown workflow or variable, and ValueError for a datetime without a time zone.
 
@@ -417,8 +417,8 @@ class AsyncClient:
             workflow: The workflow or its name.
             status: Only runs that are in this status now, such as "RUNNING".
             variables: Only runs whose variables have these values now, by name.
-            earliest: Only runs that were started then or later.
-            latest: Only runs that were started then or before.
+            earliest: Only runs that started at or after this time.
+            latest: Only runs that started at or before this time.
         """
         matches = [
             VariableMatch(var_name=name, value=value) for name, value in to_request_values(variables or {}).items()
@@ -439,7 +439,7 @@ class AsyncClient:
             request.bookmark = page.bookmark
 
     async def send_event(self, name: str, key: Key, content: Any = None) -> SentEvent:
-        """Sends an event to any run that waits for this key, now or later. A webhook needs no id of a run for it.
+        """Sends an event to any run that waits for this key, now or later. The sender does not need a run id.
 
         The result is false if the server already has an event with this name and key; the call then has no effect. Its
         attribute `is_taken` says whether a run has taken the event: if not, it stays until one waits for it. Raises
@@ -449,7 +449,7 @@ class AsyncClient:
         Args:
             name: Name of the event, as in `receive(name, key=...)` or `wait_for_event(name, correlation_id=...)`.
             key: The `correlation_id` that the run waits for, such as the reference of a payment. An integer or a UUID
-                stands for its text.
+                is converted to a string.
             content: The content of the event.
         """
         definition, rpcs = ExternalEventDefId(name=name), self._connection.rpcs
@@ -463,11 +463,11 @@ class AsyncClient:
             return SentEvent.to_key(await self._connection.read(rpcs.GetCorrelatedEvent, id), is_new=False)
 
     async def put_limit(self, limit: Limit) -> None:
-        """Stores a limit, or replaces the one with its name. It applies at once, also to waiting work.
+        """Stores a limit, or replaces the one with its name. It applies immediately, including to waiting work.
 
             await client.put_limit(Limit("urgency", task=render, priority="urgency", fair_by="customer"))
 
-        Raises InvalidRequest for a limit of an unknown task, workflow, input or variable, or one that would have no
+        Raises InvalidRequest for a limit on an unknown task, workflow, input or variable, or one that would have no
         effect. The client needs the right to change the TaskDef or WfSpec.
         """
         await self._connection.call_admin("PutLimit", limit.to_message(), CALL_SECONDS, "default")

@@ -82,8 +82,8 @@ class AsyncUserTask:
         """Assigns the task to another user or group. Raises Conflict if it is no longer open.
 
         Args:
-            user: Id of the new user; None removes the present user.
-            group: The new group; None removes the present group. One of both must be given.
+            user: Id of the new user; None removes the current user.
+            group: The new group; None removes the current group. At least one of the two must be given.
             override: Whether to reassign a task that has a user; if not, Conflict is raised.
         """
         request = AssignUserTaskRunRequest(

@@ -108,7 +108,7 @@ class Client:
             run = client.start(checkout, order, key=order.number)
             run = client.start("checkout", key=order.number, inputs={"order": order})
 
-        Therefore a request that arrives twice, or is repeated after Unreachable, starts one run. The inputs of the
+        A request that arrives twice, or is retried after Unreachable, therefore starts only one run. The inputs of the
         first call apply: those of a later call are ignored, and `run.is_new` is False.
 
         Raises NotFound for an unknown workflow, InvalidRequest for inputs that it does not take, and Conflict if a run
@@ -118,8 +118,8 @@ class Client:
         Args:
             workflow: The decorated function or the name of the workflow; its latest deployed version runs.
             args: The inputs of a function, as in its call.
-            key: A text, integer or UUID that identifies what the run is for, such as an order number. None starts a new
-                run each time.
+            key: A string, integer or UUID that identifies what the run is for, such as an order number. None starts a
+                new run each time.
             inputs: For a workflow that is given by name, values by the names of its variables: all types that tasks
                 accept, including dataclasses.
             named: The inputs of a function by name.
@@ -193,10 +193,10 @@ class Client:
             run = client.run_task(charge, 9.9, key="invoice-7", retries=5)
             receipt = run.result(str)
 
-        The job is a run of the workflow `task-NAME`, which this method registers, so it is found, shown and repaired
-        like all runs. Raises NotFound for an unknown task, Conflict if another run has the key, and TypeError for
-        inputs that the task does not take. `key`, `retries` or `delay` is a TypeError, too, if it may be meant for a
-        parameter of that name; `task` keeps options and inputs apart.
+        The job is a run of the workflow `task-NAME`, which this method registers, so you can find, inspect and repair
+        it like any other run. Raises NotFound for an unknown task, Conflict if another run has the key, and TypeError
+        for inputs that the task does not take. `key`, `retries` or `delay` also raises TypeError if it could be meant
+        for a parameter of that name; `task` keeps options and inputs apart.
 
         Args:
             task: The function of the task, or the name of its TaskDef. A function is registered if necessary.
@@ -252,10 +252,10 @@ class Client:
 
         Args:
             task: The function of the task, or the name of its TaskDef. A function is registered if necessary.
-            key: A text, integer or UUID that identifies the job: repeated calls with this key start the task once. Keys
-                are shared with `start`.
-            retries: How often the server retries the task after a failure or a timeout; never by default. The delay
-                between two attempts is a second at first and doubles each time, up to ten minutes.
+            key: A string, integer or UUID that identifies the job: repeated calls with this key start the task once.
+                Keys are shared with `start`.
+            retries: How many times the server retries the task after a failure or a timeout; never by default. The
+                delay between two attempts starts at one second and doubles each time, up to ten minutes.
             timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
             delay: Time until the task starts, in seconds or as a timedelta.
         """
@@ -304,7 +304,7 @@ class Client:
         return outcomes
 
     def as_completed(self, runs: Iterable[Run[R]], *, timeout: float | None = None) -> Iterator[Run[R]]:
-        """Yields each of these runs or jobs when it has ended, with a result or a failure.
+        """Yields each of these runs or jobs as it ends, with a result or a failure.
 
             for run in client.as_completed(runs, timeout=600):
                 print(run.id, run.result())
@@ -341,15 +341,15 @@ class Client:
 
             client.schedule("report", "0 9 * * MON-FRI", key="daily report")
 
-        A program can call this at each start: the same key with the same arguments is the same schedule. Raises
+        A program can call this every time it starts: the same key with the same arguments is the same schedule. Raises
         Conflict if the key belongs to another one, NotFound or InvalidRequest for an unknown workflow, and
         InvalidRequest for inputs that it does not take or an expression that never matches.
 
         Args:
-            workflow: The workflow or its name; each run uses the version that is the latest then. `task-NAME` starts
+            workflow: The workflow or its name; each run uses the latest version at that time. `task-NAME` starts
                 jobs of the task NAME.
             cron: Minute, hour, day of month, month and day of week, as in a crontab.
-            key: A text, integer or UUID that identifies the schedule. None creates a new schedule each time.
+            key: A string, integer or UUID that identifies the schedule. None creates a new schedule each time.
             inputs: Values by the names of the workflow's variables.
         """
         name = workflow_name(workflow)
@@ -408,7 +408,7 @@ class Client:
         earliest: datetime | None = None,
         latest: datetime | None = None,
     ) -> Iterator[Run]:
-        """Finds runs, the oldest first. Fetches the next page only when the caller has read the previous one.
+        """Finds runs, oldest first. Fetches the next page only when the caller has read the previous one.
 
         Raises InvalidRequest for an unknown workflow or variable, and ValueError for a datetime without a time zone.
 
@@ -416,8 +416,8 @@ class Client:
             workflow: The workflow or its name.
             status: Only runs that are in this status now, such as "RUNNING".
             variables: Only runs whose variables have these values now, by name.
-            earliest: Only runs that were started then or later.
-            latest: Only runs that were started then or before.
+            earliest: Only runs that started at or after this time.
+            latest: Only runs that started at or before this time.
         """
         matches = [
             VariableMatch(var_name=name, value=value) for name, value in to_request_values(variables or {}).items()
@@ -438,7 +438,7 @@ class Client:
             request.bookmark = page.bookmark
 
     def send_event(self, name: str, key: Key, content: Any = None) -> SentEvent:
-        """Sends an event to any run that waits for this key, now or later. A webhook needs no id of a run for it.
+        """Sends an event to any run that waits for this key, now or later. The sender does not need a run id.
 
         The result is false if the server already has an event with this name and key; the call then has no effect. Its
         attribute `is_taken` says whether a run has taken the event: if not, it stays until one waits for it. Raises
@@ -448,7 +448,7 @@ class Client:
         Args:
             name: Name of the event, as in `receive(name, key=...)` or `wait_for_event(name, correlation_id=...)`.
             key: The `correlation_id` that the run waits for, such as the reference of a payment. An integer or a UUID
-                stands for its text.
+                is converted to a string.
             content: The content of the event.
         """
         definition, rpcs = ExternalEventDefId(name=name), self._connection.rpcs
@@ -462,11 +462,11 @@ class Client:
             return SentEvent.to_key(self._connection.read(rpcs.GetCorrelatedEvent, id), is_new=False)
 
     def put_limit(self, limit: Limit) -> None:
-        """Stores a limit, or replaces the one with its name. It applies at once, also to waiting work.
+        """Stores a limit, or replaces the one with its name. It applies immediately, including to waiting work.
 
             client.put_limit(Limit("urgency", task=render, priority="urgency", fair_by="customer"))
 
-        Raises InvalidRequest for a limit of an unknown task, workflow, input or variable, or one that would have no
+        Raises InvalidRequest for a limit on an unknown task, workflow, input or variable, or one that would have no
         effect. The client needs the right to change the TaskDef or WfSpec.
         """
         self._connection.call_admin("PutLimit", limit.to_message(), CALL_SECONDS, "default")

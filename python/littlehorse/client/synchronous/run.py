@@ -122,8 +122,8 @@ class Run(Generic[R]):
     def waits_for(self, subject: str | None = None) -> tuple[WaitReason, ...]:
         """Returns what the run waits for: events, people, workers, times, or the failure that ended it.
 
-        Empty if it has completed or is about to continue. Programs use `wait.kind` and `wait.subject`; for a text for
-        people, see `explain`.
+        Empty if it has completed or is about to continue. Programs use `wait.kind` and `wait.subject`; for a
+        human-readable text, see `explain`.
 
         Args:
             subject: Only reasons with this name, such as an event, a form or a task.
@@ -132,7 +132,7 @@ class Run(Generic[R]):
         return tuple(wait for wait in waits if subject in (None, wait.subject))
 
     def explain(self) -> str:
-        """Describes what the run waits for, or why it failed, in one line for people.
+        """Describes what the run waits for, or why it failed, in one human-readable line.
 
         The text is empty if the run has completed or is about to continue.
         """
@@ -199,8 +199,8 @@ class Run(Generic[R]):
         """Returns the current value of a variable of the workflow; None if it has no value yet.
 
         A variable that is declared as masked, and the masked fields of a struct, are `*****`. Raises MaskedValue if
-        `annotation` is no text then, or if the variable is masked only because its value comes from a masked one.
-        Raises NotFound for an unknown variable.
+        `annotation` is not a string type in that case, or if the variable is masked only because its value comes from a
+        masked one. Raises NotFound for an unknown variable.
 
         Args:
             name: Name of the variable, as declared by the workflow.
@@ -225,8 +225,8 @@ class Run(Generic[R]):
         Args:
             name: Name of the event, as in `receive(name)`, `@on(name)` or `thread.wait_for_event(name)`.
             content: The content of the event.
-            key: A text, integer or UUID that identifies this one event, such as the id of a delivery. It makes repeated
-                calls safe.
+            key: A string, integer or UUID that identifies this one event, such as the id of a delivery. It makes
+                repeated calls safe.
         """
         request = PutExternalEventRequest(
             wf_run_id=self.wf_run_id,
@@ -282,7 +282,7 @@ class Run(Generic[R]):
                 raise self._timeout_error(run, f"has not thrown {name}", timeout)
 
     def events(self, name: str | None = None, annotation: Any = Any, *, follow: bool = False) -> Iterator[Event]:
-        """Yields the events that the run has thrown, the oldest first.
+        """Yields the events that the run has thrown, oldest first.
 
         Args:
             name: Only events with this name.
@@ -313,7 +313,7 @@ class Run(Generic[R]):
                     print(news.value, end="")
 
         Begins with the steps so far and the latest progress, of which the server keeps 64 KiB. It continues after a
-        restart of the server. Progress is lost if it is not read in time, steps are not.
+        restart of the server. Progress is lost if it is not read in time, but steps never are.
         """
         for batch in self.follower().batches():
             yield from batch
@@ -350,15 +350,15 @@ class Run(Generic[R]):
         self._connection.call(self._connection.rpcs.ResumeWfRun, request)
 
     def cancel(self, reason: str = "", *, force: bool = False) -> None:
-        """Ends the run for good, with its child runs, and keeps its history. Has no effect if it was cancelled before.
+        """Ends the run and its child runs permanently, keeping the history. A second call has no effect.
 
         The run ends with the exception `cancelled`, which none of its handlers catches. A Python workflow first runs
         its `finally` blocks. A running task is cancelled as by `stop`. Raises Conflict if the run has completed, or
         has ended with a business exception.
 
         Args:
-            reason: Text for people, which `explain` and the history show; at most 1,000 bytes.
-            force: Ends the run at once, without the `finally` blocks, or the rest of them.
+            reason: An explanation, which `explain` and the history show; at most 1,000 bytes.
+            force: Ends the run at once, skipping the `finally` blocks or whatever remains of them.
         """
         request = CancelWfRunRequest(wf_run_id=self.wf_run_id, reason=reason, force=force)
         self._connection.fetch_with(lambda call: call("CancelWfRun", request))
@@ -366,12 +366,12 @@ class Run(Generic[R]):
     def delete(self) -> None:
         """Deletes the run with its history, whatever its status. Has no effect if it does not exist.
 
-        Its child runs remain and continue, unless `cancel` has ended them before.
+        Its child runs remain and continue, unless `cancel` has already ended them.
         """
         self._connection.call(self._connection.rpcs.DeleteWfRun, DeleteWfRunRequest(id=self.wf_run_id))
 
     def rescue(self, *, skip: bool = False) -> None:
-        """Executes the failed step of a run again, after its cause was fixed. All results so far are kept.
+        """Retries the failed step of a run, once you have fixed the cause. All results so far are kept.
 
         The step may belong to a child thread or a child run; those that wait for it continue, too. Raises Conflict if
         the run has not failed, or has ended with a business exception.
@@ -388,11 +388,11 @@ class Run(Generic[R]):
         """Corrects a variable of a run that has failed, was stopped or is running.
 
         Later steps and attempts that no worker has yet use the new value, and a condition that waits for it is checked
-        again. Returns the names of the tasks that workers already execute with the old value.
+        again. Returns the names of the tasks that workers are already executing with the old value.
 
         A failed run continues after `rescue`. The change appears in the history of the run, with the caller's name.
         Raises Conflict if the run has ended otherwise, and InvalidRequest if there is no such variable, if the value
-        has another type, or if it is `*****` in place of a masked value.
+        has the wrong type, or if it is `*****` in place of a masked value.
         """
         declared = self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
         typed = to_request_value(value, name, declared[name].type_def if name in declared else TypeDefinition())
@@ -405,12 +405,12 @@ class Run(Generic[R]):
         """Starts a new run that begins with the history of this one up to a step, and returns it.
 
         Nothing before that step is executed again, and this run stays as it is. Raises InvalidRequest if there is no
-        such step or variable, and Conflict with the reason if the history cannot be taken along.
+        such step or variable, and Conflict with the reason if the history cannot be carried over.
 
         Args:
             step: Name of the step, which means its latest execution, `THREAD:POSITION`, or a line of a Python
                 workflow.
-            variables: Other values from that step on.
+            variables: New values to use from that step on.
         """
         find = partial(find_step, wf_run_id=self.wf_run_id, step=str(step))
         try:
@@ -453,7 +453,7 @@ class Run(Generic[R]):
         return bool(run.wf_spec_id == new.id)
 
     def user_tasks(self) -> Iterator[UserTask]:
-        """Yields all user tasks of this run, open or not, the oldest first."""
+        """Yields all user tasks of this run, open or not, oldest first."""
         forms = Forms(self._connection)
         request = ListUserTaskRunRequest(wf_run_id=self.wf_run_id)
         while True:

@@ -13,7 +13,7 @@ from littlehorse.model.service_pb2 import ScheduledTask
 
 @dataclass(frozen=True, slots=True)
 class TaskInfo:
-    """The attempt that a hook surrounds. `attempt_number` is the number of earlier attempts."""
+    """The attempt that a hook wraps. `attempt_number` is the number of earlier attempts."""
 
     task_def_name: str
     wf_run_id: str
