@@ -34,7 +34,7 @@ from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 
 FILE = "tests/source/shop.py"
 # Fields of the dashboard's views that identify nodes, threads and queues. No page displays them.
-KEYS = {"node", "to", "thread", "queue"}
+KEYS = {"node", "to", "thread", "queue", "taskDef"}
 
 
 @pytest.fixture(scope="module")

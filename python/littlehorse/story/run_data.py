@@ -10,6 +10,7 @@ import grpc
 
 from littlehorse.admin.admin_pb2 import GetPermitWaitRequest, GetPermitWaitResponse, GetWfSpecSourceRequest
 from littlehorse.model import (
+    COMPLETED,
     ERROR,
     EXCEPTION,
     FAILURE_HANDLER,
@@ -49,6 +50,7 @@ from littlehorse.model import (
 )
 from littlehorse.story.model import CheckpointLog
 from littlehorse.story.program import Program, program_of
+from littlehorse.story.python_values import raised_in
 from littlehorse.story.stops import cancellation_of
 
 # Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError.
@@ -198,7 +200,11 @@ def fetch_newest_steps(call: Call, run: WfRun, most: int) -> RunData:
     the cost is independent of their number."""
     data = fetch_current_steps(call, run)
     known = {(node.id.thread_run_number, node.id.position) for node in data.nodes}
-    threads = sorted(run.thread_runs, key=lambda thread: (thread.status != RUNNING, -thread.number))[:THREADS_MAX]
+    # The first failed threads have the cause of a failure, and the newest running ones the reasons for waiting.
+    failed = [it for it in run.thread_runs if it.status in (ERROR, EXCEPTION)] if run.status != RUNNING else []
+    notable = (it for it in run.thread_runs if it.status != COMPLETED or it.number == 0 or raised_in(it.output))
+    others = sorted(notable, key=lambda thread: (thread.status != RUNNING, -thread.number))
+    threads = list({it.number: it for it in (*failed, *others)}.values())[:THREADS_MAX]
     for thread in threads:
         first = max(0, thread.current_node_position + 1 - most // len(threads))
         for position in range(first, thread.current_node_position + 1):

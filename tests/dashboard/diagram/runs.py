@@ -23,12 +23,12 @@ def start_runs(client: Client, config: LHConfig) -> None:
     ending = [
         client.start("lost", key="no-edge"),
         client.start(purchase, ["cup", "pot"], CARD, key="completed"),
-        client.start(purchase, [*MANY, "tea"], CARD, key="sold-out"),
+        client.start(purchase, [*MANY[:9], "tea", *MANY[9:]], CARD, key="sold-out"),
         client.start(purchase, ["cup"], "", key="child-failed"),
         client.start(purchase, ["cup"], CARD, 0, key="divided"),
         client.start(stocktaking, ["cup", "tea", *MANY], key="collected"),
         client.start("fulfil", key="built", inputs={"items": ["cup", "pot"], "card": CARD}),
-        client.start("fulfil", key="built-failed", inputs={"items": [*MANY, "tea"]}),
+        client.start("fulfil", key="built-failed", inputs={"items": [*MANY[:9], "tea", *MANY[9:]]}),
     ]
     waiting = [
         client.start(purchase, ["cup", "pot", "jug"], CARD, key="stopped"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -80,10 +81,17 @@ def test_many_items_share_a_lane_with_the_failed_one_first(served: Dashboard, ru
     diagram = diagram_of(served, run)
     frame = only(diagram, title)
     assert (counts(frame)[0], sum(count for _, count in counts(frame))) == (("ERROR", 1), 100)
-    assert (frame["pager"]["title"], statuses(diagram, "reserve")) == ("item 100", ["ERROR"])
+    assert (frame["pager"]["title"], statuses(diagram, "reserve")) == ("item 10", ["ERROR"])
     picked = f"{frame['pager']['key']}-1"
-    assert statuses(diagram_of(served, run, open=picked), "reserve") == ["COMPLETED"]
+    assert only(diagram_of(served, run, open=picked), "reserve")["place"]["thread"] == 1
     assert only(diagram_of(served, run, open=picked, thread="7"), title)["pager"]["title"] == "item 7"
+
+
+def test_a_large_run_names_its_failed_step(served: Dashboard, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Although its page reads only some threads, and newer ones have completed."""
+    monkeypatch.setattr("littlehorse.dashboard.views.run.STEPS_MAX", 10)
+    [failure] = Browser(served.url).view("run", id="built-failed")["stands"]
+    assert (failure["subject"], failure["thread"]) == ("reserve", 10)
 
 
 def test_the_way_of_an_exception_is_marked(served: Dashboard) -> None:
@@ -93,10 +101,12 @@ def test_the_way_of_an_exception_is_marked(served: Dashboard) -> None:
     assert statuses(diagram, "release") == ["", "COMPLETED"]
 
 
-def test_a_collected_exception_is_found_among_archived_threads(served: Dashboard) -> None:
-    """With `return_exceptions=True`, its thread completes."""
-    expected = [("ERROR", 1), ("COMPLETED", 100)]
-    eventually(lambda: counts(only(diagram_of(served, "collected"), "reserve × 101")) == expected, "all are examined")
+def test_a_collected_exception_is_found(served: Dashboard, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With `return_exceptions=True`, its thread completes. Archived threads have only ended until they are examined."""
+    monkeypatch.setattr(progress, "_EXAMINATION_SECONDS", 0)
+    assert "ENDED" in dict(counts(only(diagram_of(served, "collected", thread="0"), "reserve × 101")))
+    monkeypatch.setattr(progress, "_EXAMINATION_SECONDS", math.inf)
+    assert counts(only(diagram_of(served, "collected"), "reserve × 101")) == [("ERROR", 1), ("COMPLETED", 100)]
 
 
 def test_a_child_run_opens_in_place(served: Dashboard) -> None:

@@ -60,15 +60,15 @@ class _Drawing:
         items = self._plan.items
         end = next((it for it in reversed(items) if it.kind == "end"), None)
         shown = list(items)
-        if not has_ends and _only_continues(items[0]) and self._is_plain(items[0]):
+        before = self._removed_steps()
+        if (before or not has_ends) and _only_continues(items[0]) and self._is_plain(items[0]):
             shown.remove(items[0])
+            before = [self._mark(items[0]), *before] if has_ends else before
         arriving = [it for it in shown if any(link.target is end for link in it.links)]
         if not has_ends and end and len(arriving) == 1 and _only_continues(arriving[0]) and self._is_plain(end):
             shown.remove(end)
             end = arriving[0]
-        block = self._graph(shown, end)
-        removed = self._removed_steps()
-        block = block if removed is None else blocks.stacked([removed, block], is_taken=True)
+        block = blocks.stacked([*before, self._graph(shown, end)], is_taken=True)
         return blocks.with_margin(block, self._interrupts())
 
     def _is_plain(self, item: Item) -> bool:
@@ -258,10 +258,10 @@ class _Drawing:
     def _lane(self, place: Place, name: str, title: str, kind: str, labels: dict[int, str]) -> Lane:
         return draw_lane(place, Threads(name, title, kind, labels), _draw_thread)
 
-    def _removed_steps(self) -> Block | None:
+    def _removed_steps(self) -> list[Block]:
         """Draws the steps that the thread has executed before a migration, and that its present version lacks."""
         if self._trail is None or not self._trail.removed:
-            return None
+            return []
         cards = [
             blocks.card(
                 {"shape": "card", "key": self._place.at(*key).key, "title": node_title(key[1])}
@@ -271,6 +271,5 @@ class _Drawing:
             for key, visits in self._trail.removed.items()
         ]
         title = f"before the migration to {version(self._plan.wf_spec.id)}"
-        return blocks.frame(
-            {"kind": "migration", "title": title, "isTaken": True}, blocks.stacked(cards, is_taken=True)
-        )
+        shape = {"kind": "migration", "title": title, "isTaken": True}
+        return [blocks.frame(shape, blocks.stacked(cards, is_taken=True))]

@@ -8,7 +8,7 @@ import type { Box, Drawing } from "./shapes";
 const ZOOM_STEP = 1.25;
 const ZOOM_MAX = 2;
 // A wide diagram is shrunk to its window at first, as long as its text stays readable.
-const READABLE = 0.72;
+const READABLE = 0.78;
 // A pointer that moves less than this many pixels clicks.
 const DRAG_MIN = 4;
 // If less of the window is on the screen, its target is shown within this many pixels from its top.
@@ -89,17 +89,17 @@ export function Viewport({ drawing, target, isExplicit, label, children }: {
   };
   return (
     <div class="diagram" onPointerDownCapture={touch} onWheelCapture={touch} onKeyDownCapture={touch}>
+      <div class="scale" role="group" aria-label="Zoom">
+        <button type="button" aria-label="Zoom out" onClick={actions["-"]}><Icon name="minus" /></button>
+        <button type="button" title="Back to 100 %" onClick={actions["1"]}>{Math.round(100 * zoom)} %</button>
+        <button type="button" aria-label="Zoom in" onClick={actions["+"]}><Icon name="plus" /></button>
+        <button type="button" title="Show the whole diagram" onClick={actions["0"]}>Fit</button>
+      </div>
       <div class="pane" ref={pane} tabIndex={0} role="group" aria-label={label} aria-description="Arrow keys move between steps. Plus and minus zoom, 0 fits." onKeyDown={press} onWheel={wheel}>
         <div class="sheet" style={{ width: `${width * zoom}px`, height: `${height * zoom}px` }} onPointerMove={move}
           onPointerDown={(event) => { drag.current = event.pointerType === "mouse" ? { x: event.clientX, y: event.clientY, hasMoved: false } : undefined; }}>
           <div class="canvas" style={{ width: `${width}px`, height: `${height}px`, transform: `scale(${zoom})` }}>{children}</div>
         </div>
-      </div>
-      <div class="zoom" role="group" aria-label="Zoom">
-        <button type="button" aria-label="Zoom out" onClick={actions["-"]}><Icon name="minus" /></button>
-        <button type="button" title="Back to 100 %" onClick={actions["1"]}>{Math.round(100 * zoom)} %</button>
-        <button type="button" aria-label="Zoom in" onClick={actions["+"]}><Icon name="plus" /></button>
-        <button type="button" title="Show the whole diagram" onClick={actions["0"]}>Fit</button>
       </div>
     </div>
   );

@@ -198,7 +198,7 @@ function History({ run, thread, position, view, fields }: { run: Run; thread: Th
       <div class="course">
         <header class="row">
           <div class="tabs" role="group" aria-label="Shown as">{run.workflow.source.length > 0 && tab("source", "Source")}{tab("diagram", "Diagram")}{tab("timeline", "Timeline")}{tab("steps", "Steps")}{tab("text", "Text")}</div>
-          {run.threads.length > 1 && view !== "text" && view !== "timeline" && <Threads run={run} chosen={thread.number} />}
+          {run.threads.length > 1 && view !== "text" && !hasAllSteps && <Threads run={run} chosen={thread.number} />}
         </header>
         {view === "text" ? <Text run={run} /> : view === "timeline" ? <TimelineView key={run.id} id={run.id} chosen={chosen}
           choose={({ run: id, thread: number, position: at }) => change({ step: `${number}-${at}`, of: id === run.id ? undefined : id })} /> : view === "source" && run.workflow.source.length
