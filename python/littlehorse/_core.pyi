@@ -476,10 +476,8 @@ class UnaryClient:
         self, path: str, messages: list[bytes], metadata: Sequence[tuple[str, str]], timeout_s: float, /
     ) -> list[bytes | tuple[int, str, bytes, bool]]:
         """Makes concurrent calls and waits for their results. The exception of a signal handler cancels them."""
-    def start(
-        self, number: int, path: str, message: bytes, metadata: Sequence[tuple[str, str]], timeout_s: float, /
-    ) -> None:
-        """Starts a call, whose result `take` returns with this number."""
+    def start(self, /, calls: list[tuple[int, str, bytes, Sequence[tuple[str, str]], float]]) -> None:
+        """Starts all calls or none: number, path, message, metadata and timeout. `take` returns their results."""
     def cancel(self, /, number: int) -> None:
         """Cancels a call of `start`; its result may still arrive."""
     def fileno(self, /) -> int:

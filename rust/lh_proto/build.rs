@@ -7,7 +7,7 @@ use protox::prost_reflect::prost_types::{
 };
 
 /// Fields in which a task carries the W3C trace context of its attempt. Published workers ignore them;
-/// `python/littlehorse/trace_context.py` has the same numbers.
+/// `python/littlehorse/connection/trace_context.py` has the same numbers.
 const TRACE_FIELDS: [(&str, i32); 2] = [("traceparent", 1000), ("tracestate", 1001)];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

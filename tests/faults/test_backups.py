@@ -78,7 +78,7 @@ def test_a_backup_is_no_data_directory(scripted: ScriptedServer, tmp_path: Path)
     server = server_on(tmp_path / "backup")
     with pytest.raises(AssertionError, match="ended with 78"):
         server.start()
-    assert "lh restore" in server.log()
+    assert "lh backups restore" in server.log()
     assert doctor(tmp_path / "backup").returncode == 0
 
 

@@ -134,6 +134,7 @@ class AsyncDirectChannel(_DirectChannel):
         self._loop = asyncio.get_running_loop()
         self._numbers = itertools.count()
         self._calls: dict[int, _Call] = {}
+        self._unsent: list[tuple[int, str, bytes, Metadata, float]] = []
 
     def _connect(self) -> UnaryClient:
         client = super()._connect()
@@ -159,11 +160,27 @@ class AsyncDirectChannel(_DirectChannel):
         assert self._client is not None
         call = _Call(loop=self._loop)
         call.channel, call.number = self, next(self._numbers)
-        self._client.start(call.number, PATHS[rpc], request.SerializeToString(), metadata, timeout)
+        if not self._unsent:
+            self._loop.call_soon(self._send)
+        self._unsent.append((call.number, PATHS[rpc], request.SerializeToString(), metadata, timeout))
         if not self._calls:
             self._loop.add_reader(self._client.fileno(), self._receive)
         self._calls[call.number] = call
         return call
+
+    def _send(self) -> None:
+        """Sends the calls of one turn of the event loop together, except for those that were cancelled."""
+        assert self._client is not None
+        unsent, self._unsent = [each for each in self._unsent if each[0] in self._calls], []
+        try:
+            self._client.start(unsent)
+        except ValueError:  # a header of one call must not fail the others
+            for each in unsent:
+                try:
+                    self._client.start([each])
+                except ValueError as error:
+                    if (call := self._take_call(each[0])) is not None:
+                        call.set_exception(error)
 
     def cancel(self, number: int) -> None:
         """Cancels a call, unless it has ended."""

@@ -1,6 +1,6 @@
 //! Defines the names by which a WfSpec requests behaviour that the contract lacks (03 section 13).
 //!
-//! `python/littlehorse/spec_extensions.py` has the same names.
+//! `python/littlehorse/definitions/spec_extensions.py` has the same names.
 
 use crate::pb::{self, failure_handler_def::FailureToCatch};
 

@@ -13,6 +13,9 @@ const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Names and values of headers.
 type Metadata = Vec<(String, String)>;
 
+/// Number, path, serialized request, metadata and timeout in seconds.
+type CallTuple<'py> = (u64, String, Bound<'py, PyBytes>, Metadata, f64);
+
 /// A serialized response, or code, message and details of a status, and whether the call may have reached the server.
 #[derive(IntoPyObject)]
 enum CallResult<'py> {
@@ -130,9 +133,12 @@ impl UnaryClient {
         }
     }
 
-    #[pyo3(signature = (number, path, message, metadata, timeout_s, /))]
-    fn start(&self, number: u64, path: &str, message: &[u8], metadata: Metadata, timeout_s: f64) -> PyResult<()> {
-        self.client.start(number, to_call(path, message, &metadata, timeout_s)?);
+    /// Starts none of the calls if one is invalid.
+    fn start(&self, calls: Vec<CallTuple<'_>>) -> PyResult<()> {
+        let convert = |(number, path, message, metadata, timeout_s): CallTuple<'_>| {
+            Ok((number, to_call(&path, message.as_bytes(), &metadata, timeout_s)?))
+        };
+        self.client.start(calls.into_iter().map(convert).collect::<PyResult<_>>()?);
         Ok(())
     }
 

@@ -213,8 +213,9 @@ fn server_identity(path: &Path) -> io::Result<Option<Identity>> {
     match read_identity(path)? {
         Some((DirectoryRole::Backup, _)) => {
             let directory = path.display();
-            let text =
-                format!("{directory} is a backup: `lh restore {directory} DIR` creates a data directory from it");
+            let text = format!(
+                "{directory} is a backup: `lh backups restore {directory} DIR` creates a data directory from it"
+            );
             Err(io::Error::new(io::ErrorKind::InvalidInput, text))
         }
         found => Ok(found.map(|(_, identity)| identity)),

@@ -9,8 +9,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::future::join_all;
-use tokio::{runtime::Handle, task::AbortHandle};
+use futures_util::future::{AbortHandle, abortable, join_all};
+use tokio::{runtime::Handle, task};
 
 use super::{
     CallError, CallOutcome, ConnectionSettings, UnaryCall,
@@ -31,7 +31,7 @@ pub struct UnaryClient {
 /// Concurrent calls that a thread waits for. Dropping it cancels them.
 pub struct AwaitedCalls {
     results: mpsc::Receiver<Vec<Result<Bytes, CallError>>>,
-    task: AbortHandle,
+    task: task::AbortHandle,
 }
 
 impl UnaryClient {
@@ -51,15 +51,22 @@ impl UnaryClient {
         AwaitedCalls { results, task: task.abort_handle() }
     }
 
-    /// Starts a call whose outcome arrives in the inbox, with this number.
-    pub fn start(&self, number: u64, call: UnaryCall) {
-        let (caller, inbox) = (Arc::clone(&self.caller), Arc::clone(&self.inbox));
+    /// Starts calls whose outcomes arrive in the inbox, with their numbers.
+    ///
+    /// They are passed to the other thread at once: waking it takes longer than a call, and they share a write.
+    pub fn start(&self, calls: Vec<(u64, UnaryCall)>) {
         let mut started = lock(&self.started);
-        let task = self.runtime.spawn(async move {
-            let result = caller.call(&call).await;
-            inbox.push_outcome(CallOutcome { number, result });
-        });
-        started.insert(number, task.abort_handle());
+        let prepare = |(number, call): (u64, UnaryCall)| {
+            let (caller, inbox) = (Arc::clone(&self.caller), Arc::clone(&self.inbox));
+            let (future, handle) = abortable(async move {
+                let result = caller.call(&call).await;
+                inbox.push_outcome(CallOutcome { number, result });
+            });
+            started.insert(number, handle);
+            future
+        };
+        let futures: Vec<_> = calls.into_iter().map(prepare).collect();
+        self.runtime.spawn(async move { futures.into_iter().for_each(|future| drop(tokio::spawn(future))) });
     }
 
     /// Cancels a call of `start`. Its outcome may have arrived already.
