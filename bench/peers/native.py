@@ -32,13 +32,14 @@ def peers(setting: Setting) -> Summary:
     """Drives both servers alternately; each starts every other round. The idle one uses hardly any processor time."""
     driver = _driver()
     chains: list[Drive] = []
+    contract_rates: list[float] = []
     with (
         running_server(setting.out / "peers-data", setting.shards, setting.out / "peers.log", setting.lh) as server,
         running_restate(setting.out) as restate,
     ):
         results: dict[str, list[RoundResult]] = {"own": [], "Restate": []}
         sides: list[tuple[str, Callable[[], RoundResult]]] = [
-            ("own", lambda: _drive_own(server, setting, chains)),
+            ("own", lambda: _drive_own(server, setting, chains, contract_rates)),
             ("Restate", lambda: _drive_restate(driver, restate, setting)),
         ]
         for number in range(1, setting.effort.rounds + 1):
@@ -52,6 +53,9 @@ def peers(setting: Setting) -> Summary:
         "restate": {
             "version": RESTATE_VERSION,
             "steps_ratio": _median(own.steps_per_s / theirs.steps_per_s for own, theirs in pairs),
+            "contract_steps_ratio": _median(
+                own / theirs.steps_per_s for own, theirs in zip(contract_rates, results["Restate"], strict=True)
+            ),
             "cpu_ratio": _median(theirs.cpu_us_per_step / own.cpu_us_per_step for own, theirs in pairs),
             "p50_ratio": _median(theirs.start_p50_ms / own.start_p50_ms for own, theirs in pairs),
         }
@@ -62,10 +66,16 @@ def _median(ratios: Iterable[float]) -> float:
     return round(statistics.median(ratios), 2)
 
 
-def _drive_own(server: Server, setting: Setting, chains: list[Drive]) -> RoundResult:
+def _drive_own(server: Server, setting: Setting, chains: list[Drive], contract_rates: list[float]) -> RoundResult:
+    """Measures a worker session. Adds the steps per second through the contract's RPCs to `contract_rates`."""
     options = {"server": server.address, "server-pid": server.process_id}
     seconds = {"seconds": setting.effort.window_s, "warmup": setting.effort.warmup_s}
-    chains.append(drive_case("chain10", setting, server))
+    contract = drive_case("chain10", setting, server)
+    if found := problems(contract):
+        raise BenchError(f"chain10: {'; '.join(found)}")
+    contract_rates.append(contract["tasks_per_s"])
+    wait_until_idle(server.process_id)
+    chains.append(drive_case("chain10_session", setting, server))
     wait_until_idle(server.process_id)
     latency = drive("latency", options | seconds | {"length": 1, "rate": LATENCY_RATE_PER_S}, setting.driver)
     if found := problems(latency):
