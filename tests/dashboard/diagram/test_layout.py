@@ -26,6 +26,7 @@ from tests.dashboard.diagram.geometry import Shape, are_side_by_side, area, boxe
 from tests.durable.generated.comparison import imported
 from tests.durable.generated.programs import generate
 from tests.durable.generated.tree import NUMBER
+from tests.durable.waiting_programs import a_failure_cancels_the_group_and_its_body, a_timeout_cancels_a_task_group
 
 
 class OneWorkflow(ServerClient):
@@ -171,6 +172,12 @@ def test_generated_python_workflows(seeds: range) -> None:
             cards = boxes(drawn(compiled.request, program), shape="card")
             assert {(it["thread"], it["node"]) for it in cards if it["kind"] == "task"} == tasks, seed
     assert compiled_ones > len(seeds) / 2
+
+
+def test_groups_that_always_fail() -> None:
+    """Their wait has no regular way out."""
+    for definition in (a_failure_cancels_the_group_and_its_body, a_timeout_cancels_a_task_group):
+        assert boxes(drawn_python(definition), "TaskGroup")
 
 
 def test_a_workflow_of_the_builder_reads_like_its_code() -> None:

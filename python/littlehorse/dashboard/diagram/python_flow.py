@@ -37,6 +37,8 @@ class _Reader:
         self._edges = {node: self._edges_of(node) for node in spec.nodes}
         found = {node: self._item(node, node in steps, node in heads) for node in spec.nodes}
         self._items = {node: item for node, item in found.items() if item is not None}
+        # The exits that raise an exception again after a `finally` clause. Only the step before them leads there.
+        self._raises: dict[str, Item] = {}
 
     def flow(self) -> list[Item]:
         """Links the items."""
@@ -129,10 +131,12 @@ class _Reader:
         item.links = [Link(items[it]) for it in regular if it in items]
         if not item.links:
             failing += later
+            item.links = [Link(items[it]) for it in later if self._is_end(it)]
         # A branch hands its exception to `gather` at its end.
         handlers = [items[it] for it in failing if it in items and items[it] is not item and not self._is_end(it)]
-        if not item.links and not handlers and failing and item.kind != "raise":
-            item.links = [Link(Item("raise", [it for it in later or failing if it not in items], "raise"))]
+        exits = [it for it in (*later, *failing) if it not in items]
+        if not item.links and not handlers and exits and item.kind != "raise":
+            item.links = [Link(self._raises.setdefault(exits[0], Item("raise", exits[:1], "raise")))]
         item.links += [Link(it, is_failure=True) for it in handlers]
         return [items[it] for it in later if it in items and not self._is_end(it)]
 
