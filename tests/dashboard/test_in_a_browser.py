@@ -57,6 +57,30 @@ def test_a_failed_run_is_shown_after_one_click_and_repaired_after_two(
     shop.stub.DeleteWfRun(DeleteWfRunRequest(id=run.id))
 
 
+def test_a_retry_reaches_the_failed_child_and_the_result_is_shown(open_page: Callable[..., Any], shop: Client) -> None:
+    """A retry of the parent's own step would only read the child's failure again."""
+    is_repaired = threading.Event()
+
+    async def settle() -> str:
+        if not is_repaired.is_set():
+            raise ValueError("the bank is closed")
+        return "a receipt"
+
+    task = shop.work("settle", settle)
+    child = shop.deploy("settlement", lambda thread: thread.complete(thread.execute(task)))
+    parent = shop.deploy("closing", lambda thread: thread.complete(thread.wait_for_child_wf(thread.run_wf(child, {}))))
+    run = shop.run(parent, ERROR)
+    is_repaired.set()
+    page = open_page(f"run?id={run.id.id}")
+    page.get_by_role("button", name="Try the step again").click()
+    page.get_by_role("heading", name=re.compile("^Completed in")).wait_for()
+    assert page.locator("main > .values").inner_text().split() == ["Result", "a", "receipt"]
+    page.close()
+    started = next(node.run_child_wf for node in shop.node_runs(run) if node.HasField("run_child_wf"))
+    for id in (run.id, started.child_wf_run_id):
+        shop.stub.DeleteWfRun(DeleteWfRunRequest(id=id))
+
+
 def test_a_run_shows_what_its_task_reports(open_page: Callable[..., Any], browser: Browser, shop: Client) -> None:
     """Text and a progress bar appear while the task runs, and disappear with it."""
     release = threading.Event()

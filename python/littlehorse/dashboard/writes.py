@@ -32,8 +32,9 @@ from littlehorse.dashboard.response import RequestError, as_json
 from littlehorse.dashboard.run_pages import version_named
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views.repairs import search_of
-from littlehorse.model import GetLatestWfSpecRequest, WfSpec, service_pb2
+from littlehorse.model import GetLatestWfSpecRequest, RescueThreadRunRequest, WfSpec, service_pb2
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.rescue_target import rescue_target
 
 logger = logging.getLogger(__name__)
 
@@ -98,9 +99,17 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
     if rpc not in RPCS:
         raise RequestError(404, "not found", f"The dashboard cannot call {rpc[:50]!r}.")
     request = _parse(body, _message(rpc))
+    if rpc == "RescueThreadRun" and not request.skip_current_node:
+        request = _at_failed_child(client, request)
     logger.info("%s asks for %s of %s", user, rpc, _object_of(request))
     reply = client.call(rpc, request)
     return as_json(MessageToDict(reply))
+
+
+def _at_failed_child(client: ServerClient, request: RescueThreadRunRequest) -> RescueThreadRunRequest:
+    """Redirects a retry to the child run in which the failure began, if any. Its parent would fail again at once."""
+    run, thread = rescue_target(client.call, request.wf_run_id)
+    return request if run == request.wf_run_id else RescueThreadRunRequest(wf_run_id=run, thread_run_number=thread)
 
 
 def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:

@@ -88,7 +88,7 @@ def test_a_search_of_errors_says_how_far_it_got(
     """A repair refuses this filter: the server would change runs with other errors, too."""
 
     async def refuse(number: int) -> None:
-        raise ValueError(f"Straße {number % 2} is closed")
+        raise ValueError(f"Straße \n {number % 2} is closed")
 
     task = shop.work("deliver", refuse)
     name = shop.deploy("delivery", lambda thread: thread.execute(task, thread.declare_int("number")) and None)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 import sys
 import time
 from collections.abc import Collection
@@ -188,7 +189,7 @@ def required_inputs(wf_spec: WfSpec, given: Collection[str] = ()) -> str:
     """Returns the flags for required inputs that are not in `given`, with their types in place of values."""
     declared = wf_spec.thread_specs[wf_spec.entrypoint_thread_name].variable_defs if wf_spec.thread_specs else []
     return " ".join(
-        f"--var {variable.var_def.name}={type_text(variable.var_def.type_def)}"
+        f"--var {variable.var_def.name}={shlex.quote(type_text(variable.var_def.type_def))}"
         for variable in declared
         if variable.required
         and variable.access_level != WfRunVariableAccessLevel.INHERITED_VAR

@@ -66,6 +66,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "status": story.status,
         "started": to_milliseconds(story.started),
         "ended": to_json_value(story.ended),
+        "result": to_json_value(next((it.output for it in story.threads if it.number == 0), None), DETAIL_TEXT_MAX),
         "about": key_values(client, run),
         "stands": [_with_event_type(client, wait) for wait in waits[:_WAITS_MAX]],
         "others": max(0, len(waits) - _WAITS_MAX),

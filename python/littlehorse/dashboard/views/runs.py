@@ -88,10 +88,15 @@ def _total(client: ServerClient, query: Query) -> int | None:
     )
 
 
+def _folded(text: str) -> str:
+    """Returns a text without case, and with one space for each run of white space, as a browser shows it."""
+    return " ".join(text.casefold().split())
+
+
 def passes(row: dict[str, Any], query: Query) -> bool:
     """Returns whether a row matches the filters `step`, `cause` and `error`. The last one ignores case."""
     wait = row["stands"] or {}
-    if query.text("error").casefold() not in f"{wait.get('failure', '')} {wait.get('text', '')}".casefold():
+    if _folded(query.text("error")) not in _folded(f"{wait.get('failure', '')} {wait.get('text', '')}"):
         return False
     return all(
         not query.text(name) or wait.get(field, "") == query.text(name)

@@ -44,6 +44,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       <Trouble error={error} />
       {first?.kind === "failure" && <p class="error large"><bdi>{first.text || first.failure!}</bdi></p>}
       {data.traceback && <details class="problem" open><summary>Traceback</summary><pre tabIndex={0} aria-label="Traceback"><bdi>{data.traceback}</bdi></pre></details>}
+      {data.status === "COMPLETED" && data.result && data.result.type !== "null" && <Values of={[{ name: "Result", value: data.result }]} />}
       <OtherReasons run={data} />
       <Reruns run={data} />
       <Actions run={data} />
