@@ -208,12 +208,12 @@ def open_stores(directory: DataDir, *, in_place: bool = False) -> Iterator[list[
                 store.close()
 
 
-def checkpoint_store(running: engine.Engine, store: Store, path: Path) -> None:
+def checkpoint_store(store: Store, path: Path, applied_erasures: Callable[[], int]) -> None:
     """Makes a checkpoint of one store, and marks it if its tables may contain erased data. Raises OSError."""
     is_marked = store.has_copied_erased_data()
     store.checkpoint(path)
     # A server on the copy never applies the erasures that the copy includes.
-    if is_marked or running.applied_erasures():
+    if is_marked or applied_erasures():
         (path / ERASED_MARKER).touch()
 
 
@@ -238,7 +238,7 @@ def checkpoint_stores(
             if store is None:
                 path.with_name(f"{path.name}.remote").touch()
             else:
-                checkpoint_store(running, store, path)
+                checkpoint_store(store, path, running.applied_erasures)
         if log is not None:
             with open_stores(copy) as checkpoints:
                 log.copy(checkpoints, str(log_target), for_member=for_member)

@@ -66,7 +66,7 @@ class ReplicaSource:
             self._last_requests[copy] = time.monotonic()
             shutil.rmtree(copy, ignore_errors=True)
             copy.parent.mkdir(parents=True, exist_ok=True)
-            checkpoint_store(self._engine, store, copy)
+            checkpoint_store(store, copy, self._engine.applied_erasures)
         return PrepareReplicaResponse(files={path.name: path.stat().st_size for path in copy.iterdir()})
 
     def _group(self, shard: int) -> GroupStatus:
