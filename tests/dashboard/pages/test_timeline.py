@@ -108,7 +108,7 @@ def test_a_timeline_has_threads_child_runs_and_folded_loops(open_page: Callable[
 def test_a_long_run_is_read_in_portions(
     open_page: Callable[..., Any], browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The first response has some steps, the later ones all. The other views show only the newest."""
+    """The first response has some steps, the later ones all. The list of steps has only the newest."""
     monkeypatch.setattr(recording, "PORTION_SECONDS", 0)
     monkeypatch.setattr(recording, "_PAGE", 10)
     monkeypatch.setattr(run_page, "STEPS_MAX", 30)
@@ -116,7 +116,7 @@ def test_a_long_run_is_read_in_portions(
     run = counting(shop, ROUNDS)
     first = browser.view("timeline", id=run)
     assert (first["isComplete"], first["steps"]) == (False, 10)
-    page = open_page(f"run?id={run}")
+    page = open_page(f"run?id={run}&view=steps")
     page.get_by_text("older steps not shown here").wait_for()
     page.get_by_role("button", name="Timeline").click()
     page.get_by_role("button", name=re.compile(f"× {ROUNDS},")).wait_for()
