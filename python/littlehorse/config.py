@@ -52,7 +52,6 @@ GRPC_KEEPALIVE_TIME_MS = "LHC_GRPC_KEEPALIVE_TIME_MS"
 GRPC_KEEPALIVE_TIMEOUT_MS = "LHC_GRPC_KEEPALIVE_TIMEOUT_MS"
 GRPC_RESOURCE_EXHAUSTED_RETRY = "LHC_GRPC_RESOURCE_EXHAUSTED_RETRY"
 NUM_WORKER_THREADS = "LHW_NUM_WORKER_THREADS"
-WORKER_THREADS_DEFAULT = 8
 TASK_WORKER_ID = "LHW_TASK_WORKER_ID"
 TASK_WORKER_VERSION = "LHW_TASK_WORKER_VERSION"
 
@@ -211,7 +210,7 @@ class LHConfig:
     @property
     def num_worker_threads(self) -> int:
         """Maximum number of concurrent tasks of one worker for each server that it is connected to."""
-        return self._settings.whole_number(NUM_WORKER_THREADS, WORKER_THREADS_DEFAULT)
+        return self._settings.whole_number(NUM_WORKER_THREADS, client_settings.WORKER_THREADS_DEFAULT)
 
     @property
     def worker_version(self) -> str:
@@ -231,7 +230,11 @@ class LHConfig:
         return grpc.composite_channel_credentials(channel_credentials, grpc.metadata_call_credentials(provider))
 
     def _channel_options(self, target: str) -> list[tuple[str, int]]:
+        # Newer versions of gRPC ignore the keepalive timeout, and wait a minute. This option applies to all pings, even
+        # during a call, so the default would close connections to a server that is only slow.
+        has_timeout = self._settings.is_given(GRPC_KEEPALIVE_TIMEOUT_MS)
         return [
+            *([("grpc.http2.ping_timeout_ms", self.grpc_keepalive_timeout_ms)] if has_timeout else []),
             *proxies.channel_options(target),
             ("grpc.keepalive_time_ms", self.grpc_keepalive_time_ms),
             ("grpc.keepalive_timeout_ms", self.grpc_keepalive_timeout_ms),
@@ -362,7 +365,7 @@ class LHConfig:
         await self._channels.aclose()
 
 
-_OWN_METHODS = LHConfig.stub, LHConfig.establish_channel
+_own_methods = LHConfig.stub, LHConfig.establish_channel
 
 
 def has_own_channels(config: LHConfig) -> bool:
@@ -370,4 +373,4 @@ def has_own_channels(config: LHConfig) -> bool:
 
     It may intercept the contract, so no call may take another path.
     """
-    return (getattr(config.stub, "__func__", None), getattr(config.establish_channel, "__func__", None)) != _OWN_METHODS
+    return (getattr(config.stub, "__func__", None), getattr(config.establish_channel, "__func__", None)) != _own_methods

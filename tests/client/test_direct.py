@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import importlib
 import os
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -21,7 +23,7 @@ import littlehorse.worker
 from littlehorse.client import AsyncClient, Client, ClientError, TimedOut, Unreachable
 from littlehorse.config import LHConfig
 from littlehorse.model import RunWfRequest
-from tests.client.test_many_calls import SECONDS, FakeServer, server
+from tests.client.test_many_calls import SECONDS, FakeServer, Starter, are_runs, server
 from tests.support.driver import eventually
 
 __all__ = ["server"]
@@ -109,6 +111,21 @@ def test_a_start_that_reaches_no_server_goes_to_another(server: FakeServer, monk
         first.server.stop(SECONDS).wait()
         client.start("any", key="c")
     assert (first.started, server.started) == (["a", "b"], ["c"])
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_batch_that_no_server_accepts_is_sent_again(
+    server: FakeServer, monkeypatch: pytest.MonkeyPatch, is_async: bool
+) -> None:
+    """As when a proxy closes a connection after 1,000 requests. Here, the extension cannot connect at all."""
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{closed.getsockname()[1]}"
+        extension = importlib.import_module("littlehorse._core")
+        connect = extension.UnaryClient
+        monkeypatch.setattr(extension, "UnaryClient", lambda _, **settings: connect(address, **settings))
+        assert all(are_runs(Starter(is_async)(range(12))))
+    assert sorted(map(int, server.started)) == list(range(12))
 
 
 def hold_calls(server: FakeServer) -> tuple[threading.Event, threading.Event]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import deque
 from collections.abc import Callable
 from typing import Any
@@ -14,6 +15,7 @@ from littlehorse.admin.admin_pb2 import AwaitWfRunRequest
 from littlehorse.admin.client import rpc_on
 from littlehorse.client import AsyncClient, Client, Run
 from littlehorse.client.connection import AsyncConnection
+from littlehorse.client.waiting import ServerWaits
 from littlehorse.config import LHConfig
 from littlehorse.model import COMPLETED, EXCEPTION, RUNNING, WfRun
 from tests.client.test_many_calls import FakeServer
@@ -83,3 +85,13 @@ def test_a_server_without_the_rpc_is_checked(monkeypatch: pytest.MonkeyPatch) ->
             assert client.run("any").wait() == "COMPLETED"
     finally:
         older.server.stop(None).wait()
+
+
+def test_greenlets_do_not_wait_in_the_server(monkeypatch: pytest.MonkeyPatch) -> None:
+    """gevent replaces `time.sleep`. A long call would block every other greenlet."""
+    with ServerWaits().permit() as is_permitted:
+        assert is_permitted
+    sleep = time.sleep
+    monkeypatch.setattr(time, "sleep", lambda seconds: sleep(seconds))
+    with ServerWaits().permit() as is_permitted:
+        assert not is_permitted

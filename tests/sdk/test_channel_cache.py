@@ -185,3 +185,12 @@ def test_a_forked_process_has_channels_of_its_own(server: Served) -> None:
     environment = os.environ | {"LHC_API_PORT": str(server.port)}
     subprocess.run([sys.executable, "-c", FORKING_PROGRAM], env=environment, check=True, timeout=100)
     assert len(server.recorder.metadata) == 2
+
+
+def test_a_given_keepalive_timeout_applies_to_pings() -> None:
+    """gRPC reads another option for it than it used to. Reading the default does not count as giving it."""
+    config = LHConfig()
+    assert config.grpc_keepalive_timeout_ms == 5000
+    assert "grpc.http2.ping_timeout_ms" not in dict(config._channel_options("localhost:1"))
+    config.load({"LHC_GRPC_KEEPALIVE_TIMEOUT_MS": "3000"})
+    assert dict(config._channel_options("localhost:1"))["grpc.http2.ping_timeout_ms"] == 3000

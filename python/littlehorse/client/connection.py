@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import grpc
 
 from littlehorse.admin.client import rpc_on
+from littlehorse.client.direct import was_not_sent
 from littlehorse.client.errors import (
     ClientError,
     NotAllowed,
@@ -71,6 +72,11 @@ class Connection:
         address, direct = self.config.bootstrap_server, direct_channel(self.config, rpc, is_async=False)
         if direct is not None and direct.is_ready():
             results = direct.call_all(rpc, requests, seconds, **call_options(rpc))
+            # A proxy that closes its connections after a number of requests refuses the further ones.
+            if unsent := [position for position, result in enumerate(results) if was_not_sent(result)]:
+                again = self._call_through_grpc(rpc, [requests[position] for position in unsent], seconds)
+                for position, result in zip(unsent, again, strict=True):
+                    results[position] = result
         else:
             results = self._call_through_grpc(rpc, requests, seconds)
             _note_answers(direct, results)
@@ -180,7 +186,7 @@ class AsyncConnection:
                     outcomes.append(await call)
                 except grpc.RpcError as error:
                     outcomes.append(client_error(error, address))
-                    if _can_try_another(self.config, rpc, error):
+                    if (is_direct and was_not_sent(error)) or _can_try_another(self.config, rpc, error):
                         unsent.append(position)
         except BaseException:
             for call in calls:

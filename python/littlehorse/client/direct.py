@@ -82,8 +82,11 @@ class _DirectChannel:
         return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), trailers, text, None)
 
 
-def _was_not_sent(error: grpc.RpcError) -> bool:
-    return error.code() is grpc.StatusCode.UNAVAILABLE and (error.details() or "").startswith(NOT_SENT)
+def was_not_sent(outcome: object) -> bool:
+    """Returns whether the outcome of a call is an error which says that no server has accepted the call."""
+    if not isinstance(outcome, grpc.RpcError):
+        return False
+    return outcome.code() is grpc.StatusCode.UNAVAILABLE and (outcome.details() or "").startswith(NOT_SENT)
 
 
 class DirectChannel(_DirectChannel):
@@ -97,7 +100,7 @@ class DirectChannel(_DirectChannel):
             (outcome,) = self.call_all(rpc, [request], timeout, metadata)
             if isinstance(outcome, WfRun):
                 return outcome
-            if not _was_not_sent(outcome):
+            if not was_not_sent(outcome):
                 raise outcome
         run: WfRun = through_grpc(rpc)(request, timeout=timeout, metadata=metadata)
         self.has_answered = True
@@ -149,7 +152,7 @@ class AsyncDirectChannel(_DirectChannel):
             try:
                 return await self.start(rpc, request, timeout, metadata)
             except grpc.RpcError as error:
-                if not _was_not_sent(error):
+                if not was_not_sent(error):
                     raise
         run: WfRun = await through_grpc(rpc)(request, timeout=timeout, metadata=metadata)
         self.has_answered = True

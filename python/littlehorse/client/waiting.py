@@ -9,6 +9,7 @@ import time
 from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
+from types import BuiltinFunctionType
 from typing import Literal
 
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION
@@ -55,8 +56,10 @@ class ServerWaits:
     @contextmanager
     def permit(self) -> Iterator[bool]:
         """Yields whether the block may make the call."""
+        # gevent and Eventlet replace `sleep`, and switch to other greenlets in it. A long call would block them all.
+        has_threads = isinstance(time.sleep, BuiltinFunctionType)
         try:
-            is_permitted = time.monotonic() >= self._paused_until and _free_waits.pop()
+            is_permitted = has_threads and time.monotonic() >= self._paused_until and _free_waits.pop()
         except IndexError:
             is_permitted = False
         try:

@@ -18,6 +18,7 @@ PREFIXES = ("LHC_", "LHW_")
 TLS_PROTOCOL = "TLS"
 PLAINTEXT_PROTOCOL = "PLAINTEXT"
 ALLOWED_PROTOCOLS = (TLS_PROTOCOL, PLAINTEXT_PROTOCOL)
+WORKER_THREADS_DEFAULT = 8
 
 API_HOST = "LHC_API_HOST"
 API_PORT = "LHC_API_PORT"
@@ -84,6 +85,10 @@ class ClientSettings:
     def get(self, key: str) -> str | None:
         """Returns the value of a key, or None."""
         return self._values.get(key)
+
+    def is_given(self, key: str) -> bool:
+        """Returns whether a key has a value that is not just its default."""
+        return key in self._sources
 
     def get_or_set_default(self, key: str, default: str) -> str:
         """Returns the value of a key. A missing one is set to `default` for the lifetime of this object (09/PY-8)."""

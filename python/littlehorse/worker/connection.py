@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING
 import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.config import WORKER_THREADS_DEFAULT, LHConfig, has_own_channels
+from littlehorse.config import LHConfig, has_own_channels
+from littlehorse.connection.client_settings import WORKER_THREADS_DEFAULT
 from littlehorse.connection.trouble import explained
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, ReportTaskRun, ScheduledTask
