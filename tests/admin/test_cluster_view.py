@@ -94,6 +94,15 @@ def test_a_wrong_clock_is_reported() -> None:
     assert "clock of server 2" not in texts(cluster)
 
 
+def test_more_copies_than_servers_are_reported() -> None:
+    """Otherwise the operator expects the cluster to survive two failures."""
+    groups = {server: group(1) for server in (1, 2, 3)}
+    warning = "3 servers cannot store 5 copies of each shard: start 2 more"
+    assert warning in texts(view(groups, copies=dict.fromkeys(groups, 5)))
+    assert texts(view(groups, copies=dict.fromkeys(groups, 3))) == "1 of 3 servers may fail."
+    assert "cannot store" not in texts(view(groups, 5, copies=dict.fromkeys(groups, 5)))
+
+
 def test_a_single_server_is_alone() -> None:
     """It says how to add others."""
     assert texts(view({1: group(1, voters=[1])}, members=0)) == (

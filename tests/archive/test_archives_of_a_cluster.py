@@ -90,7 +90,7 @@ def test_servers_archive_the_shards_that_they_store(tmp_path: Path) -> None:
     assert _restored(archive, tmp_path / "restored", moment_ms) == {"shared"}
     for part in parts_of(archive):
         assert sum(copy.is_full for copy in part.manifest.copies) == 1
-        with pytest.raises(CopyError, match="copy the parts of all servers"):
+        with pytest.raises(CopyError, match=r"lacks shards? \d.*was stopped.*copy the parts of all servers"):
             restore(part.path, tmp_path / "alone", moment_ms)
 
 

@@ -67,6 +67,7 @@ def advice(cluster: ClusterView) -> list[Advice]:
         *_about_disks(cluster),
         *_about_zones(cluster),
         *_about_clocks(cluster),
+        *_about_copies(cluster),
         *_about_replicas(cluster),
         *_about_moving_runs(cluster),
     ]
@@ -211,6 +212,18 @@ def _about_clocks(cluster: ClusterView) -> Iterator[Advice]:
                 "bad",
                 f"The clock of server {server} is {seconds:,.0f} s {side} those of the other servers: correct it.",
             )
+
+
+def _about_copies(cluster: ClusterView) -> Iterator[Advice]:
+    """Warns if there are fewer servers than copies. With one or two servers, the summary already asks for more."""
+    servers = len(cluster.servers)
+    if 2 < servers < cluster.copies:
+        missing = cluster.copies - servers
+        yield Advice(
+            "wait",
+            f"{servers} servers cannot store {cluster.copies} copies of each shard: start {missing} more with --join, "
+            "or use `lh cluster set copies 3`.",
+        )
 
 
 def _about_replicas(cluster: ClusterView) -> Iterator[Advice]:

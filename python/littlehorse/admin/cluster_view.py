@@ -107,6 +107,13 @@ class ClusterView:
                 stored.setdefault(server, []).append(shard)
         return stored
 
+    @property
+    def copies(self) -> int:
+        """The number of replicas that each shard should have; 0 if every server stores every shard."""
+        # Servers that lag behind may have an earlier number.
+        latest = self.reports.get(self.leaders.get("metadata") or 0) or next(iter(self.reports.values()), None)
+        return latest.copies if latest else 0
+
     def stored(self, server: int) -> list[str]:
         """Returns the shards that a server stores."""
         return self._stored.get(server, [])

@@ -247,9 +247,7 @@ def _result(cluster: ClusterView, note: str = "") -> CommandResult:
         share = f"{group.slots / SLOTS:.0%}" if group.slots else ""
         shards.rows.append([shard, str(leader or "none"), voters, learners, share, str(group.last), move])
         reply["shards"].append(_to_dict(group) | {"leader": leader})
-    # Servers that lag behind may have an earlier number.
-    latest = cluster.reports.get(cluster.leaders.get("metadata") or 0) or next(iter(cluster.reports.values()), None)
-    copies = latest.copies if latest else 0
+    copies = cluster.copies
     reply["copies"] = copies or None
     message = Struct()
     message.update(reply)

@@ -80,9 +80,11 @@ def _moment(archive: Path | str, until_ms: int, scratch: Path) -> Origin:
     if METADATA_SHARD in sources:
         origin = replace(origin, run_shards=_shards_in_use(origin, scratch))
     if missing := set(origin.shards) - sources.keys():
+        names = ", ".join("metadata" if shard == METADATA_SHARD else str(shard) for shard in sorted(missing))
         raise CopyError(
-            f"{archive} lacks {len(missing)} shards at that time, which other servers have stored: copy the parts of "
-            "all servers to this directory."
+            f"{archive} lacks shard{'s' if len(missing) > 1 else ''} {names} at that time. If a shard was stopped or "
+            "its servers were not archiving, choose an earlier or a later moment. If other servers have their parts "
+            "in another place, first copy the parts of all servers into one directory."
         )
     return origin
 
