@@ -8,7 +8,12 @@ from typing import Any
 
 import grpc
 
-from littlehorse.admin.admin_pb2 import GetPermitWaitRequest, GetPermitWaitResponse, GetWfSpecSourceRequest
+from littlehorse.admin.admin_pb2 import (
+    GetPermitWaitRequest,
+    GetPermitWaitResponse,
+    GetWfSpecSourceRequest,
+    WfSpecSource,
+)
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -122,10 +127,17 @@ def with_programs(call: Call, data: RunData) -> RunData:
 
 
 def fetch_program(call: Call, id: WfSpecId) -> Program | None:
+    """Fetches the source of a version as a Program; None if `fetch_source` finds none."""
+    source = fetch_source(call, id)
+    return None if source is None else program_of(source)
+
+
+def fetch_source(call: Call, id: WfSpecId) -> WfSpecSource | None:
     """Fetches the source of a version; None if the server has none, or the caller may not read it."""
     absent = grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED
     try:
-        return program_of(call("GetWfSpecSource", GetWfSpecSourceRequest(wf_spec_id=id)))
+        source: WfSpecSource = call("GetWfSpecSource", GetWfSpecSourceRequest(wf_spec_id=id))
+        return source
     except grpc.RpcError as error:
         if error.code() not in absent:
             raise

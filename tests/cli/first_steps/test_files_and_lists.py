@@ -18,6 +18,8 @@ from tests.cli.conftest import Result
 Lh = Callable[[str], Result]
 
 SOURCE = """
+import asyncio
+
 from littlehorse.durable import task, workflow
 
 @task
@@ -77,7 +79,9 @@ def test_jobs_and_schedules_read_standard_input(shop: Lh, monkeypatch: pytest.Mo
         (b'{"item": "th\xe9"}', "in.json contains bytes that are not UTF-8"),
         (b'{"grams": 1, "grams": 2}', "it has the name 'grams' twice"),
         (b'{"grams": 1.5}', "in.json has a wrong value for variable 'grams'"),
-        (b'{"gram": 1}', "has no variable 'gram'; it has: "),
+        (b'{"gram": 1}', "has no input 'gram'; it has: item, grams, tags."),
+        (b'{"item": null, "grams": 1, "tags": []}', "Input 'item' of workflow parcel cannot be null"),
+        (b'{"item": "tea", "grams": 1, "tags": [null]}', "Input 'tags' of workflow parcel cannot contain null"),
         (b'{"item": "tea"}', "add --var grams=INT"),
         (b" " * 1001, "in.json is larger than"),
     ],
@@ -89,6 +93,43 @@ def test_a_wrong_file_starts_nothing(shop: Lh, content: bytes, message: str, mon
     result = shop("runs start parcel --input in.json")
     assert (result.exit_code, message in result.err) == (1, True), result.err
     assert shop("runs list").out == "(none)\n"
+
+
+BRANCHES = """
+@workflow
+async def inner() -> int:
+    return 1
+
+@workflow
+async def outer(note: str | None, sizes: list[int | None]) -> int:
+    first, second = await asyncio.gather(inner(), inner())
+    return first + second
+"""
+
+
+def test_inputs_are_the_parameters_and_branches_have_steps(shop: Lh) -> None:
+    """An annotation may allow null, and a local variable is no input. The contract's spelling checks neither."""
+    Path("branches.py").write_text(SOURCE + BRANCHES)
+    Path("in.json").write_text('{"note": null, "sizes": [1, null]}')
+    assert shop("deploy branches.py").exit_code == 0
+    assert "has no input 'first'; it has: note, sizes." in shop("runs start outer --input in.json --var first=1").err
+    assert shop("run outer --input in.json --var first=1").exit_code == 0
+    assert shop("runs start outer --id a --input in.json --wait").exit_code == 0
+    assert [row.split()[2] for row in shop("steps list a").out.splitlines()].count("inner") == 2
+
+
+def test_a_workflow_of_the_builder_shows_the_titles_of_its_steps(shop: Lh) -> None:
+    """Equal titles are numbered. The contract's spelling shows the names of the nodes."""
+    names = ["0-entrypoint-ENTRYPOINT", "1-pause-NOP", "2-pause-NOP", "3-exit-EXIT"]
+    nodes = {
+        name: {name.split("-")[2].lower(): {}, "outgoingEdges": [{"sinkNodeName": it} for it in names[at + 1 : at + 2]]}
+        for at, name in enumerate(names)
+    }
+    spec = {"name": "built", "entrypointThreadName": "main", "threadSpecs": {"main": {"nodes": nodes}}}
+    Path("built.json").write_text(json.dumps(spec))
+    assert shop("deploy built.json").exit_code == 0
+    assert re.search(r"main +pause \(1\) +nop +pause \(2\)", shop("workflows get built").out)
+    assert re.search(r"main +1-pause-NOP +nop +2-pause-NOP", shop("get wf-spec built").out)
 
 
 def test_a_wf_spec_is_deployed_from_json(shop: Lh) -> None:

@@ -21,6 +21,7 @@ from littlehorse.cli.display.wait_reasons import current_reasons
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input import json_file
 from littlehorse.cli.input.composites import StructDefs, type_text
+from littlehorse.cli.input.parameters import check_names, check_nulls, fetch_parameters
 from littlehorse.cli.input.values import find_variable, json_value, parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import whole_number
@@ -226,15 +227,23 @@ def declaring_inputs(connection: Connection, arguments: argparse.Namespace) -> W
 
 def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: WfSpec) -> dict[str, VariableValue]:
     """Returns the values of --input and --var, in the types that the WfSpec declares."""
+    from_file = {} if arguments.input is None else json_file.read_object(arguments.input)
+    parameters = fetch_parameters(connection, wf_spec) if is_current() and (from_file or arguments.var) else None
+    if parameters is not None:
+        assigned = [trimmed(text.partition("=")[0]) for text in arguments.var if "=" in text]
+        check_names(wf_spec.id.name, parameters, [*from_file, *assigned])
     inputs = {}
-    for name, content in ({} if arguments.input is None else json_file.read_object(arguments.input)).items():
+    for name, content in from_file.items():
         declared = find_variable(wf_spec, name).var_def.type_def
         try:
             inputs[name] = json_value(content, declared, connection.struct_def)
         except ValueError as error:
             source = json_file.title(arguments.input)
             raise CliError(f"{source} has a wrong value for variable {name!r}: {error}.") from error
-    return inputs | dict(parse_assignment(text, wf_spec, connection.struct_def) for text in arguments.var)
+    inputs |= dict(parse_assignment(text, wf_spec, connection.struct_def) for text in arguments.var)
+    if parameters is not None:
+        check_nulls(wf_spec.id.name, parameters, inputs)
+    return inputs
 
 
 def parse_assignment(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -103,7 +104,7 @@ def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
         ["THREAD", "POSITION", word("STEP", "NODE"), "STATUS", word("STARTED", "ARRIVED"), "TOOK", "TASK RUN", "ERROR"]
     )
     for run in runs:
-        is_hidden = is_internal(run.node_name) or is_generated(run.thread_spec_name)
+        is_hidden = is_internal(run.node_name) or (is_generated(run.thread_spec_name) and not _is_branch_step(run))
         if is_hidden and run.status == LHStatus.COMPLETED:
             continue
         table.rows.append(
@@ -119,6 +120,11 @@ def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
             ]
         )
     return table
+
+
+def _is_branch_step(run: NodeRun) -> bool:
+    """Returns whether a node of a generated thread, such as a branch of `gather`, is listed as a step of the source."""
+    return is_current() and run.WhichOneof("node_type") not in ("entrypoint", "exit", "nop")
 
 
 def _error(text: str, program: Program | None) -> str:
@@ -316,10 +322,12 @@ def wf_spec(spec: WfSpec, program: Program | None = None) -> list[Table | FieldL
                     WfRunVariableAccessLevel.Name(declaration.access_level).removesuffix("_VAR").lower(),
                 ]
             )
-        for node_name in nodes_in_order(thread):
+        labels = _node_labels(list(nodes_in_order(thread)))
+        for node_name, label in labels.items():
             node = thread.nodes[node_name]
             kind = (node.WhichOneof("node") or "").replace("_", " ")
-            nodes.rows.append([name, node_name, kind, ", ".join(_edge(edge) for edge in node.outgoing_edges)])
+            then = ", ".join(_edge(edge, labels) for edge in node.outgoing_edges)
+            nodes.rows.append([title if is_current() else name, label, kind, then])
     return [FieldList(facts), declared, *([] if is_python(spec) else [nodes])]
 
 
@@ -370,8 +378,24 @@ def error_text(error: str) -> str:
     return reason_of(without_edges(error))
 
 
-def _edge(edge: Edge) -> str:
-    return edge.sink_node_name + (" if ..." if edge.WhichOneof("edge_condition") else "")
+def _node_labels(names: list[str]) -> dict[str, str]:
+    """Returns the text for each node of a thread. Steps with the same title are numbered, so that edges stay exact."""
+    if not is_current():
+        return {name: name for name in names}
+    totals = Counter(map(node_title, names))
+    seen: Counter[str] = Counter()
+    labels = {}
+    for name in names:
+        title = node_title(name)
+        seen[title] += 1
+        labels[name] = title if totals[title] == 1 else f"{title} ({seen[title]})"
+    return labels
+
+
+def _edge(edge: Edge, labels: dict[str, str]) -> str:
+    return labels.get(edge.sink_node_name, edge.sink_node_name) + (
+        " if ..." if edge.WhichOneof("edge_condition") else ""
+    )
 
 
 def end_text(start: Timestamp | None, end: Timestamp | None) -> str:
