@@ -9,11 +9,14 @@ from typing import Any
 
 import pytest
 
+from littlehorse.admin.admin_pb2 import CountWfRunsRequest
+from littlehorse.admin.client import rpc_on
 from littlehorse.client import Client
-from littlehorse.durable import task, workflow
+from littlehorse.config import LHConfig
+from littlehorse.durable import each, task, workflow
 from littlehorse.testing import Server
 from tests.source.conftest import Lh
-from tests.support.driver import DEADLINE_SECONDS, EventLoopThread
+from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 
 CALLS: list[str] = []
 
@@ -85,7 +88,30 @@ async def hopeless() -> None:
     raise ValueError("never works")
 
 
-WORKFLOWS = (with_child, with_branch, with_child_of_branch, with_grandchild)
+@workflow
+async def with_cleanup() -> None:
+    """Fails in its own task."""
+    try:
+        await helper()
+    finally:
+        await note("cleanup")
+
+
+@workflow
+async def with_items() -> None:
+    """Fails for an item."""
+    await each((helper() for _ in range(1)), at_once=2)
+
+
+FAILED_STEPS = {
+    with_child: "part",
+    with_branch: "note",
+    with_child_of_branch: "part",
+    with_grandchild: "with-child",
+    with_cleanup: "note",
+    with_items: "note",
+}
+WORKFLOWS = tuple(FAILED_STEPS)
 
 
 @pytest.fixture(scope="module")
@@ -99,15 +125,25 @@ def client(server: Server) -> Iterator[Client]:
     loop.close()
 
 
+def counted_steps(name: str) -> list[str]:
+    """Returns the steps by which the server counts the failed runs of a workflow."""
+    with LHConfig() as config:
+        counts = rpc_on(config.channel(), "CountWfRuns")(CountWfRunsRequest(wf_spec=name, by_cause=True))
+    return [failure.step for failure in counts.failures]
+
+
 @pytest.mark.parametrize("skips", [False, True])
 @pytest.mark.parametrize("flow", WORKFLOWS, ids=lambda it: it.name)
 def test_a_repair_repeats_or_skips_only_the_failed_task(flow: Any, skips: bool, client: Client, lh: Lh) -> None:
-    """03/E-1003"""
+    """03/E-1003. Lists and counts name that step too, and not the place that has raised the error again."""
     CALLS.clear()
     run = client.start(flow)
     assert run.wait(DEADLINE_SECONDS) == "ERROR"
     try:
-        result = lh(f"repair rescue {flow.name}{' --skip' if skips else ''}")
+        step = FAILED_STEPS[flow]
+        eventually(lambda: counted_steps(flow.name) == [step], "the counts have the failed step")
+        assert f" {step}: " in lh(f"runs list {flow.name}").out
+        result = lh(f"repair rescue {flow.name} --node {step}{' --skip' if skips else ''}")
         assert run.wait(DEADLINE_SECONDS) == "COMPLETED", result.out + result.err
         assert (CALLS.count("flaky"), CALLS.count("behind")) == (1 if skips else 2, 1)
     finally:

@@ -27,6 +27,7 @@ from littlehorse.model import (
 from littlehorse.story import RunData, Story, WaitReason, describe_run, fetch_current_steps, wait_reasons
 from littlehorse.story.model import ChildRun
 from littlehorse.story.root_failure import root_failure
+from littlehorse.story.run_data import fetch_failed_steps
 from littlehorse.text.run_ids import run_name
 
 # Maximum number of values in the title of a run.
@@ -43,8 +44,10 @@ def row(client: ServerClient, id: WfRunId) -> dict[str, Any] | None:
     if run is None:
         return None
     try:
-        data = fetch_current_steps(client.call, run)
-        data.variables += client.results("ListVariables", ListVariablesRequest(wf_run_id=run.id), _VARIABLES_MAX)
+        fetch = fetch_failed_steps if run.status in (ERROR, EXCEPTION) else fetch_current_steps
+        data = fetch(client.call, run)
+        if not data.variables:
+            data.variables += client.results("ListVariables", ListVariablesRequest(wf_run_id=run.id), _VARIABLES_MAX)
     except grpc.RpcError as error:
         if error.code() is grpc.StatusCode.NOT_FOUND and client.find("GetWfRun", id) is None:
             return None

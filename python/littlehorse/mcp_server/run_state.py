@@ -15,7 +15,8 @@ from littlehorse.client.waiting import ENDS
 from littlehorse.model import (
     COMPLETED,
 )
-from littlehorse.story import describe_run, fetch_current_steps, wait_reasons
+from littlehorse.story import describe_run, wait_reasons
+from littlehorse.story.run_data import fetch_failed_steps
 
 WAIT_SECONDS = 30.0
 """How long a tool waits for the end of a run. Clients of the protocol often stop waiting after 60 seconds."""
@@ -61,7 +62,7 @@ async def describe(connection: AsyncConnection, run: AsyncRun) -> dict[str, Any]
     state = summary(current)
     if current.status == COMPLETED:
         return {**state, **await outcome(connection, current)}
-    story = describe_run(await connection.fetch_with(partial(fetch_current_steps, run=current)))
+    story = describe_run(await connection.fetch_with(partial(fetch_failed_steps, run=current)))
     reasons = wait_reasons(story)
     state["reasons"] = [reason.sentence(time_text) for reason in reasons[:REASONS_MAX]]
     if len(reasons) > REASONS_MAX:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from littlehorse.story.error_causes import cause_of, node_title
 from littlehorse.story.final_failure import FAILED, failure_path, final_failure, problem_of
+from littlehorse.story.generated_names import is_internal
 from littlehorse.story.model import Step, Story, Thread
 from littlehorse.story.tracebacks import reason_of
 
@@ -42,7 +43,7 @@ def root_failure(story: Story) -> RootFailure | None:
     others = tuple(other for other in story.threads if other is not thread)
     final = final_failure(replace(story, threads=(thread, *others)))
     last, problem = (step, None) if final is None else (final.step, final.problem)
-    if story.program is not None:
+    if story.program is not None or is_internal(step.node):
         # The server rescues the step whose failure a Python workflow has raised again.
         *_, (thread, step) = failure_path(story)
         last = step

@@ -6,11 +6,13 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from littlehorse.model import ERROR, EXCEPTION, NodeRun, ThreadRun, WfRun, WfRunId
+from littlehorse.story import RunData, describe_run
 from littlehorse.story.error_causes import node_title
+from littlehorse.story.root_failure import root_failure
 from littlehorse.story.tracebacks import reason_of
 from littlehorse.text.run_ids import run_name
 
-# A WfRun and the current NodeRuns of its threads.
+# A WfRun and the NodeRuns of its row. The last one of each thread is its current one.
 RunWithNodes = tuple[WfRun, list[NodeRun]]
 # Limit for failures that originate in child runs of child runs.
 DEPTH_MAX = 10
@@ -63,6 +65,12 @@ def failure_of(wf_run: WfRun, nodes: list[NodeRun]) -> FailurePoint | None:
         number = failed[0]
 
 
+def failed_step(wf_run: WfRun, nodes: list[NodeRun]) -> str:
+    """Returns the step that lists show for a failed run. A Python workflow may have raised its failure again later."""
+    root = root_failure(describe_run(RunData(wf_run, nodes=nodes)))
+    return "" if root is None else root.title
+
+
 def rescue_target(
     failure: FailurePoint,
     row: RunWithNodes,
@@ -76,7 +84,7 @@ def rescue_target(
     """
     thread = failure.thread
     for _ in range(DEPTH_MAX):
-        node = next((node for node in row[1] if node.id.thread_run_number == thread and node.failures), None)
+        node = next((node for node in row[1][::-1] if node.id.thread_run_number == thread and node.failures), None)
         if node is None:
             break
         if node.HasField("exit") and node.failures[-1].failure_name == "CHILD_FAILURE":

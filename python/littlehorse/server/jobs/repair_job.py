@@ -22,7 +22,7 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.server.definitions import StoredDefinition
-from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failure_of, is_stopped
+from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failed_step, failure_of, is_stopped
 from littlehorse.server.jobs.migrations import result_of_migration
 from littlehorse.story.error_causes import has_cause, node_title
 from littlehorse.text.run_ids import run_name
@@ -201,7 +201,9 @@ class RepairJob:
             has_node = not self.node or any(self._is_node(node.node_name) for node in nodes)
             return FailurePoint(run_name(wf_run.id), 0, "", "") if is_eligible and has_node else None
         has_failure = self.failure in ("", failure.failure) and (not self.cause or has_cause(failure.text, self.cause))
-        return failure if has_failure and (not self.node or self._is_node(failure.node)) else None
+        if has_failure and (not self.node or self._is_node(failure.node) or self.node == failed_step(wf_run, nodes)):
+            return failure
+        return None
 
     def _is_node(self, node: str) -> bool:
         return self.node in (node, node_title(node))

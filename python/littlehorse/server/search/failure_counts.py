@@ -251,7 +251,7 @@ def _failure(services: DataServices, wf_spec: str, record: bytes) -> Failure:
     statuses = {thread.number: thread.status for thread in run.thread_runs}
     positions = tuple(
         (sys.intern(node.thread_spec_name), sys.intern(node.node_name), statuses[node.id.thread_run_number])
-        for node in nodes
+        for node in {node.id.thread_run_number: node for node in nodes}.values()  # the current ones
     )
     if cancellation_of(run) is not None:
         return Failure(hash(record), None, run_name(run.id), ended, "", positions)

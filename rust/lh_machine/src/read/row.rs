@@ -20,6 +20,7 @@ use crate::{
     },
     state::CorruptRecord,
 };
+use std::collections::BTreeMap;
 
 /// A run in a list, with masks applied.
 pub struct RunRow {
@@ -27,7 +28,8 @@ pub struct RunRow {
     pub wf_run: pb::WfRun,
     /// Variables of thread 0.
     pub variables: Vec<pb::Variable>,
-    /// Current NodeRuns of the ThreadRuns that have not completed; empty if the run has completed.
+    /// Current NodeRuns of the ThreadRuns that have not completed; empty if the run has completed. In a run that has
+    /// failed, the NodeRuns whose failures they have raised again come first (03/E-1003).
     pub node_runs: Vec<pb::NodeRun>,
     /// TaskRuns of these NodeRuns.
     pub task_runs: Vec<pb::TaskRun>,
@@ -48,7 +50,12 @@ pub fn row(stored: &[u8]) -> Result<Option<RunRow>, CorruptRecord> {
     let is_open =
         |thread: &&pb::ThreadRun| view.wf_run.status() != LhStatus::Completed && thread.status() != LhStatus::Completed;
     let open = view.wf_run.thread_runs.iter().filter(is_open);
-    let nodes: Vec<_> = open.filter_map(|thread| view.nodes.get(&NodeRunRef::current(thread)).copied()).collect();
+    let has_failed = matches!(view.wf_run.status(), LhStatus::Error | LhStatus::Exception);
+    let current: BTreeMap<_, _> = open.map(|thread| (thread.number, NodeRunRef::current(thread))).collect();
+    let failed = record.threads.iter().filter(|thread| has_failed && current.contains_key(&thread.number));
+    let origins = failed.filter_map(|thread| Some(NodeRunRef::new(thread.number, thread.origin.as_ref()?.position)));
+    let places = origins.chain(current.values().copied());
+    let nodes: Vec<_> = places.filter_map(|place| view.nodes.get(&place).copied()).collect();
     let mut wf_run = view.wf_run.clone();
     wf_run.thread_runs.iter_mut().for_each(|thread| view.mask_thread(thread));
     Ok(Some(RunRow {
