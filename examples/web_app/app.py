@@ -66,9 +66,10 @@ def create_app() -> FastAPI:
     async def describe(number: str) -> dict[str, Any]:
         """Returns the status of an order, and what it waits for."""
         run = client().run(number)
-        status = await run.status()
+        now = await run.explain()
+        status = await run.status()  # read last, so that a run which has just failed is not reported as running
         outcome = await run.result(str) if status == "COMPLETED" else None
-        return {"status": status, "now": await run.explain(), "outcome": outcome}
+        return {"status": status, "now": now, "outcome": outcome}
 
     @app.post("/payments/{reference:path}", status_code=204)
     async def settle(reference: str, amount: float) -> None:

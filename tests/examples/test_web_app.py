@@ -87,6 +87,7 @@ def test_a_refused_order_ends(lh_server: Server) -> None:
         assert (await web.post(link, json={"user": "cleo", "approved": False})).status_code == 204
         late = await web.post(link, json={"user": "bob", "approved": True})
         assert (late.status_code, "completed by cleo" in late.json()["detail"]) == (409, True)
+        await lh_server.async_skip()  # a worker checks the form before the run ends
         order = await look_up(web)
         assert (order["status"], "does not want to sell this" in order["now"]) == ("EXCEPTION", True)
 
