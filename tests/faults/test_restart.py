@@ -108,7 +108,7 @@ def test_workers_reconnect_after_a_kill(
     fresh_server: ServerProcess, loop_thread: EventLoopThread, transport: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """04/TW-22, TW-24: workers reconnect with either transport; each task succeeds once, and an attempt whose report
-    was lost has timed out."""
+    was lost has timed out. The worker may return attempts that it has polled for in advance (TW-55a)."""
     is_link = transport == "LinkTransport"
     monkeypatch.setattr(littlehorse.worker, "USE_EXTENSION", is_link)
     if is_link:
@@ -139,9 +139,10 @@ def test_workers_reconnect_after_a_kill(
             for run in runs:
                 reader.wait(run)
             for run in runs:
-                *before, last = [attempt.status for attempt in only_task(reader, run).attempts]
-                assert last == TaskStatus.TASK_SUCCESS
-                assert set(before) <= {TaskStatus.TASK_TIMEOUT}
+                *before, last = only_task(reader, run).attempts
+                assert last.status == TaskStatus.TASK_SUCCESS
+                kept = [it for it in before if not it.error.message.startswith("The worker handed the task back")]
+                assert {it.status for it in kept} <= {TaskStatus.TASK_TIMEOUT}
 
 
 def test_finished_runs_are_read_and_found_after_a_restart(

@@ -302,7 +302,8 @@ class FailingEngine:
 def server_threads() -> set[threading.Thread]:
     """Returns the threads of this process that run code of a server."""
     targets = {thread: getattr(thread, "_target", None) for thread in threading.enumerate()}
-    return {thread for thread, it in targets.items() if getattr(it, "__module__", "").startswith("littlehorse.server.")}
+    modules = {thread: getattr(it, "__module__", None) or "" for thread, it in targets.items()}
+    return {thread for thread, module in modules.items() if module.startswith("littlehorse.server.")}
 
 
 @pytest.fixture
