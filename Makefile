@@ -144,7 +144,7 @@ cluster-soak: build $(STAMPS)/checker ## three servers that are killed, restarte
 cluster-flood: build ## kill leaders under a million tasks, then check every result (FLOOD_ARGS="--operations 10000")
 	$(PY) -m tests.cluster.flood $(FLOOD_ARGS)
 
-growth-soak: build ## split shards, move replicas, kill, add and remove servers under load (GROWTH_ARGS="--splits 5 --seed 1")
+growth-soak: build ## splits, moves, kills, restores, full disks and lost shards under load (GROWTH_ARGS="--splits 5 --seed 1")
 	$(PY) -m tests.cluster.growth $(GROWTH_ARGS)
 
 backups: build ## back up a server under load, restore and start each backup (BACKUP_ARGS="--backups 100")

@@ -55,16 +55,18 @@ class RestoredRuns:
     live: int
 
 
-def lh(*arguments: str | Path, address: str = "") -> "subprocess.CompletedProcess[str]":
+def lh(*arguments: str | Path, address: str = "", program: str = LH) -> "subprocess.CompletedProcess[str]":
     """Runs `lh`. Commands that call a server need its address."""
     host, _, port = address.rpartition(":")
     environment = os.environ | ({"LHC_API_HOST": host, "LHC_API_PORT": port} if address else {})
-    return subprocess.run([LH, *arguments], capture_output=True, text=True, env=environment, timeout=COMMAND_SECONDS)
+    return subprocess.run(
+        [program, *arguments], capture_output=True, text=True, env=environment, timeout=COMMAND_SECONDS
+    )
 
 
-def run_lh(*arguments: str | Path, address: str = "") -> str:
+def run_lh(*arguments: str | Path, address: str = "", program: str = LH) -> str:
     """Runs an `lh` command that must succeed; returns its output."""
-    outcome = lh(*arguments, address=address)
+    outcome = lh(*arguments, address=address, program=program)
     assert outcome.returncode == 0, outcome.stdout + outcome.stderr
     return outcome.stdout
 

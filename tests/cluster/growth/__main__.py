@@ -1,8 +1,9 @@
-"""Splits shards, moves replicas, and kills, adds and removes servers under load: `python -m tests.cluster.growth`.
+"""Changes a cluster under load, and puts it through disasters: `python -m tests.cluster.growth`.
 
 ```text
-servers.py   the processes        load.py    clients, worker, and the check of their runs
-calls.py     a client's calls     changes.py splits, kills, new and removed servers        soak.py   all together
+servers.py  the processes      load.py     clients and worker           changes.py    splits, kills, servers, full disks
+calls.py    a client's calls   history.py  what fits their records      disasters.py  restores, erasures, lost shards
+soak.py     all together       checks.py   compares servers with them
 ```
 """
 

@@ -18,8 +18,10 @@ from tests.cluster.probe import ALONE
 from tests.faults.soak.calls import CHANNEL_OPTIONS
 
 CALL_SECONDS = 15.0
-GIVE_UP_SECONDS = 180.0
+GIVE_UP_SECONDS = 600.0
+"""Longer than the recovery of a lost shard on a busy machine."""
 RETRY_SECONDS = 0.02
+RETRY_SECONDS_MAX = 1.0
 REPEATED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.RESOURCE_EXHAUSTED)
 
 
@@ -44,8 +46,8 @@ class Caller:
     waits: list[Wait] = field(default_factory=list)
     _channels: dict[str, tuple[grpc.Channel, LittleHorseStub]] = field(default_factory=dict)
 
-    def call(self, rpc: str, request: Message) -> Any:
-        """Returns the response; None if an earlier attempt has already created the object.
+    def call(self, rpc: str, request: Message, *, is_repeated: bool = False) -> Any:
+        """Returns the response; None if an earlier attempt, or call if `is_repeated`, has already created the object.
 
         Raises AssertionError if a server rejects the call, or none responds for minutes.
         """
@@ -56,7 +58,7 @@ class Caller:
                 response = self._method(address, rpc)(request, timeout=CALL_SECONDS)
                 break
             except grpc.RpcError as error:
-                if error.code() is grpc.StatusCode.ALREADY_EXISTS and errors:
+                if error.code() is grpc.StatusCode.ALREADY_EXISTS and (errors or is_repeated):
                     response = None
                     break
                 text = f"{error.code().name}: {error.details()}"
@@ -64,7 +66,7 @@ class Caller:
                     raise AssertionError(f"{rpc} of {request} at {address}: {text}") from error
                 errors[f"{address} {text[:120]}"] += 1
             assert time.monotonic() - sent < GIVE_UP_SECONDS, f"{rpc} of {request} gets no response: {errors}"
-            time.sleep(RETRY_SECONDS)
+            time.sleep(min(RETRY_SECONDS + (time.monotonic() - sent) / 20, RETRY_SECONDS_MAX))
         self.waits.append(Wait(rpc, sent, time.monotonic(), address, tuple(errors)))
         return response
 

@@ -16,14 +16,16 @@ from littlehorse.admin.admin_pb2 import RemoveServerRequest, SplitShardRequest
 from littlehorse.admin.cluster_advice import advice
 from littlehorse.admin.cluster_view import ClusterView
 from tests.cluster.growth.calls import Caller
-from tests.cluster.growth.servers import COPIES, ChangingCluster, status_at
+from tests.cluster.growth.servers import COPIES, DISK_BYTES, ChangingCluster, status_at
 from tests.cluster.servers import is_running
+from tests.faults.disks import MIB, fill, free_bytes, mount
 from tests.support.driver import ServerProcess
 
 POLL_SECONDS = 1.0
 STUCK_SECONDS = 600.0
 DOWN_SECONDS_MAX = 4.0
-KILL, SPLIT, MOVE = "kill", "split", "move"
+FILLER_BYTES = 64 * MIB
+LOSS, FULL_DISK, KILL, SPLIT, MOVE = "lost shard", "full disk", "kill", "split", "move"
 METADATA = "metadata"
 
 
@@ -59,7 +61,7 @@ class Changes:
         def has_runs(now: ClusterView) -> bool:
             return new in now.shards and now.groups[new].slots > 0 and not _moves_runs(now)
 
-        with self._period(SPLIT):
+        with self.period(SPLIT):
             while not self._request("SplitShard", SplitShardRequest(shard=shard), "Runs are moving"):
                 # Either the previous split is ending, or a server has accepted this one and failed before its response.
                 view = self.wait_for(lambda _view: True, "a server responds")
@@ -70,20 +72,43 @@ class Changes:
 
     def kill(self, choices: random.Random) -> None:
         """Kills a server, starts it again, and waits until another one may fail."""
-        with self._servers.reserve(choices) as server, self._period(KILL):
+        with self._servers.reserve(choices) as server, self.period(KILL):
             server.kill()
             self.counts[KILL] += 1
             time.sleep(choices.uniform(0, DOWN_SECONDS_MAX))
             server.start()
             self.wait_for(_tolerates_failure, "a server may fail again")
 
+    def restart(self, server: ServerProcess) -> None:
+        """Stops a server in order, starts it again, and waits until another one may fail."""
+        with self._servers.reserve(random.Random(), among=[server]):
+            assert server.terminate() == 0, server.log()[-2000:]
+            server.start()
+            self.wait_for(_tolerates_failure, "a server may fail again")
+
+    def fill_disk(self, choices: random.Random, work: Callable[[], None]) -> None:
+        """Leaves no byte on the disk of a server during `work`, and waits until the server has caught up."""
+        with self._servers.reserve(choices) as server, self.period(FULL_DISK):
+            number, used = self.number(server), DISK_BYTES - free_bytes(server.data_dir)
+            # A smaller disk needs less memory to fill.
+            mount(server.data_dir, "remount", f"size={used + FILLER_BYTES}").check_returncode()
+            filler = fill(server.data_dir, 0)
+            self.wait_for(lambda view: view.has_full_disk(number), f"server {number} reports its full disk")
+            fill(server.data_dir, 0)
+            work()
+            filler.unlink()
+            mount(server.data_dir, "remount", f"size={DISK_BYTES}").check_returncode()
+            assert is_running(server), f"a full disk has ended {server.data_dir.name}: {server.log()[-2000:]}"
+            self.wait_for(lambda view: not view.has_full_disk(number) and _tolerates_failure(view), "it has caught up")
+        self.counts[FULL_DISK] += 1
+
     def add(self) -> None:
         """Adds a server, and waits until no replica moves."""
-        with self._period(MOVE):
+        with self.period(MOVE):
             self._servers.add()
         self.counts["added"] += 1
         # An attempt to join leaves an entry behind if the server that has accepted it is killed before it responds.
-        new = self._number(self._servers.members[-1])
+        new = self.number(self._servers.members[-1])
         entries = self.wait_for(lambda view: new in view.servers, f"server {new} is known").servers
         for server in [server for server, entry in entries.items() if server < new and not entry.peer_address]:
             self._request("RemoveServer", RemoveServerRequest(server=server), "There is no server")
@@ -91,14 +116,14 @@ class Changes:
 
     def remove(self, choices: random.Random) -> None:
         """Removes a server, and waits until it has ended. The first member stays, because the worker knows it."""
-        with self._servers.reserve(choices, spared=1) as server, self._period(MOVE):
-            number = self._number(server)
+        with self._servers.reserve(choices, among=self._servers.members[1:]) as server, self.period(MOVE):
+            number = self.number(server)
             self._request("RemoveServer", RemoveServerRequest(server=number), "There is no server")
             self.wait_for(lambda _view: not is_running(server), f"server {number} ends after its removal")
             self._servers.forget(server)
         self.counts["removed"] += 1
 
-    def wait_until_settled(self) -> None:
+    def wait_until_settled(self) -> ClusterView:
         """Waits until each shard has its number of copies, and no more."""
 
         def is_settled(view: ClusterView) -> bool:
@@ -106,7 +131,7 @@ class Changes:
             is_placed = all(len(group.voters) == COPIES and not group.learners for group in groups)
             return is_placed and _tolerates_failure(view) and not view.moves and not _moves_runs(view)
 
-        self.wait_for(is_settled, f"each shard has {COPIES} copies")
+        return self.wait_for(is_settled, f"each shard has {COPIES} copies")
 
     def _request(self, rpc: str, request: Message, refusal: str) -> bool:
         """Returns False if the call is refused with this text, as it is if an earlier attempt has taken effect."""
@@ -118,7 +143,8 @@ class Changes:
             return False
         return True
 
-    def _number(self, server: ServerProcess) -> int:
+    def number(self, server: ServerProcess) -> int:
+        """Returns the number that a running server has in the cluster."""
         while True:
             try:
                 return status_at(server.address).server
@@ -138,7 +164,8 @@ class Changes:
                 raise AssertionError(f"after {time.monotonic() - began:.0f} s still not: {what}\n{_describe(view)}")
 
     @contextmanager
-    def _period(self, kind: str) -> Iterator[None]:
+    def period(self, kind: str) -> Iterator[None]:
+        """Records the time of the block as that of a change."""
         began = time.monotonic()
         try:
             yield

@@ -4,56 +4,63 @@
   middle it waits for a correlated event, which usually crosses shards, and for a timer.
 * A *ledger* is a run that appends the content of each event to a list. Its client posts 0, 1, 2, ….
 * Searches must find each ledger once, and a new workflow must be known to all shards at once.
+
+An *operation* is a task that the worker has executed, an acknowledged start, or an acknowledged event.
 """
 
 from __future__ import annotations
 
 import itertools
-import json
 import threading
 import time
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
-from itertools import pairwise
+from dataclasses import dataclass
+
+from google.protobuf.message import Message
 
 from littlehorse.model import (
     CorrelatedEventConfig,
     ExternalEventDefId,
-    LHStatus,
-    ListExternalEventsRequest,
-    ListTaskRunsRequest,
     PutCorrelatedEventRequest,
     PutExternalEventRequest,
     RunWfRequest,
     SearchWfRunRequest,
-    TaskRun,
-    TaskStatus,
-    VariableId,
     WfRunId,
 )
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import WorkerContext
 from littlehorse.workflow import WorkflowThread
 from tests.cluster.growth.calls import Caller
+from tests.cluster.growth.history import STEPS, Execution, Loss, Span, may_be_lost, now_ms, output_of
 from tests.faults.soak import specs
 from tests.support.driver import Client
 
-STEPS = 50
 LEDGERS = 60
-CHAINS_AT_WORK = 300
+WORKER_SETTINGS = {"LHW_NUM_WORKER_THREADS": "1024"}
+CHAINS_AT_ONCE = 200
+"""Chains that start together, at most: their tasks share batches, which makes them cheap."""
+STEPS_BEFORE_EVENT = STEPS // 2 + 1
 TRIES = 100
 EVENT_SECONDS = 0.1
 SEARCH_SECONDS = 3.0
 DEPLOY_SECONDS = 15.0
 RUNS_OF_NEW_WORKFLOW = 4
 PAGE = 25
-READERS = 16
-END_SECONDS = 300.0
+NEVER_MS = 1 << 62
 
-Executions = Mapping[tuple[str, int], tuple[int, int]]
-"""Input and output of each attempt that the worker has executed, by task and number of the attempt."""
+
+@dataclass(slots=True)
+class Write:
+    """A call that a client has sent."""
+
+    rpc: str
+    request: Message
+    root: str
+    """The run or `EVENT/KEY` that decides its shard."""
+    span: Span
+    """Ends with the latest acknowledgement; never while there is none."""
 
 
 class Load:
@@ -61,32 +68,47 @@ class Load:
 
     def __init__(self, caller: Caller, rate: int, stopping: threading.Event) -> None:
         """`rate` limits the tasks per second. The clients end when `stopping` is set."""
+        self.rate = rate
         self.violations: list[str] = []
+        self.starts: dict[str, Write] = {}
+        """By id of the run."""
+        self.events: dict[str, Write] = {}
+        """The correlated events, by id of their chain."""
+        self.entries: dict[str, list[Write]] = {f"ledger-{number}": [] for number in range(LEDGERS)}
+        self.executions: dict[str, list[Execution]] = defaultdict(list)
+        self.erasures: dict[str, Span] = {}
+        """By id of the run."""
+        self.losses: list[Loss] = []
+        self.recovering = threading.Lock()
+        """Held from the loss of a shard until `resend` has returned."""
+        self.lost_calls = 0
         self._caller = caller
-        self._rate = rate
         self._stopping = stopping
-        self._executions: dict[str, dict[tuple[str, int], tuple[int, int]]] = defaultdict(dict)
         self._tasks = 0
-        self._chains = 0
-        self._entries = Counter[str]()
-        self._short_runs: list[str] = []
-        self._ledgers = sorted(f"ledger-{number}" for number in range(LEDGERS))
 
     @property
     def operations(self) -> int:
         """The number of tasks, starts and events so far."""
-        return self._tasks + 2 * self._chains + LEDGERS + self._entries.total() + len(self._short_runs)
+        return self._tasks + len(self.starts) + len(self.events) + sum(map(len, self.entries.values()))
+
+    @property
+    def clients(self) -> list[Callable[[], None]]:
+        """The work of the clients, each for a thread of its own."""
+        return [self.start_chains, self.post_entries, self.search_ledgers, self.deploy_workflows]
 
     def prepare(self, client: Client, timeout_seconds: int) -> None:
         """Deploys the workflows, and starts the worker and the ledgers. Tasks time out after `timeout_seconds`."""
 
+        def await_event(thread: WorkflowThread) -> None:
+            config, key = CorrelatedEventConfig(delete_after_first_correlation=False), thread.declare_str("key")
+            thread.wait_for_event("go", correlation_id=key, return_type=str, correlated_event_config=config)
+
         def chain(thread: WorkflowThread) -> None:
-            key, latest = thread.declare_str("key").required(), thread.declare_int("latest", 0)
-            for step in range(STEPS):
+            latest = thread.declare_int("latest", 0)
+            for step in range(1, STEPS + 1):
                 latest.assign(thread.execute("next", latest, timeout_seconds=timeout_seconds, retries=TRIES))
-                if step == STEPS // 2:
-                    config = CorrelatedEventConfig(delete_after_first_correlation=False)
-                    thread.wait_for_event("go", correlation_id=key, return_type=str, correlated_event_config=config)
+                if step == STEPS_BEFORE_EVENT:
+                    await_event(thread)
                     thread.sleep(1)
 
         def ledger(thread: WorkflowThread) -> None:
@@ -96,20 +118,44 @@ class Load:
                 lambda body: entries.assign(entries.add(body.wait_for_event("entry", return_type=int))),
             )
 
+        def account(thread: WorkflowThread) -> None:
+            thread.declare_str("customer")
+
         client.work("next", self._next)
-        client.deploy("chain", chain)
-        client.deploy("ledger", ledger)
-        for id in self._ledgers:
-            self._caller.call("RunWf", RunWfRequest(wf_spec_name="ledger", id=id))
+        for workflow in (chain, ledger, account, await_event):
+            client.deploy(workflow.__name__.replace("_", "-"), workflow)
+        for id in self.entries:
+            self.start("ledger", id)
 
     async def _next(self, latest: int, context: WorkerContext) -> int:
-        attempt = (context.task_run_id.task_guid, context.attempt_number)
-        executions = self._executions[context.wf_run_id.id]
-        if attempt in executions:
-            self.violations.append(f"{context.wf_run_id.id}: attempt {attempt} was delivered twice")
         self._tasks += 1
-        executions[attempt] = latest, self._tasks
-        return self._tasks
+        output = output_of(self._tasks, latest)
+        execution = Execution(context.task_run_id.task_guid, context.attempt_number, latest, output, now_ms())
+        self.executions[context.wf_run_id.id].append(execution)
+        return output
+
+    def start(self, wf_spec: str, id: str, **variables: str) -> None:
+        """Starts a run."""
+        self.starts[id] = _write("RunWf", start_request(wf_spec, id, **variables), id)
+        self._send(self.starts[id])
+
+    def _post_event(self, id: str) -> None:
+        self.events[id] = _write("PutCorrelatedEvent", event_request(id), f"go/{id}")
+        self._send(self.events[id])
+
+    def _send(self, write: Write, *, is_repeated: bool = False) -> bool:
+        """Returns False if an earlier attempt has had the effect."""
+        response = self._caller.call(write.rpc, write.request, is_repeated=is_repeated)
+        write.span = Span(write.span.first_ms, now_ms())
+        return response is not None
+
+    def resend(self, losses: Sequence[Loss]) -> None:
+        """Repeats the starts and correlated events that these shards may have lost, and no others. Entries stay lost,
+        since later ones may have arrived."""
+        self.losses += losses
+        for write in [*self.starts.values(), *self.events.values()]:
+            if write.span.last_ms != NEVER_MS and may_be_lost(losses, write.root, write.span):
+                self.lost_calls += self._send(write, is_repeated=True)
 
     def _paced(self, seconds: float) -> Iterator[int]:
         """Counts from 0 until the load stops, with at least this time between two numbers."""
@@ -121,36 +167,41 @@ class Load:
 
     def start_chains(self) -> None:
         """Starts chains, and posts the event of each one before or after that."""
-        for _ in self._paced(STEPS / self._rate):
-            if self._chains - self._tasks // STEPS > CHAINS_AT_WORK:
-                continue
-            id = f"chain-{self._chains}"
-            key, go = to_variable_value(id), ExternalEventDefId(name="go")
-            calls = [
-                ("RunWf", RunWfRequest(wf_spec_name="chain", id=id, variables={"key": key})),
-                ("PutCorrelatedEvent", PutCorrelatedEventRequest(key=id, external_event_def_id=go, content=key)),
-            ]
-            for rpc, request in calls[:: 1 if self._chains % 2 else -1]:
-                self._caller.call(rpc, request)
-            self._chains += 1
+
+        def start(number: int) -> None:
+            id = f"chain-{number}"
+            calls = [lambda: self.start("chain", id, key=id), lambda: self._post_event(id)]
+            for call in calls[:: 1 if number % 2 else -1]:
+                call()
+
+        started, began = 0, time.monotonic()
+        with ThreadPoolExecutor(CHAINS_AT_ONCE) as clients:
+            while not self._stopping.is_set():
+                # A slow round is followed by a larger one.
+                seconds, began = max(1.0, time.monotonic() - began), time.monotonic()
+                # So many chains at work reach the rate even on a busy machine, where a task takes a second.
+                room = max(0, self.rate - (started - self._tasks // STEPS))
+                count = min(max(1, int(seconds * self.rate) // STEPS), CHAINS_AT_ONCE, room)
+                list(clients.map(start, range(started, started + count)))
+                started += count
+                self._stopping.wait(max(0.0, began + max(1.0, STEPS / self.rate) - time.monotonic()))
 
     def post_entries(self) -> None:
         """Posts the next number to each ledger in turn."""
-        for number in self._paced(EVENT_SECONDS):
-            id = self._ledgers[number % LEDGERS]
+        for _, (id, entries) in zip(self._paced(EVENT_SECONDS), itertools.cycle(self.entries.items())):
             request = PutExternalEventRequest(
                 wf_run_id=WfRunId(id=id),
                 external_event_def_id=ExternalEventDefId(name="entry"),
-                guid=str(self._entries[id]),
-                content=to_variable_value(self._entries[id]),
+                guid=str(len(entries)),
+                content=to_variable_value(len(entries)),
             )
-            self._caller.call("PutExternalEvent", request)
-            self._entries[id] += 1
+            entries.append(_write("PutExternalEvent", request, id))
+            self._send(entries[-1])
 
     def search_ledgers(self) -> None:
         """Searches for all ledgers, page by page."""
         for _ in self._paced(SEARCH_SECONDS):
-            self._check_search("ledger", self._ledgers, PAGE)
+            self._check_search("ledger", list(self.entries))
 
     def deploy_workflows(self) -> None:
         """Deploys new workflows, and starts runs of each at once."""
@@ -159,61 +210,41 @@ class Load:
             self._caller.call("PutWfSpec", specs.wf_spec(name, lambda thread: None))
             runs = [f"{name}-{run}" for run in range(RUNS_OF_NEW_WORKFLOW)]
             for id in runs:
-                self._caller.call("RunWf", RunWfRequest(wf_spec_name=name, id=id))
-                self._short_runs.append(id)
-            self._check_search(name, runs, PAGE)
+                self.start(name, id)
+            self._check_search(name, runs)
 
-    def _check_search(self, wf_spec: str, expected: Sequence[str], limit: int) -> None:
-        found, request = Counter[str](), SearchWfRunRequest(wf_spec_name=wf_spec, limit=limit)
-        while True:
-            page = self._caller.call("SearchWfRun", request)
-            found.update(id.id for id in page.results)
-            if not page.HasField("bookmark"):
-                break
-            request.bookmark = page.bookmark
-        if found != (wanted := Counter(expected)):
-            lacking, extra = sorted(wanted - found)[:5], sorted(found - wanted)[:5]
-            self.violations.append(f"{time.strftime('%X')}: a search lacks {lacking}, and has too many of {extra}")
-
-    def verify(self) -> None:
-        """Reads all runs after the clients have ended, and adds what is wrong to `violations`."""
-        deadline = time.monotonic() + END_SECONDS
-        chains = [f"chain-{number}" for number in range(self._chains)]
-        with ThreadPoolExecutor(READERS) as readers:
-            list(readers.map(partial(self._verify_end, deadline=deadline), chains + self._short_runs))
-            list(readers.map(self._verify_chain, chains))
-        for id in self._ledgers:
-            variable = VariableId(wf_run_id=WfRunId(id=id), thread_run_number=0, name="entries")
-            entries = json.loads(self._caller.call("GetVariable", variable).value.json_arr)
-            if entries != list(range(self._entries[id])):
-                self.violations.append(f"{id} has {entries} after {self._entries[id]} events")
-        self._check_search("chain", chains, 1000)
-
-    def _verify_end(self, id: str, deadline: float) -> None:
-        while (status := self._caller.call("GetWfRun", WfRunId(id=id)).status) == LHStatus.RUNNING:
-            if time.monotonic() > deadline:
-                break
-            time.sleep(0.2)
-        if status != LHStatus.COMPLETED:
-            self.violations.append(f"{id} is {LHStatus.Name(status)}")
-
-    def _verify_chain(self, id: str) -> None:
-        run = WfRunId(id=id)
-        tasks = self._caller.call("ListTaskRuns", ListTaskRunsRequest(wf_run_id=run, limit=STEPS + 1)).results
-        self.violations.extend(f"{id}: {fault}" for fault in faults_of_chain(tasks, self._executions[id]))
-        events = self._caller.call("ListExternalEvents", ListExternalEventsRequest(wf_run_id=run)).results
-        if [event.content.str for event in events] != [id]:
-            self.violations.append(f"{id} has {len(events)} events instead of its own one")
+    def _check_search(self, wf_spec: str, expected: Sequence[str]) -> None:
+        found, wanted = search(self._caller, wf_spec, PAGE), Counter(expected)
+        if found != wanted:
+            with self.recovering:
+                lacking = [id for id in wanted - found if not may_be_lost(self.losses, id, self.starts[id].span)]
+            if (extra := sorted(found - wanted)) or lacking:
+                text = f"a search lacks {lacking[:5]}, and has too many of {extra[:5]}"
+                self.violations.append(f"{time.strftime('%X')}: {text}")
 
 
-def faults_of_chain(tasks: Sequence[TaskRun], executions: Executions) -> Iterator[str]:
-    """Compares the tasks that the cluster has for a run with those that the worker has executed."""
-    if len(tasks) != STEPS or len(executions) != STEPS:
-        yield f"the cluster has {len(tasks)} tasks of {STEPS}, and the worker has executed {len(executions)}"
-    for task in tasks:
-        _, output = executions.get((task.id.task_guid, len(task.attempts) - 1), (None, None))
-        if task.status != TaskStatus.TASK_SUCCESS or task.attempts[-1].output.int != output:
-            yield f"task {task.id.task_guid} lacks the output of the worker, {output}"
-    for (_, output), (given, _) in pairwise([(0, 0), *sorted(executions.values(), key=lambda one: one[1])]):
-        if given != output:
-            yield f"a task got {given}, but the previous one had returned {output}"
+def _write(rpc: str, request: Message, root: str) -> Write:
+    return Write(rpc, request, root, Span(now_ms(), NEVER_MS))
+
+
+def start_request(wf_spec: str, id: str, **variables: str) -> RunWfRequest:
+    """Returns the request that starts a run."""
+    values = {name: to_variable_value(value) for name, value in variables.items()}
+    return RunWfRequest(wf_spec_name=wf_spec, id=id, variables=values)
+
+
+def event_request(key: str) -> PutCorrelatedEventRequest:
+    """Returns the request that puts the correlated event with this key."""
+    go = ExternalEventDefId(name="go")
+    return PutCorrelatedEventRequest(key=key, external_event_def_id=go, content=to_variable_value(key))
+
+
+def search(caller: Caller, wf_spec: str = "", limit: int = 1000) -> Counter[str]:
+    """Returns how often a search finds each run of a workflow, or of all."""
+    found, request = Counter[str](), SearchWfRunRequest(wf_spec_name=wf_spec, limit=limit)
+    while True:
+        page = caller.call("SearchWfRun", request)
+        found.update(id.id for id in page.results)
+        if not page.HasField("bookmark"):
+            return found
+        request.bookmark = page.bookmark

@@ -10,14 +10,17 @@ import time
 import traceback
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from tests.cluster.growth.calls import Caller, Wait
-from tests.cluster.growth.changes import KILL, MOVE, POLL_SECONDS, SPLIT, Changes
-from tests.cluster.growth.load import Load
-from tests.cluster.growth.servers import ChangingCluster
+from tests.cluster.growth.changes import FULL_DISK, KILL, LOSS, MOVE, POLL_SECONDS, SPLIT, Changes
+from tests.cluster.growth.checks import check_end
+from tests.cluster.growth.disasters import Disasters
+from tests.cluster.growth.load import WORKER_SETTINGS, Load
+from tests.cluster.growth.servers import COPIES, ChangingCluster
 from tests.cluster.worker import Named
 from tests.support.driver import EventLoopThread
 
@@ -27,16 +30,27 @@ WRITES = ("RunWf", "PutExternalEvent", "PutCorrelatedEvent")
 NO_CHANGE = "no change"
 MOVES_PER_RESIZE = 2
 """Moves that a new or removed server is expected to cause at least."""
+SPARE_RATE = 100
+"""Tasks per second at most, once there are enough operations."""
 
 
 @dataclass(frozen=True)
 class Targets:
-    """The soak ends when it has reached all of the first four numbers."""
+    """The soak ends when it has reached all of the first nine numbers."""
 
     operations: int = 1_000_000
     splits: int = 50
     moves: int = 50
     kills: int = 50
+    restores: int = 4
+    """Backups that are restored, and as many moments of the archive."""
+    erasures: int = 2
+    full_disks: int = 2
+    """More than 0 needs root."""
+    losses: int = 2
+    """How often a shard loses two of its three servers for good."""
+    total_losses: int = 2
+    """How often a shard loses all three, so that it needs the archive."""
     minutes: float = math.inf
     """Time after which no more changes begin, whatever has been reached."""
     servers: int = 5
@@ -80,11 +94,15 @@ class Soak:
 
     def __init__(self, folder: Path, targets: Targets) -> None:
         self._targets = targets
-        self._servers = ChangingCluster(folder)
+        self._servers = ChangingCluster(folder, has_disks=targets.full_disks > 0)
         self._caller = Caller(lambda: self._servers.addresses)
         self._reached, self._quiet, self._ended = threading.Event(), threading.Event(), threading.Event()
         self._load = Load(self._caller, targets.rate, self._quiet)
         self._changes = Changes(self._servers, self._caller, self._ended)
+        self._disasters = Disasters(folder, self._servers, self._changes, self._load)
+        # By kind of change: held while one is under way.
+        self._locks = {kind: threading.Lock() for kind in (KILL, SPLIT, MOVE)}
+        self._is_past_disasters = False
 
     def run(self) -> Outcome:
         """Returns when the targets are reached, or at the first failure."""
@@ -94,32 +112,41 @@ class Soak:
             for _ in range(self._targets.servers):
                 self._servers.add()
             addresses = ",".join(self._servers.addresses)
-            with Named(addresses, loop, "growth", {"LHW_NUM_WORKER_THREADS": "64"}) as client:
+            with Named(addresses, loop, "growth", WORKER_SETTINGS) as client:
                 self._load.prepare(client, self._targets.task_timeout)
+                self._disasters.begin_archive()
                 self._work()
                 waits = self._waits_by_change()
-                self._start(self._load.verify).join()
+                if not self._load.violations:
+                    self._start(self._verify).join()
         finally:
             for event in (self._reached, self._quiet, self._ended):
                 event.set()
             observer.join()
-            self._servers.close()
+            self._servers.close(keeps_data=bool(self._load.violations))
             self._caller.close()
             loop.close()
         return Outcome(self._counts(), self._load.violations + self._servers.bugs(), waits)
 
+    def _verify(self) -> None:
+        self._disasters.check_erased_files()
+        self._changes.counts["repeated tasks"] = check_end(self._caller, self._load)
+
     def _work(self) -> None:
         load, changes = self._load, self._changes
-        clients = [load.start_chains, load.post_entries, load.search_ledgers, load.deploy_workflows]
-        client_threads = [self._start(client) for client in clients]
-        kinds = (self._split, self._kill, self._resize)
-        change_threads = [self._start(partial(self._repeat, kind, number)) for number, kind in enumerate(kinds)]
+        client_threads = [self._start(client) for client in load.clients]
+        kinds = {SPLIT: self._split, KILL: self._kill, MOVE: self._resize}
+        change_threads = [self._start(partial(self._repeat, *kind)) for kind in kinds.items()]
+        change_threads.append(self._start(self._cause_disasters))
         wanted = Counter({name: getattr(self._targets, name) for name in ("operations", "splits", "moves", "kills")})
         printed = time.monotonic()
         deadline = printed + 60 * self._targets.minutes
-        while not (self._reached.wait(POLL_SECONDS) or load.violations or wanted <= (counts := self._counts())):
-            if time.monotonic() > deadline:
+        while not (self._reached.wait(POLL_SECONDS) or load.violations):
+            counts = self._counts()
+            if (wanted <= counts and self._is_past_disasters) or time.monotonic() > deadline:
                 break
+            if load.operations >= self._targets.operations:
+                load.rate = min(load.rate, SPARE_RATE)
             if time.monotonic() - printed > PROGRESS_SECONDS:
                 printed = time.monotonic()
                 print(time.strftime("%X"), _describe(counts), flush=True)
@@ -132,12 +159,45 @@ class Soak:
         for thread in client_threads:
             thread.join()
 
-    def _repeat(self, change: Callable[[random.Random], None], number: int) -> None:
-        choices = random.Random(f"{self._targets.seed}-{number}")
+    def _repeat(self, kind: str, change: Callable[[random.Random], None]) -> None:
+        choices = random.Random(f"{self._targets.seed}-{kind}")
         for _ in range(self._targets.changes_max):
             if self._reached.wait(choices.uniform(0, self._targets.pause)):
                 return
-            change(choices)
+            with self._locks[kind]:
+                change(choices)
+
+    def _cause_disasters(self) -> None:
+        """Spreads each kind evenly over the operations. The last restores follow all other disasters."""
+        targets, disasters = self._targets, self._disasters
+        choices = random.Random(f"{targets.seed}-disasters")
+        kinds = [
+            (targets.erasures, 0.1, disasters.erase),
+            (targets.full_disks, 0.3, partial(self._fill_disk, choices)),
+            (targets.total_losses, 0.2, partial(self._lose_shard, choices, COPIES)),
+            (targets.losses, 0.8, partial(self._lose_shard, choices, COPIES - 1)),
+            (targets.restores, 1.0, partial(disasters.restore, choices)),
+        ]
+        due = [((number + phase) / count, cause) for count, phase, cause in kinds for number in range(count)]
+        for share, cause in sorted(due, key=lambda it: it[0]):
+            while self._load.operations < share * targets.operations and not self._reached.is_set():
+                self._reached.wait(POLL_SECONDS)
+            if self._reached.is_set():
+                return
+            cause()
+        self._is_past_disasters = True
+
+    def _fill_disk(self, choices: random.Random) -> None:
+        """A kill at the same time would stop a shard."""
+        with self._locks[KILL]:
+            self._changes.fill_disk(choices, self._disasters.prove_progress)
+
+    def _lose_shard(self, choices: random.Random, servers: int) -> None:
+        """No other change is under way: a recovery is refused while runs move."""
+        with ExitStack() as held:
+            for lock in self._locks.values():
+                held.enter_context(lock)
+            self._disasters.lose_shard(choices, servers)
 
     def _split(self, choices: random.Random) -> None:
         if self._changes.counts[SPLIT] < self._targets.splits:
@@ -154,7 +214,8 @@ class Soak:
 
     def _resize(self, choices: random.Random) -> None:
         counts = self._changes.counts
-        if not self._is_due(MOVES_PER_RESIZE * (counts["added"] + counts["removed"]), self._targets.moves):
+        is_due = self._is_due(MOVES_PER_RESIZE * (counts["added"] + counts["removed"]), self._targets.moves)
+        if not is_due and len(self._servers.members) >= self._targets.servers:
             return
         if choices.randrange(2) >= len(self._servers.members) - self._targets.servers:
             self._changes.add()
@@ -195,6 +256,10 @@ class Soak:
                 "kills": changes[KILL],
                 "added servers": changes["added"],
                 "removed servers": changes["removed"],
+                "full disks": changes[FULL_DISK],
+                **self._disasters.counts,
+                "lost and repeated calls": self._load.lost_calls,
+                "repeated tasks": changes["repeated tasks"],
             }
         )
 
@@ -204,7 +269,7 @@ class Soak:
         for wait in (wait for wait in self._caller.waits if wait.rpc in WRITES):
             kinds = (
                 kind
-                for kind in (KILL, SPLIT, MOVE)
+                for kind in (LOSS, FULL_DISK, KILL, SPLIT, MOVE)
                 if any(began < wait.ended and wait.sent < ended for began, ended in self._changes.periods[kind])
             )
             found[next(kinds, NO_CHANGE)].append(wait)
