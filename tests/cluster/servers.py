@@ -42,6 +42,7 @@ class Cluster:
     ) -> None:
         """With `links`, the servers connect to each other through these proxies. With `copies`, so many servers store
         each run shard."""
+        self.status_seconds = STATUS_SECONDS
         self._copies = copies
         self._folder = folder
         self._shards = shards
@@ -184,7 +185,7 @@ class Cluster:
         found = {}
         for server in filter(is_running, self.servers):
             try:
-                status = _call_admin(server, "ClusterStatus", {}, STATUS_SECONDS)
+                status = _call_admin(server, "ClusterStatus", {}, self.status_seconds)
             except grpc.RpcError:
                 continue
             found |= {shard["shard"]: shard for shard in status["shards"] if shard["leader"] == status["server"]}
@@ -197,7 +198,7 @@ class Cluster:
             for at, server in enumerate(self.servers):
                 if is_running(server):
                     try:
-                        status = _call_admin(server, "ClusterStatus", {}, STATUS_SECONDS)
+                        status = _call_admin(server, "ClusterStatus", {}, self.status_seconds)
                     except grpc.RpcError:
                         continue
                     if any(one["shard"] == shard and one["leader"] == status["server"] for one in status["shards"]):

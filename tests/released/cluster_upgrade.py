@@ -1,32 +1,56 @@
-"""Upgrades a cluster from a build of an older release, while servers of both releases join and lag behind.
+"""Upgrades clusters of a real older build, server by server.
 
-python -m tests.released.cluster_upgrade ../older/python [--copies 3]
+python -m tests.released.cluster_upgrade ../older/.venv/bin/lh [--copies 3]
+
+* `load`: under the load of the growth soak, with backups and an archive of the older release, which are restored.
+* `joins`: while servers of both releases join and lag behind.
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
+import logging
 import secrets
+import shutil
 import tempfile
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grpc
 
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
+from littlehorse.server.backup.archive_directory import parts_of
+from littlehorse.server.backup.archive_moments import last_moment_ms
+from littlehorse.server.errors import CopyError
+from tests.cluster.growth.calls import Caller
+from tests.cluster.growth.checks import check_end, restored
+from tests.cluster.growth.history import Span, now_ms
+from tests.cluster.growth.load import WORKER_SETTINGS, Load
+from tests.cluster.growth.servers import BUG_IN_LOG
 from tests.cluster.probe import Probe
 from tests.cluster.servers import JOIN_SECONDS, Cluster, cluster
 from tests.cluster.test_repair import LONG_TEXT_BYTES, LONG_TEXTS, write
 from tests.cluster.test_upgrade import Notes, lead
+from tests.cluster.worker import Named
+from tests.faults.backups import run_lh
 from tests.faults.soak import specs
-from tests.support.driver import ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, LH, EventLoopThread, ServerProcess, eventually
 
 FETCHED = "shard 0: this server has a replica now"
+SHARDS = 4
+RATE = 50
+"""Tasks per second."""
+OPERATIONS_PER_STAGE = 300
+TASK_SECONDS = 60
 
 
 def upgrade(servers: Cluster, server: ServerProcess) -> None:
     """Restarts a server with this release."""
     assert server.terminate() == 0, server.log()[-2000:]
-    server.environment = {}
+    server.program = LH
     server.start()
     servers.wait_for_voters()
 
@@ -41,15 +65,15 @@ def fall_behind(servers: Cluster, server: ServerProcess, name: str, caught_up: s
     servers.wait_for_voters()
 
 
-def run(servers: Cluster, older: dict[str, str]) -> None:
-    """Runs all steps. `older` is the environment of the older release."""
+def upgrade_during_joins(servers: Cluster, older: str) -> None:
+    """Lets servers of each release copy from those of the other one. `older` is the `lh` of the older release."""
     first, second, third = servers.servers
     for server in servers.servers:
-        server.environment = older
+        server.program = older
     servers.start_first()
     servers.join(second)
     assert first.terminate() == 0
-    first.environment = {}
+    first.program = LH
     first.start()
     servers.join(third)
     servers.wait_for_voters()
@@ -82,16 +106,103 @@ def run(servers: Cluster, older: dict[str, str]) -> None:
         print("after the upgrade, a server has joined with the metadata only; no run is lost or doubled")
 
 
+@contextlib.contextmanager
+def under_load(servers: Cluster) -> Iterator[Load]:
+    """Runs clients and a worker during the block, and checks all their runs afterwards."""
+    stopping, caller = threading.Event(), Caller(lambda: [server.address for server in servers.servers])
+    load = Load(caller, RATE, stopping)
+    with (
+        contextlib.closing(caller),
+        contextlib.closing(EventLoopThread()) as loop,
+        Named(servers.addresses, loop, "upgrade", WORKER_SETTINGS) as client,
+        ThreadPoolExecutor(len(load.clients)) as threads,
+    ):
+        load.prepare(client, TASK_SECONDS)
+        running = [threads.submit(work) for work in load.clients]
+        try:
+            yield load
+        finally:
+            stopping.set()
+            for future in running:
+                future.result()
+        check_end(caller, load)
+    assert not load.violations, load.violations[:20]
+    longest = max(wait.ended - wait.sent for wait in caller.waits)
+    print(f"{load.operations:,} operations, none lost or doubled; the longest call took {longest:.1f} s", flush=True)
+
+
+def upgrade_under_load(servers: Cluster, older: str) -> None:
+    """Makes a backup and notes a moment of the archive before, between and after the restarts, and restores all."""
+    folder = servers.servers[0].data_dir.parent
+    archive, copies = folder / "archive", list[tuple[Path, Span]]()
+    for server in servers.servers:
+        server.program = older
+    servers.start_first()
+    servers.grow()
+    run_lh("backup", archive, "--follow", address=servers.servers[0].address, program=older)
+
+    def await_archive() -> None:
+        moment_ms = now_ms()
+
+        def has_moment() -> bool:
+            with contextlib.suppress(CopyError):  # the first copy is not complete
+                return len(parts_of(archive)) >= len(servers.servers) and last_moment_ms(archive) >= moment_ms
+            return False
+
+        eventually(has_moment, "the archive has this moment", JOIN_SECONDS)
+
+    def await_work(load: Load) -> None:
+        enough = load.operations + OPERATIONS_PER_STAGE
+        eventually(lambda: load.operations >= enough, "the load continues", JOIN_SECONDS)
+
+    def copy(load: Load, server: ServerProcess) -> None:
+        await_work(load)
+        backup, began_ms = folder / f"backup-{len(copies) // 2}", now_ms()
+        run_lh("backup", backup, address=server.address, program=server.program)
+        copies.extend([(backup, Span(began_ms, now_ms())), (archive, Span(began_ms, began_ms))])
+
+    await_archive()
+    with under_load(servers) as load:
+        copy(load, servers.servers[-1])
+        for at, server in enumerate(servers.servers):
+            upgrade(servers, server)
+            print(f"server {at + 1} is upgraded", flush=True)
+            if at in (0, len(servers.servers) - 1):
+                copy(load, server)
+            else:
+                await_work(load)
+    await_archive()
+    for source, cut in copies:
+        with restored(load, source, cut):
+            print(f"{source.name} of {cut.first_ms} is restored as recorded", flush=True)
+
+
 def main() -> None:
-    """Runs the steps once."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("python", type=Path, help="folder `python` of a checkout in which the older release is built")
+    """Runs each scene once. The data and logs of a failed one are kept."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("older", type=Path, help="the program `lh` of the older release")
     parser.add_argument("--copies", type=int, help="servers that store each run shard; unset = all")
+    parser.add_argument("--only", choices=("load", "joins"), help="run only this scene")
     arguments = parser.parse_args()
-    folder = Path(tempfile.mkdtemp(prefix="lh-upgrade-"))
-    print(f"data and logs: {folder}", flush=True)
-    with cluster(folder, copies=arguments.copies) as servers:
-        run(servers, {"PYTHONPATH": str(arguments.python.resolve())})
+    # The worker warns of every connection that breaks.
+    logging.disable(logging.WARNING)
+    scenes = {
+        "load": (upgrade_under_load, arguments.copies + 1 if arguments.copies else 3, SHARDS),
+        "joins": (upgrade_during_joins, 3, 1),
+    }
+    for name in [arguments.only] if arguments.only else scenes:
+        run, size, shards = scenes[name]
+        folder = Path(tempfile.mkdtemp(prefix="lh-upgrade-"))
+        print(f"{name}: data and logs are in {folder}", flush=True)
+        with cluster(folder, size, shards, copies=arguments.copies) as servers:
+            # No server is paused, so each one answers in the end.
+            servers.status_seconds = DEADLINE_SECONDS
+            run(servers, str(arguments.older.absolute()))
+        bugs = [
+            line for log in folder.glob("*.log") for line in log.read_text().splitlines() if BUG_IN_LOG.search(line)
+        ]
+        assert not bugs, bugs
+        shutil.rmtree(folder)
 
 
 if __name__ == "__main__":
