@@ -16,6 +16,7 @@ A server begins another part when its log has a gap: when it was copied from ano
 
 from __future__ import annotations
 
+import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from copy import deepcopy
@@ -101,8 +102,11 @@ class Part(ABC):
 
     def reaches(self, copy: StoresCopy, shard: int, moment_ms: int) -> bool:
         """Returns whether the log brings this shard of a copy to a moment."""
-        ends = [copy.ends.get(str(shard), moment_ms), *self.manifest.shards_ms[shard : shard + 1]]
-        return copy.first_ms <= moment_ms <= min(ends)
+        return copy.first_ms <= moment_ms <= self.end_ms(copy, shard)
+
+    def end_ms(self, copy: StoresCopy, shard: int) -> int:
+        """Returns the last moment to which the log brings this shard of a copy, if the manifest has one."""
+        return min([copy.ends.get(str(shard), sys.maxsize), *self.manifest.shards_ms[shard : shard + 1]])
 
     def shards_of(self, copy: StoresCopy) -> set[int]:
         """Returns the shards that begin with a copy."""

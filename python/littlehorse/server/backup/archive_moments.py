@@ -6,6 +6,7 @@ from datetime import datetime
 from pathlib import Path
 
 from littlehorse.server.backup.archive_files import Part, StoresCopy
+from littlehorse.server.backup.archive_periods import complete_periods
 from littlehorse.server.backup.archive_targets import open_archive
 from littlehorse.server.errors import CopyError
 from littlehorse.server.storage.data_copy import as_copy_errors
@@ -27,13 +28,9 @@ def describe_moments(archive: Path | str) -> str:
 
 
 def _describe(spans: list[tuple[Part, StoresCopy]]) -> str:
-    known = sorted(
-        {
-            (min(it.first_ms for it in part.manifest.copies if it.empty_shard is None), part.manifest.last_ms)
-            for part, _ in spans
-        }
-    )
-    return ", and ".join(f"from {_text(first)} to {_text(last)}" for first, last in known if first <= last)
+    with as_copy_errors():
+        periods = complete_periods(spans)
+    return ", and ".join(f"from {_text(first)} to {_text(last)}" for first, last in periods)
 
 
 def listed_copies(archive: Path | str) -> list[tuple[Part, StoresCopy]]:
