@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from littlehorse.server.backup.conversations import Caller, Conversations
-from littlehorse.server.backup.shard_backup import ShardBackups, choose_writers
+from littlehorse.server.backup.shard_backup import ATTEMPTS, ShardBackups, choose_writers
 from littlehorse.server.cluster.membership.server_calls import ServerCalls
 from littlehorse.server.errors import Code, CopyError, RpcError
 
@@ -79,3 +79,18 @@ def test_the_called_server_writes_all_if_another_one_cannot(tmp_path: Path) -> N
     ShardBackups(stores, Mock(), cluster, runner, Network().first).create(tmp_path / "backup")
     runner.create.assert_called_once_with(tmp_path / "backup")
     assert not list(tmp_path.iterdir())
+
+
+def test_a_backup_that_a_move_overtakes_begins_again(tmp_path: Path) -> None:
+    """Other errors end it at once, and so do moves without end."""
+    stores, cluster, runner = Mock(), Mock(), Mock()
+    stores.in_order.return_value, cluster.slot_table.return_value.shards = [Mock(), Mock()], 1
+    backups = ShardBackups(stores, Mock(), cluster, runner, Network().first)
+    moved = CopyError("Server 2: Shard 4 has moved to another server during the backup: repeat the backup.")
+    runner.create.side_effect = runner.upload.side_effect = [moved, moved, 7]
+    assert (backups.create(tmp_path), backups.upload("s3://bucket", 0)) == (7, 7)
+    for error, attempts in ((CopyError("The disk is full."), 1), (moved, ATTEMPTS)):
+        runner.create = Mock(side_effect=error)
+        with pytest.raises(CopyError, match=str(error)):
+            backups.create(tmp_path)
+        assert runner.create.call_count == attempts

@@ -59,6 +59,8 @@ POLL_SECONDS = 0.2
 UPLOAD_GRACE_SECONDS = 5.0
 # Memory for the checkpoints while the log is applied to them.
 REPLAY_BYTES = 32 << 20
+# Ends the error of a backup that a move or a split has overtaken. Errors pass between servers as text.
+REPEAT = "repeat the backup."
 
 
 StoresForBackup = Callable[[Callable[[], None]], AbstractContextManager[Sequence[Store | None]]]
@@ -211,7 +213,7 @@ class BackupRunner:
         finally:
             log.release()
         if moved := [shard for shard, store in chosen.items() if store is None or stores.get(shard) is not store]:
-            raise CopyError(f"Shard {moved[0]} has moved to another server during the backup: repeat the backup.")
+            raise CopyError(f"Shard {moved[0]} has moved to another server during the backup: {REPEAT}")
         own = stored_identity(str(self._directory.path))
         assert own is not None, "the engine has made one"
         write_member_identity(

@@ -20,10 +20,10 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import asdict
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, TypeVar
 
 from littlehorse.server.backup import bucket_copy
-from littlehorse.server.backup.backup_runner import BackupRunner
+from littlehorse.server.backup.backup_runner import REPEAT, BackupRunner
 from littlehorse.server.backup.bucket import SCHEME, Bucket
 from littlehorse.server.backup.conversations import POLL_SECONDS, Ask, Caller, Conversations
 from littlehorse.server.backup.log_archiver import CLOCK_MARGIN_MS
@@ -42,6 +42,10 @@ logger = logging.getLogger(__name__)
 
 SHARDS, PIECE = "shards-for-backup", "backup-piece"
 """Names of the procedures."""
+ATTEMPTS = 5
+"""How often a backup begins if moves or splits overtake it."""
+
+T = TypeVar("T")
 
 
 class ShardBackups:
@@ -60,6 +64,13 @@ class ShardBackups:
 
     def create(self, target: Path) -> int:
         """Writes a backup to a new directory; returns its bytes. Raises CopyError, and leaves no files then."""
+        return _repeated(lambda: self._try_create(target))
+
+    def upload(self, address: str, kept_until_ms: int) -> bucket_copy.UploadedBackup:
+        """Writes a backup to a bucket. Raises CopyError."""
+        return _repeated(lambda: self._try_upload(address, kept_until_ms))
+
+    def _try_create(self, target: Path) -> int:
         if not self._has_all_shards():
             self._runner.require_outside(target)
             with contextlib.suppress(_NoWriter), as_copy_errors(), staging_directory(target) as unfinished:
@@ -72,8 +83,7 @@ class ShardBackups:
                 return size_of(unfinished)
         return self._runner.create(target)
 
-    def upload(self, address: str, kept_until_ms: int) -> bucket_copy.UploadedBackup:
-        """Writes a backup to a bucket. Raises CopyError."""
+    def _try_upload(self, address: str, kept_until_ms: int) -> bucket_copy.UploadedBackup:
         if not self._has_all_shards():
             with contextlib.suppress(_NoWriter), as_copy_errors():
                 return self._upload(address, kept_until_ms, self._choose_writers(None))
@@ -136,7 +146,7 @@ class ShardBackups:
         answers = ask(dict.fromkeys(writers, until_ms)).values()
         run_shards = sum(map(len, writers.values())) - 1
         if any(answer["in_use"] > run_shards for answer in answers):
-            raise CopyError("The cluster gained a shard during the backup: repeat the backup.")
+            raise CopyError(f"The cluster gained a shard during the backup: {REPEAT}")
         pieces = [Piece(**answer["piece"]) for answer in answers]
         return PieceIndex(self._cluster.this.cluster.hex(), run_shards, until_ms, pieces)
 
@@ -187,6 +197,17 @@ class ShardBackups:
             self._runner.check_upload_cancelled()
 
         return check
+
+
+def _repeated(back_up: Callable[[], T]) -> T:
+    for _ in range(ATTEMPTS - 1):
+        try:
+            return back_up()
+        except CopyError as error:
+            if not str(error).endswith(REPEAT):
+                raise
+            logger.info("the backup begins again: %s", str(error).removesuffix(f": {REPEAT}"))
+    return back_up()
 
 
 class _NoWriter(Exception):
