@@ -15,7 +15,9 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 from littlehorse.admin.cluster_view import ClusterView
-from littlehorse.server.backup.archive_moments import last_moment_ms
+from littlehorse.server.backup.archive_moments import last_moment_ms, listed_copies
+from littlehorse.server.backup.archive_periods import complete_periods
+from littlehorse.server.backup.conversations import SILENCE_SECONDS
 from littlehorse.server.backup.restore.origins import find_origin
 from littlehorse.server.backup.restore.replay import Replay
 from littlehorse.server.cluster.placement.slot_plan import owners_of
@@ -75,9 +77,18 @@ class Disasters:
             moment = Span(*[choices.randint(self._restored_ms, last_ms)] * 2)
             if all(moment.is_before(gap) or gap.is_before(moment) for gap in self._gaps):
                 break
+        self._check_periods(moment.first_ms, last_ms)
         self._check_restore(moment, self._archive)
         self._restored_ms = last_ms
         self.counts["moments"] += 1
+
+    def _check_periods(self, moment_ms: int, last_ms: int) -> None:
+        """The archive lists a moment that it has, and has all shards at both ends of every period that it lists."""
+        periods = complete_periods(listed_copies(self._archive))
+        assert any(first <= moment_ms <= last for first, last in periods), f"{moment_ms} is not listed"
+        for end_ms in itertools.chain(*periods):
+            with tempfile.TemporaryDirectory(dir=self._folder) as scratch:
+                find_origin(self._archive, min(end_ms, last_ms), Path(scratch))
 
     def _check_restore(self, cut: Span, source: Path) -> None:
         erased = [value for value, span in self._erased.items() if span.is_before(cut)]
@@ -191,17 +202,24 @@ class Disasters:
 
     def _run_lh(self, *arguments: str | Path) -> None:
         """Calls any server. The command may fail, and is repeated, only if a server was stopped meanwhile, or if
-        the machine is too busy for its time limit."""
-        deadline = time.monotonic() + STUCK_SECONDS
+        the machine is too busy for its time limit. After such a failure, the other servers may be busy with their
+        pieces of the backup until they notice it."""
+        deadline, busy_until = time.monotonic() + STUCK_SECONDS, 0.0
         while True:
             stops, was_whole = self._servers.stops, self._servers.is_whole
             outcome = lh(*arguments, address=random.choice(self._servers.addresses))
             if outcome.returncode == 0:
                 return
             is_excused = not was_whole or stops != self._servers.stops or "did not answer in time" in outcome.stderr
+            if "already making a backup" in outcome.stderr:
+                is_excused = time.monotonic() < busy_until
+            else:
+                busy_until = time.monotonic() + 2 * SILENCE_SECONDS
             is_excused &= "damage" not in outcome.stderr and time.monotonic() < deadline
             assert is_excused, f"lh {arguments[0]} fails: {outcome.stderr}"
             print(time.strftime("%X"), f"lh {arguments[0]} is repeated after: {outcome.stderr.strip()}", flush=True)
+            # A killed server leaves this behind, and the next backup asks the operator to delete it.
+            shutil.rmtree(self._folder / "backup.unfinished", ignore_errors=True)
             time.sleep(POLL_SECONDS)
 
 
