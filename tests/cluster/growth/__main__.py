@@ -9,6 +9,7 @@ soak.py     all together       checks.py   compares servers with them
 
 import argparse
 import dataclasses
+import gc
 import logging
 import shutil
 import sys
@@ -26,6 +27,8 @@ def main() -> int:
     targets = Targets(**vars(parser.parse_args()))
     # The worker warns of every connection that breaks.
     logging.disable(logging.WARNING)
+    # The ledger has millions of objects. With the default thresholds, collections take most of the worker's time.
+    gc.set_threshold(100_000, 10, 100)
     folder = Path(tempfile.mkdtemp(prefix="lh-growth-"))
     print(f"data and logs are in {folder}", flush=True)
     outcome = Soak(folder, targets).run()
