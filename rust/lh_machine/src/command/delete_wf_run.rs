@@ -69,6 +69,15 @@ pub fn due(run: &Run, due_ms: i64) -> Option<NodeRunRef> {
 
 /// Returns the keys of the records that the next deletion needs and that are not part of the run's own record.
 pub fn spilled_keys(run: &Run, from: NodeRunRef) -> Vec<Vec<u8>> {
+    keys_if_spilled(run, positions(run, from).take(DELETES_MAX))
+}
+
+/// Returns the keys of all NodeRuns and WorkflowEvents that have records of their own on this replica.
+pub(super) fn all_spilled_keys(run: &Run) -> Vec<Vec<u8>> {
+    keys_if_spilled(run, positions(run, FIRST))
+}
+
+fn keys_if_spilled(run: &Run, positions: impl Iterator<Item = NodeRunRef>) -> Vec<Vec<u8>> {
     let id = run.id();
     let spilled = |node_ref: NodeRunRef| {
         if node_ref.thread != WORKFLOW_EVENTS {
@@ -78,12 +87,12 @@ pub fn spilled_keys(run: &Run, from: NodeRunRef) -> Vec<Vec<u8>> {
         let is_kept = run.events.workflow(definition, number).is_some();
         (!is_kept).then(|| key::workflow_event(&run.tenant, &id, definition, number))
     };
-    nodes_to_delete(run, from).filter_map(spilled).collect()
+    positions.filter_map(spilled).collect()
 }
 
-/// Returns the positions that one command deletes. They do not depend on which NodeRuns have records of their own,
-/// because that differs between replicas.
-fn nodes_to_delete(run: &Run, from: NodeRunRef) -> impl Iterator<Item = NodeRunRef> + use<> {
+/// Returns the positions from one on, in the order of a deletion. They do not depend on which NodeRuns have records of
+/// their own, because that differs between replicas.
+fn positions(run: &Run, from: NodeRunRef) -> impl Iterator<Item = NodeRunRef> + use<> {
     let mut threads: Vec<NodeRunRef> = run.every_thread().map(NodeRunRef::current).collect();
     threads.sort_unstable();
     let thrown =
@@ -94,7 +103,6 @@ fn nodes_to_delete(run: &Run, from: NodeRunRef) -> impl Iterator<Item = NodeRunR
         (first..=last.position).map(move |position| NodeRunRef { position, ..last })
     })
     .chain(thrown.map(|position| NodeRunRef::new(WORKFLOW_EVENTS, position)))
-    .take(DELETES_MAX)
 }
 
 /// Deletes the run from a position on, up to the limit of one command.
@@ -102,7 +110,7 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     trace::end_deleted(&mut run, stamp.now_ms, &mut state.ended_spans);
     state.ended_runs.push(run.key.clone());
     let id = run.id();
-    let node_refs: Vec<NodeRunRef> = nodes_to_delete(&run, from).collect();
+    let node_refs: Vec<NodeRunRef> = positions(&run, from).take(DELETES_MAX).collect();
     for node_ref in &node_refs {
         if node_ref.thread == WORKFLOW_EVENTS {
             delete_workflow_event(state, &mut run, node_ref.position);

@@ -13,7 +13,10 @@ use lh_machine::{
 use prost::Message;
 
 use crate::{
-    properties::replica::{Replica, TENANT, difference_of_versions},
+    properties::{
+        moves::move_with_records_of,
+        replica::{Replica, TENANT, difference_of_versions},
+    },
     scripted::language,
 };
 
@@ -75,6 +78,19 @@ impl World {
             ..Default::default()
         }));
         task.variables
+    }
+
+    /// Posts an event with a large value, which nothing claims and which expires after a second.
+    fn post_brief(&mut self, letter: char) -> Effects {
+        let key = key::meta(MetaKind::ExternalEventDef, TENANT, "brief", &[]);
+        self.define(key, language::event_def(&["brief", "STR", "retention=1"]).encode_to_vec());
+        self.apply(Kind::PutExternalEvent(pb::PutExternalEventRequest {
+            wf_run_id: Some(id()),
+            external_event_def_id: Some(pb::ExternalEventDefId { name: "brief".to_owned() }),
+            guid: Some(letter.to_string()),
+            content: Some(text(letter)),
+            ..Default::default()
+        }))
     }
 
     /// Flushes. Returns the size of what was written, in bytes.
@@ -204,16 +220,7 @@ fn all_values_are_readable_from_the_store() {
 #[test]
 fn values_without_references_are_deleted() {
     let mut world = World::start("task work -> exit", None);
-    let key = key::meta(MetaKind::ExternalEventDef, TENANT, "brief", &[]);
-    world.define(key, language::event_def(&["brief", "STR", "retention=1"]).encode_to_vec());
-    let event = pb::PutExternalEventRequest {
-        wf_run_id: Some(id()),
-        external_event_def_id: Some(pb::ExternalEventDefId { name: "brief".to_owned() }),
-        guid: Some("g".to_owned()),
-        content: Some(text('y')),
-        ..Default::default()
-    };
-    let due_ms = world.apply(Kind::PutExternalEvent(event)).timers[0].due_ms;
+    let due_ms = world.post_brief('y').timers[0].due_ms;
     world.flush();
     assert_eq!(world.large_values(), 2);
     world.now_ms = due_ms;
@@ -267,4 +274,26 @@ fn verification_finds_lost_values() {
     world.replica.store.insert(key::large_value(&run_key, 9), value);
     let problems = world.replica.problems();
     assert!(problems.iter().any(|problem| problem.contains("large value of the run")), "{problems:?}");
+}
+
+/// A replica that flushes often has given numbers to values that another one has never stored.
+#[test]
+fn a_move_leaves_no_values_on_any_replica() {
+    let world = |between: fn(&mut World)| {
+        let mut world = World::start("task work -> exit", None);
+        let due_ms = world.post_brief('y').timers[0].due_ms;
+        between(&mut world);
+        world.now_ms = due_ms;
+        world.apply(Kind::FireTimer(internal::FireTimer { wf_run_id: Some(id()), due_ms, was_missed: false }));
+        between(&mut world);
+        world.post_brief('z');
+        world.flush();
+        world
+    };
+    let habits: [fn(&mut World); 2] = [|_| {}, World::evict];
+    for (of_leader, of_follower) in [(habits[0], habits[1]), (habits[1], habits[0])] {
+        let (leader, World { mut replica, sequence, now_ms }) = (world(of_leader), world(of_follower));
+        assert!(!leader.replica.store.keys().eq(replica.store.keys()));
+        move_with_records_of(&leader.replica.store, &mut replica, sequence, now_ms);
+    }
 }

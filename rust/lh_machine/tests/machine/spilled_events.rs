@@ -12,7 +12,10 @@ use lh_machine::{
 use prost::Message;
 use replica::{Replica, TENANT};
 
-use crate::{properties::replica, scripted::language};
+use crate::{
+    properties::{moves::move_with_records_of, replica},
+    scripted::language,
+};
 
 /// Returns a WfSpec that starts this many children; each throws `a` so many times, and `b` once.
 fn flood(children: usize, throws: usize) -> String {
@@ -247,5 +250,28 @@ fn deletion_in_parts_leaves_nothing_behind() {
         assert_eq!(world.listed(3_000), all(2_000, 50));
         world.replica.flush();
         assert_eq!(world.problems(), Vec::<String>::new(), "I18");
+    }
+}
+
+/// Which NodeRuns, WorkflowEvents and archived parts have records of their own depends on when a replica has flushed.
+#[test]
+fn a_move_leaves_nothing_behind_on_any_replica() {
+    let world = |flushes: [bool; 2]| {
+        let mut world = World::new(300, 1);
+        for (step, flushes) in [World::run, World::complete_task].into_iter().zip(flushes) {
+            step(&mut world);
+            if flushes {
+                world.replica.flush();
+                world.replica.restart();
+            }
+        }
+        world
+    };
+    for of_leader in [[false, true], [true, true]] {
+        let leader = world(of_leader).replica.store;
+        for of_follower in [[false, false], [false, true], [true, false], [true, true]] {
+            let World { mut replica, sequence, now_ms } = world(of_follower);
+            move_with_records_of(&leader, &mut replica, sequence, now_ms);
+        }
     }
 }

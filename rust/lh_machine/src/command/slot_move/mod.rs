@@ -6,7 +6,7 @@ mod install_definitions;
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
-    command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
+    command::{AdmissionClass, CommandBehavior, CommandProperties, delete_wf_run::all_spilled_keys, empty_command},
     index,
     internal::{FreezeTrees, ReleaseTrees, TreeMove},
     key,
@@ -50,10 +50,10 @@ impl CommandBehavior for ReleaseTrees {
         CommandProperties::new("ReleaseTrees", AdmissionClass::Removal).deferrable()
     }
 
-    fn records(&self, _state: &State, _tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
+    fn records(&self, state: &State, _tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
         // All others are deleted without being read.
-        let is_read = |key: &&Vec<u8>| key::is_run(key) || key::is_node(key) || key::is_workflow_event(key);
-        self.keys.iter().filter(is_read).cloned().collect()
+        let runs = self.keys.iter().filter(|key| key::is_run(key));
+        runs.clone().filter_map(|key| state.record(key)).flat_map(all_spilled_keys).chain(runs.cloned()).collect()
     }
 
     /// Deletes frozen trees, with all that is derived from them, and sends the messages on that have waited for them.
@@ -69,41 +69,39 @@ impl CommandBehavior for ReleaseTrees {
             return Ok(Reply::Done);
         }
         progress.moved_until.clone_from(&self.until);
-        let mut current: Option<Box<Run>> = None;
         for key in &self.keys {
             if key.first() == Some(&key::TABLE_PERMIT) {
                 permit_pools::release(state, key, effects);
-                continue;
+            } else if !key::is_run(key) {
+                state.pending_writes.insert(key.clone(), None);
+            } else if let Some(run) = state.take_record(key) {
+                delete_separate_records(state, &run);
+                delete_run(state, stamp, run, effects);
+            } else {
+                // Only the children of a deleted run remain.
+                state.mark_deleted(key, Children::new());
             }
-            if key::is_run(key) {
-                current.take().into_iter().for_each(|run| delete_run(state, stamp, run, effects));
-                current = state.take_record(key);
-                if current.is_none() {
-                    // Only the children of a deleted run remain.
-                    state.mark_deleted(key, Children::new());
-                }
-                continue;
-            }
-            let entries = current.as_deref().map(|run| derived_entries(state, run, key)).unwrap_or_default();
-            state.pending_writes.extend(entries.into_iter().chain([key.clone()]).map(|key| (key, None)));
         }
-        current.into_iter().for_each(|run| delete_run(state, stamp, run, effects));
         outbox::send_parked(state, effects);
         Ok(Reply::Done)
     }
 }
 
-/// Returns the index entries of a record that the run has apart from its own.
-fn derived_entries(state: &mut State, run: &Run, key: &[u8]) -> Vec<Vec<u8>> {
-    if key::is_node(key) {
-        let record = state.take_spilled(key);
-        return record.iter().flat_map(|record| index::of_node(run, record)).map(|(entry, _)| entry).collect();
+/// Deletes the records that a run has apart from its own, with their index entries. The command names those of the
+/// replica that was read, but each replica divides a run by the moments of its own flushes.
+fn delete_separate_records(state: &mut State, run: &Run) {
+    let mut keys = all_spilled_keys(run);
+    let mut entries = Vec::new();
+    for key in &keys {
+        if let Some(record) = state.take_spilled(key) {
+            entries.extend(index::of_node(run, &record));
+        } else if let Some(event) = state.take_workflow_event(key) {
+            entries.extend(index::of_workflow_event(run, &event));
+        }
     }
-    if key::is_workflow_event(key) {
-        let event = state.take_workflow_event(key);
-        return event.iter().filter_map(|event| Some(index::of_workflow_event(run, event)?.0)).collect();
-    }
-    Vec::new()
+    keys.extend(entries.into_iter().map(|(entry, _)| entry));
+    keys.extend(run.stored.archived.keys(&run.key).chain(run.stored.large_values.keys(&run.key)));
+    state.pending_writes.extend(keys.into_iter().map(|key| (key, None)));
 }
 
 /// Deletes a run that another shard has now: its record, index entries, queued tasks and timer, and its share of the

@@ -9,7 +9,7 @@
 mod change_feed;
 mod inputs;
 mod model;
-mod moves;
+pub mod moves;
 pub mod random;
 pub mod replica;
 mod shape;

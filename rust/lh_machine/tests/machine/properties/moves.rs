@@ -1,18 +1,16 @@
 //! Moves all trees of a case to a new shard, as a SlotMove does, and continues there. Afterwards the old store has
 //! nothing left of them, and the new one is consistent.
 
+use std::collections::BTreeMap;
+
 use lh_machine::{
     Command,
     internal::{self, StoredRecord, command::Kind, meta_write},
     key,
-    verify::StoreVerifier,
 };
 use prost::Message;
 
-use super::{
-    Case,
-    replica::{Replica, TENANT},
-};
+use super::{Case, replica::Replica};
 
 /// Number of steps in which the trees move, at most.
 const PARTS_MAX: usize = 4;
@@ -22,11 +20,13 @@ impl Case {
     pub fn move_trees(&mut self) {
         self.moves += 1;
         let until = self.boundaries();
-        let old = [&mut self.caching, &mut self.evicting, &mut self.crashing];
+        let mut old = [&mut self.caching, &mut self.evicting, &mut self.crashing];
+        let leader = &mut old[self.random.below(old.len())];
+        leader.flush();
+        let store = leader.store.clone();
         for replica in old {
             let mut slot_move = SlotMove { number: self.moves, definitions: self.definitions, now_ms: self.now_ms };
-            let new = slot_move.perform(replica, &until);
-            *replica = new;
+            *replica = slot_move.perform(replica, &store, &until);
         }
         // The next definitions follow the two versions of the slot table.
         self.definitions += 2;
@@ -51,6 +51,13 @@ impl Case {
     }
 }
 
+/// Moves all trees of a replica with the commands that were made from the store of another one, and checks both shards.
+pub fn move_with_records_of(leader: &Store, replica: &mut Replica, definitions: u64, now_ms: i64) -> Replica {
+    SlotMove { number: 1, definitions, now_ms }.perform(replica, leader, &[vec![key::TABLE_TREE + 1]])
+}
+
+type Store = BTreeMap<Vec<u8>, Vec<u8>>;
+
 struct SlotMove {
     number: u64,
     definitions: u64,
@@ -58,14 +65,14 @@ struct SlotMove {
 }
 
 impl SlotMove {
-    /// Moves the trees of a machine to a new one, up to one key after the other.
-    fn perform(&mut self, old: &mut Replica, until: &[Vec<u8>]) -> Replica {
+    /// Moves the trees of a machine to a new one, up to one key after the other. The records are those of
+    /// `leader`, which may have divided the same runs differently.
+    fn perform(&mut self, old: &mut Replica, leader: &Store, until: &[Vec<u8>]) -> Replica {
         let mut new = Replica::of_shard(1 - old.shard);
-        old.flush();
         let of_definition = |(key, value): (&Vec<u8>, &Vec<u8>)| {
             (key[0] == key::TABLE_DEFINITION).then(|| StoredRecord { key: key.clone(), value: value.clone() })
         };
-        let records = old.store.iter().filter_map(of_definition).collect();
+        let records = leader.iter().filter_map(of_definition).collect();
         let installed = internal::InstallDefinitions { sequence: self.definitions, records, deleted_keys: Vec::new() };
         self.apply(&mut new, Kind::InstallDefinitions(installed));
         let slot_move = internal::SlotMove {
@@ -78,7 +85,7 @@ impl SlotMove {
         self.set_slot_table(&mut [old, &mut new], slot_move.source, Some(slot_move.clone()));
         let mut from = vec![key::TABLE_TREE];
         for until in until {
-            self.move_until(old, &mut new, &from, until);
+            self.move_until(old, &mut new, leader, &from, until);
             from.clone_from(until);
         }
         check_emptied(old);
@@ -87,11 +94,10 @@ impl SlotMove {
         new
     }
 
-    fn move_until(&mut self, old: &mut Replica, new: &mut Replica, from: &[u8], until: &[u8]) {
+    fn move_until(&mut self, old: &mut Replica, new: &mut Replica, leader: &Store, from: &[u8], until: &[u8]) {
         let (number, until_key) = (self.number, until.to_vec());
         self.apply(old, Kind::FreezeTrees(internal::FreezeTrees { r#move: number, until: until_key.clone() }));
-        old.flush();
-        let frozen = old.store.range(from.to_vec()..until_key.clone());
+        let frozen = leader.range(from.to_vec()..until_key.clone());
         let records: Vec<StoredRecord> =
             frozen.map(|(key, value)| StoredRecord { key: key.clone(), value: value.clone() }).collect();
         let keys = records.iter().map(|record| record.key.clone()).collect();
@@ -142,11 +148,6 @@ fn check_emptied(old: &mut Replica) {
 /// Checks that index entries, queue entries, timers and counts of a store match its runs.
 fn check_store(replica: &mut Replica) {
     replica.flush();
-    let owns = |tenant: &str, _root: &str| tenant == TENANT;
-    let mut first = StoreVerifier::new(&replica.state, &owns);
-    replica.store.iter().for_each(|(key, value)| first.entry(key, value));
-    let mut second = StoreVerifier::second_pass(&replica.state, &owns, first.unmatched());
-    replica.store.iter().for_each(|(key, value)| second.entry(key, value));
-    let problems = [first.into_problems(), second.into_problems()].concat();
+    let problems = replica.store_problems();
     assert!(problems.is_empty(), "{problems:#?}");
 }

@@ -61,6 +61,11 @@ impl Replica {
     /// Restarts the machine, and returns the problems that a verification of the store finds (I18).
     pub fn problems(&mut self) -> Vec<String> {
         self.restart();
+        self.store_problems()
+    }
+
+    /// Returns the same without a restart.
+    pub fn store_problems(&self) -> Vec<String> {
         let owns = |_: &str, _: &str| true;
         let get_many =
             |keys: &[Vec<u8>]| Ok::<_, Infallible>(keys.iter().map(|key| self.store.get(key).cloned()).collect());
