@@ -9,6 +9,7 @@ a retry, the loop runs again from its beginning, and recorded steps return their
 | `agent_tasks`, `failures` | the task functions, and what follows an exception of the loop |
 | `durability` | connects the model, tools, outputs and approvals of Pydantic AI to steps |
 | `steps`, `journal` | execute or replay a step; store its record |
+| `recorded_requests` | keeps past requests as the model has read them |
 | `recorded_values`, `run_changes` | convert results and exceptions, and what a tool changes in its run, to JSON |
 | `step_context`, `dependencies` | the WorkerContext of a tool; the input `deps` |
 

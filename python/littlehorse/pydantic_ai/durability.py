@@ -7,17 +7,14 @@ refuse `ctx.enqueue`. Here everything runs in one process, so the wrappers in `r
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterable, Awaitable, Callable, Sequence
-from dataclasses import replace
+from collections.abc import AsyncIterable, Awaitable, Callable
 from typing import Any
 
-from pydantic import TypeAdapter
 from pydantic_ai import (
     AbstractToolset,
     AgentStreamEvent,
     DeferredToolRequests,
     DeferredToolResults,
-    ModelRequest,
     ModelRequestNode,
     PartDeltaEvent,
     PartStartEvent,
@@ -41,11 +38,10 @@ from pydantic_ai.output import OutputContext
 from littlehorse.pydantic_ai.agent_workflow import AgentOptions
 from littlehorse.pydantic_ai.approvals import Decisions, approval_request
 from littlehorse.pydantic_ai.recorded_calls import RecordedModel, RecordedToolset, encode_result
+from littlehorse.pydantic_ai.recorded_requests import RecordedRequests
 from littlehorse.pydantic_ai.recorded_values import decode
 from littlehorse.pydantic_ai.run_changes import RunChanges
 from littlehorse.pydantic_ai.steps import Steps, Suspended
-
-_REQUEST = TypeAdapter(ModelRequest)
 
 
 class Operations(JournalCallableOperationBackend[None]):
@@ -102,6 +98,7 @@ class Durability(BaseDurabilityCapability[Any]):
         self._decisions = decisions
         self._changes = changes
         self._on_turn = on_turn
+        self._requests = RecordedRequests(steps)
 
     @property
     def in_durable_context(self) -> bool:
@@ -121,7 +118,7 @@ class Durability(BaseDurabilityCapability[Any]):
 
     def get_wrapper_model(self, model: Model) -> Model:
         """Records the responses of whichever model serves a request."""
-        return RecordedModel(model, self._steps, self._options.model)
+        return RecordedModel(model, self._steps, self._requests, self._options.model)
 
     async def wrap_model_request(
         self, ctx: RunContext[Any], *, request_context: ModelRequestContext, handler: Any
@@ -138,14 +135,10 @@ class Durability(BaseDurabilityCapability[Any]):
     prepare_model_request = before_model_request
 
     async def before_node_run(self, ctx: RunContext[Any], *, node: Any) -> Any:
-        """Begins a turn. In a replay, its request becomes what the model has read, whatever code has changed since."""
+        """Begins a turn."""
         if isinstance(node, ModelRequestNode):
             self._steps.turn += 1
-            key = f"{self._steps.turn}/request"
-            if (record := self._steps.journal.records.get(key)) is None:
-                self._steps.journal.note(key, _as_read(node.request.parts))
-            else:
-                node.request.parts = _recorded_parts(node.request, record)
+            self._requests.begin_turn(node.request)
             self._on_turn(ctx, node.request)
         return node
 
@@ -201,20 +194,3 @@ class Streaming(AbstractCapability[Any]):
                 case PartDeltaEvent(delta=TextPartDelta(content_delta=text)) if text:
                     self._stream(text)
             yield event
-
-
-def _as_read(parts: Sequence[Any]) -> Any:
-    """Returns a request as JSON. Results of tools have the aliases of their fields, as for the model."""
-    return _REQUEST.dump_python(ModelRequest(parts=parts), mode="json", by_alias=True)
-
-
-def _recorded_parts(live: ModelRequest, record: dict[str, Any]) -> list[Any]:
-    """Returns the recorded parts. Equal live ones are preferred, because their content is not reduced to JSON."""
-    parts: list[Any] = list(JSON_CODEC.load(ModelRequest, record).parts)
-    part: Any
-    for index, part in enumerate(live.parts[: len(parts)]):
-        if type(part) is type(parts[index]) and hasattr(part, "timestamp"):
-            dated = replace(part, timestamp=parts[index].timestamp)
-            if _as_read([dated])["parts"] == [record["parts"][index]]:
-                parts[index] = dated
-    return parts

@@ -34,6 +34,7 @@ from pydantic_core import PydanticSerializationError, SchemaValidator, core_sche
 
 from littlehorse.pydantic_ai.agent_workflow import AgentOptions, StepOptions
 from littlehorse.pydantic_ai.approvals import Decisions
+from littlehorse.pydantic_ai.recorded_requests import RecordedRequests
 from littlehorse.pydantic_ai.recorded_values import decode, encode
 from littlehorse.pydantic_ai.run_changes import RunChanges
 from littlehorse.pydantic_ai.step_context import StepContext, current_context
@@ -86,9 +87,10 @@ class LimitedStream:
 class RecordedModel(WrapperModel):
     """A model that is asked only for responses that are not recorded."""
 
-    def __init__(self, wrapped: Model, steps: Steps, options: StepOptions) -> None:
+    def __init__(self, wrapped: Model, steps: Steps, requests: RecordedRequests, options: StepOptions) -> None:
         super().__init__(wrapped)
         self._steps = steps
+        self._requests = requests
         self._options = options
 
     async def request(
@@ -150,6 +152,7 @@ class RecordedModel(WrapperModel):
         if self._steps.is_past and step.key not in self._steps.journal.records:
             text = f"The agent has changed: it sends a request in turn {self._steps.turn}, which has already ended"
             await self._steps.interrupt(UserError(text))
+        self._requests.before_sending(is_replayed=step.key in self._steps.journal.records)
         return step
 
     async def _call(self, step: Step, kind: type[Result], send: Callable[[], Awaitable[Result]]) -> Result:
