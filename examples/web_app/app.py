@@ -27,18 +27,18 @@ class Decision(BaseModel):
     approved: bool
 
 
+@asynccontextmanager
+async def lifespan(app: FastAPI) -> AsyncIterator[None]:
+    """Runs the workers in the event loop of the application, for as long as it lives."""
+    await asyncio.to_thread(deploy, sell)
+    async with AsyncClient() as client, Workers([sell]) as workers:
+        await workers.ready()
+        app.state.client, app.state.workers = client, workers
+        yield
+
+
 def create_app() -> FastAPI:
     """Creates the application with its workers."""
-
-    @asynccontextmanager
-    async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-        """Runs the workers in the event loop of the application, for as long as it lives."""
-        await asyncio.to_thread(deploy, sell)
-        async with AsyncClient() as client, Workers([sell]) as workers:
-            await workers.ready()
-            app.state.client, app.state.workers = client, workers
-            yield
-
     app = FastAPI(title="A shop", lifespan=lifespan)
 
     def client() -> AsyncClient:
