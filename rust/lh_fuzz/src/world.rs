@@ -6,7 +6,7 @@ use lh_machine::{
     Command, Effects, MachineConfig, MachineVersion, Read, ReadOutcome, Stamp, State, apply,
     internal::{self, command::Kind, meta_write},
     key::{self, MetaKind},
-    missing_records, pb, read,
+    load_records, pb, read,
 };
 use prost::Message;
 
@@ -56,18 +56,10 @@ impl World {
     /// Applies a command as a log entry of its own.
     pub fn apply(&mut self, now_ms: i64, kind: Kind) -> Effects {
         let command = Command { tenant: TENANT.to_owned(), kind: Some(kind) };
-        // A command needs a run first, and then possibly records that the run refers to.
-        for round in 0.. {
-            let missing = missing_records(&self.state, &command, 0);
-            if missing.is_empty() {
-                break;
-            }
-            assert!(round < 3, "fetched records are requested again: {missing:02x?}");
-            for key in missing {
-                let value = self.store.get(&key).map(Vec::as_slice);
-                self.state.insert(&key, value).expect("what the machine stored can be read");
-            }
-        }
+        load_records(&mut self.state, &command, |keys| {
+            Ok(keys.iter().map(|key| self.store.get(key).cloned()).collect())
+        })
+        .expect("what the machine stored can be read");
         let effects = apply(
             &mut self.state,
             &Stamp { now_ms, seed: 7, machine_version: MachineVersion::CURRENT.number(), copy_number: 0 },

@@ -47,7 +47,7 @@ pub use command::{AdmissionClass, advanced_wf_spec, continues_computation, prope
 pub use effects::{
     Effects, HeartbeatAttempt, OutboxMessage, RefusedStart, Reply, TaskDispatch, ThrownEvent, TimerUpdate,
 };
-pub use missing_records::missing_records;
+pub use missing_records::{load_records, missing_records};
 pub use read::{Read, ReadOutcome, read};
 pub use rejection::{Rejection, RejectionCode};
 pub use state::{FlushSet, MachineConfig, State, Writes};

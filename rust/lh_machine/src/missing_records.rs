@@ -22,6 +22,28 @@ pub fn missing_records(state: &State, command: &Command, claims_before: usize) -
     keys
 }
 
+/// Inserts all records that a command needs, for callers that may block. `read` returns the value of each key.
+///
+/// # Errors
+/// Those of `read`, or why a record cannot be used.
+pub fn load_records(
+    state: &mut State,
+    command: &Command,
+    mut read: impl FnMut(&[Vec<u8>]) -> Result<Vec<Option<Vec<u8>>>, String>,
+) -> Result<(), String> {
+    let mut keys = missing_records(state, command, 0);
+    while !keys.is_empty() {
+        for (key, value) in keys.iter().zip(read(&keys)?) {
+            state.insert(key, value.as_deref()).map_err(|corrupt| corrupt.0)?;
+        }
+        let loaded = std::mem::replace(&mut keys, missing_records(state, command, 0));
+        if loaded == keys {
+            return Err(format!("the record {} is still missing after it was read", keys[0].escape_ascii()));
+        }
+    }
+    Ok(())
+}
+
 /// Returns the key of the run of a TaskRun.
 pub(crate) fn run_record(tenant: &str, task_run_id: Option<&pb::TaskRunId>) -> Option<Vec<u8>> {
     Some(key::run(tenant, task_run_id?.wf_run_id.as_ref()?))

@@ -2,7 +2,7 @@
 //! the log must neither go back nor be far ahead (I11).
 
 use lh_core::shard::{batching::chunks::ChunkAssembler, log::LogEntry};
-use lh_machine::{MachineConfig, State, apply, missing_records, run::encoding::normalize};
+use lh_machine::{MachineConfig, State, apply, load_records, run::encoding::normalize};
 
 use crate::{checker::Violation, devices::store::StoreEntries};
 
@@ -39,10 +39,9 @@ pub fn replay(config: MachineConfig, log: &[&LogEntry], now_ms: i64) -> Result<S
             }
             latest_ms = stamp.now_ms;
             for command in &batch.commands {
-                for key in missing_records(&state, command, 0) {
-                    // A record that the log has not created does not exist.
-                    state.insert(&key, None).map_err(|corrupt| violation("I16", corrupt.0))?;
-                }
+                // A record that the log has not created does not exist.
+                load_records(&mut state, command, |keys| Ok(vec![None; keys.len()]))
+                    .map_err(|text| violation("I16", text))?;
                 apply(&mut state, &stamp, command);
             }
         }

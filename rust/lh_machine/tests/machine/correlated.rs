@@ -7,7 +7,7 @@ use lh_machine::{
     Command, MachineConfig, MachineVersion, OutboxMessage, Rejection, Reply, Stamp, State, apply,
     internal::{self, command::Kind, meta_write},
     key::{self, MetaKind},
-    missing_records,
+    load_records,
     pb::{self, node::Node, variable_assignment::Source, variable_value::Value, wait_for_threads_node},
     placement,
 };
@@ -99,10 +99,8 @@ impl Shards {
         self.now_ms += 1;
         let command = Command { tenant: TENANT.to_owned(), kind: Some(kind) };
         let state = &mut self.states[shard];
-        for key in missing_records(state, &command, 0) {
-            let value = self.stores[shard].get(&key).cloned();
-            state.insert(&key, value.as_deref()).unwrap();
-        }
+        load_records(state, &command, |keys| Ok(keys.iter().map(|key| self.stores[shard].get(key).cloned()).collect()))
+            .unwrap();
         let effects = apply(
             state,
             &Stamp { now_ms: self.now_ms, seed: 7, machine_version: self.machine_version.number(), copy_number: 0 },

@@ -5,9 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use lh_machine::{
-    Command, State, apply, internal::Batch, missing_records, run::encoding::archived_parts::read_records,
-};
+use lh_machine::{State, apply, internal::Batch, load_records, run::encoding::archived_parts::read_records};
 
 use crate::{
     ports::Store,
@@ -34,22 +32,12 @@ pub fn replay(state: &mut State, store: &Arc<dyn Store>, entries: &[LogEntry]) -
 pub fn apply_batch(state: &mut State, store: &Arc<dyn Store>, batch: &Batch) -> Result<(), String> {
     let stamp = batch.stamp.unwrap_or_default();
     for command in &batch.commands {
-        fetch(state, store, command)?;
+        let read =
+            |keys: &[Vec<u8>]| read_records(keys, |keys| store.get_many(keys)).map_err(|error| error.to_string());
+        load_records(state, command, read)?;
         // A panic here would stop a server at this entry.
         catch_unwind(AssertUnwindSafe(|| apply(state, &stamp, command)))
             .map_err(|_| "the machine panicked (its message is above)".to_owned())?;
-    }
-    Ok(())
-}
-
-fn fetch(state: &mut State, store: &Arc<dyn Store>, command: &Command) -> Result<(), String> {
-    let keys = missing_records(state, command, 0);
-    if keys.is_empty() {
-        return Ok(());
-    }
-    let values = read_records(&keys, |keys| store.get_many(keys)).map_err(|error| error.to_string())?;
-    for (key, value) in keys.iter().zip(values) {
-        state.insert(key, value.as_deref()).map_err(|corrupt| corrupt.0)?;
     }
     Ok(())
 }

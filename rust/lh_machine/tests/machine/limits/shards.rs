@@ -6,7 +6,7 @@ use lh_machine::{
     Command, Effects, MachineConfig, MachineVersion, OutboxMessage, Rejection, Reply, Stamp, State, admin, apply,
     internal::{self, command::Kind, meta_write},
     key::{self, MetaKind},
-    missing_records, pb, placement,
+    load_records, pb, placement,
     read::{FetchedRecords, Read, ReadOutcome, read},
     trace::Span,
 };
@@ -148,15 +148,8 @@ impl Shards {
     pub fn command(&mut self, shard: usize, kind: Kind) -> Effects {
         let command = Command { tenant: TENANT.to_owned(), kind: Some(kind) };
         let state = &mut self.states[shard];
-        loop {
-            let missing = missing_records(state, &command, 0);
-            if missing.is_empty() {
-                break;
-            }
-            for key in missing {
-                state.insert(&key, self.stores[shard].get(&key).map(Vec::as_slice)).unwrap();
-            }
-        }
+        load_records(state, &command, |keys| Ok(keys.iter().map(|key| self.stores[shard].get(key).cloned()).collect()))
+            .unwrap();
         self.seed += 1;
         let stamp = Stamp { now_ms: self.now_ms, seed: self.seed, machine_version: self.version, copy_number: 0 };
         let effects = apply(state, &stamp, &command);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, convert::Infallible};
 
 use lh_machine::{
-    Command, Effects, MachineConfig, MachineVersion, Stamp, State, Writes, apply, internal, key, missing_records,
+    Command, Effects, MachineConfig, MachineVersion, Stamp, State, Writes, apply, internal, key, load_records,
     run::encoding::{archived_parts::read_records, large_values::whole_entry, normalize, record},
     verify::StoreVerifier,
 };
@@ -34,15 +34,8 @@ impl Replica {
 
     /// Applies a command as a log entry of its own.
     pub fn apply(&mut self, now_ms: i64, command: &Command) -> Effects {
-        loop {
-            let missing = missing_records(&self.state, command, 0);
-            if missing.is_empty() {
-                break;
-            }
-            for (key, value) in self.read(missing) {
-                self.state.insert(&key, value.as_deref()).unwrap();
-            }
-        }
+        let get_many = |keys: &[Vec<u8>]| Ok(keys.iter().map(|key| self.store.get(key).cloned()).collect());
+        load_records(&mut self.state, command, |keys| read_records(keys, get_many)).unwrap();
         let stamp = Stamp { now_ms, seed: self.index, machine_version: self.machine_version, copy_number: 0 };
         let effects = apply(&mut self.state, &stamp, command);
         self.index += 1;

@@ -21,7 +21,7 @@ use lh_machine::{
     Command, Effects, MachineConfig, MachineVersion, OutboxMessage, Stamp, State, apply,
     internal::{self, command::Kind, meta_write},
     key::{self, MetaKind},
-    missing_records, pb,
+    load_records, pb,
 };
 use prost::Message;
 
@@ -223,16 +223,10 @@ impl World {
 
     fn apply_for(&mut self, tenant: &str, now_ms: i64, kind: Kind) -> Effects {
         let command = Command { tenant: tenant.to_owned(), kind: Some(kind) };
-        loop {
-            let missing = missing_records(&self.state, &command, 0);
-            if missing.is_empty() {
-                break;
-            }
-            for key in missing {
-                let value = self.store.get(&key).cloned();
-                self.state.insert(&key, value.as_deref()).unwrap();
-            }
-        }
+        load_records(&mut self.state, &command, |keys| {
+            Ok(keys.iter().map(|key| self.store.get(key).cloned()).collect())
+        })
+        .unwrap();
         apply(
             &mut self.state,
             &Stamp { now_ms, seed: 7, machine_version: self.machine_version.number(), copy_number: 0 },
