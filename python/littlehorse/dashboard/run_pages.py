@@ -97,7 +97,11 @@ def run_counts(
     0 days = all runs, in total. `with_late_failures` adds the runs that started earlier and failed in these days.
     """
     request = CountWfRunsRequest(
-        wf_spec=workflow, earliest_ms=first_day_ms(days), all_days=days == 0, by_cause=with_late_failures
+        wf_spec=workflow,
+        earliest_ms=first_day_ms(days),
+        all_days=days == 0,
+        by_cause=with_late_failures,
+        only_late=True,
     )
     found: CountWfRunsResponse = client.call_admin("CountWfRuns", request)
     note_unexamined(found.failures_left_out)

@@ -58,8 +58,8 @@ def test_the_failure_of_an_old_run_is_new(monkeypatch: pytest.MonkeyPatch) -> No
             week_ms = client.wait(run, ERROR).end_time.ToMilliseconds() - 6 * DAY_SECONDS * 1000
             end_on_purpose(client, AdminClient(channel))
 
-        def count(earliest_ms: int) -> CountWfRunsResponse:
-            request = CountWfRunsRequest(earliest_ms=earliest_ms, by_cause=True)
+        def count(earliest_ms: int, *, only_late: bool = False) -> CountWfRunsResponse:
+            request = CountWfRunsRequest(earliest_ms=earliest_ms, by_cause=True, only_late=only_late)
             response: CountWfRunsResponse = AdminClient(channel).call("CountWfRuns", request, 30)
             return response
 
@@ -70,6 +70,8 @@ def test_the_failure_of_an_old_run_is_new(monkeypatch: pytest.MonkeyPatch) -> No
         assert [(it.node, it.status, it.threads) for it in counted.standing] == [("2-complete-EXIT", ERROR, 1)]
         eventually(lambda: len(count(0).failures) == 2, "a longer period has the early failure, too")
         assert not count(0).late_failures
+        assert list(count(week_ms, only_late=True).late_failures) == [counted]
+        assert not count(0, only_late=True).failures
         assert main(["notify", "put", "on-call", url, "--about", "failures"]) == 0
         [message] = eventually(lambda: messages, "the channel gets its first message")
         assert [f" in {late} fails" in problem["title"] for problem in message["problems"]] == [True]

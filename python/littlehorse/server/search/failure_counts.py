@@ -128,19 +128,30 @@ class FailureCounts:
         self._days: dict[tuple[str, int, bytes], _Day] = {}
 
     def by_cause(
-        self, services: DataServices, tenant: str, wf_spec: str | None, first_day: int, without: Collection[int] = ()
+        self,
+        services: DataServices,
+        tenant: str,
+        wf_spec: str | None,
+        first_day: int,
+        without: Collection[int] = (),
+        *,
+        only_late: bool = False,
     ) -> FailureTotals:
-        """Counts the WfRuns that failed on `first_day` (days since the epoch) or later, except in shards `without`."""
-        since_ms = first_day * DAY_MS
+        """Counts the WfRuns that failed on `first_day` (days since the epoch) or later, except in shards `without`.
+
+        With `only_late`, those that also started on these days are neither examined nor counted.
+        """
+        since_ms, parse = first_day * DAY_MS, services.keys.parse_counts_key
         with self._lock, open_stores(services, is_exact=False, without=without) as views:
             index = RunIndex(services, tenant, views)
             found = list(_failed_days(services, views, services.keys.counts_prefix(tenant, wf_spec)))
             if wf_spec is None:
                 present = {(tenant, shard, key) for shard, key, *_ in found}
                 self._days = {key: day for key, day in self._days.items() if key in present or key[0] != tenant}
+            if only_late:
+                found = [row for row in found if parse(row[1])[3] < first_day]
             days = [(self._day((tenant, row[0], row[1]), since_ms), *row) for row in found]
             # Days before the first one take turns, so that one that changes all the time does not hold up the others.
-            parse = services.keys.parse_counts_key
             days.sort(key=lambda row: row[0].examined_at if parse(row[2])[3] < first_day else -1)
             until = time.monotonic() + NEWEST_SECONDS
             for day, shard, key, counts, _ in days:

@@ -57,7 +57,9 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
             total.standing[position.thread_spec_name, position.node_name, position.status] += position.count
     response = CountWfRunsResponse(counts=[_to_count(*key, sums[key]) for key in sorted(sums)])
     if request.by_cause:
-        failures = services.failure_counts.by_cause(services, call.tenant, request.wf_spec or None, first_day)
+        failures = services.failure_counts.by_cause(
+            services, call.tenant, request.wf_spec or None, first_day, only_late=request.only_late
+        )
         known = acknowledged(services, call.tenant)
         response.failures.extend(_to_failure(cause, it, known.get(cause)) for cause, it in failures.causes.items())
         response.failures_left_out = failures.left_out
