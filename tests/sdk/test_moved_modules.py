@@ -30,9 +30,12 @@ def test_both_paths_give_one_module(name: str) -> None:
 
 def test_a_released_path_can_be_the_first_import() -> None:
     """Other missing modules are still missing."""
-    program = "from littlehorse.limit import Limit; import littlehorse.run_ids; import littlehorse.limits"
+    program = (
+        "import sys; sys.excepthook = lambda kind, error, _: print(f'{kind.__name__}: {error}');"  # without suggestions
+        "from littlehorse.limit import Limit; import littlehorse.run_ids; import littlehorse.limits"
+    )
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
-    assert result.stderr.splitlines()[-1].startswith("ModuleNotFoundError: No module named 'littlehorse.limits'")
+    assert result.stdout == "ModuleNotFoundError: No module named 'littlehorse.limits'\n"
 
 
 def test_pickles_and_patches_use_released_paths() -> None:

@@ -40,10 +40,11 @@ class RecordedRequests:
         first = set(map(id, self._first_parts))
         notices = [part for part in self._request.parts if part.part_kind == _NOTICE and id(part) not in first]
         record = self._steps.journal.records.get(key)
+        if (record or _as_read([])) == (current := _as_read(notices)):
+            return
         if not is_replayed:
-            if notices or record is not None:
-                self._steps.journal.note(key, _as_read(notices))
-        elif record != _as_read(notices) and (notices or record is not None):
+            self._steps.journal.note(key, current)
+        else:
             others = [part for part in self._request.parts if not any(part is notice for notice in notices)]
             self._request.parts = [*others, *(JSON_CODEC.load(ModelRequest, record).parts if record else ())]
 

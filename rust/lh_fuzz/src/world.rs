@@ -56,7 +56,11 @@ impl World {
     /// Applies a command as a log entry of its own.
     pub fn apply(&mut self, now_ms: i64, kind: Kind) -> Effects {
         let command = Command { tenant: TENANT.to_owned(), kind: Some(kind) };
+        // A command needs a run first, and then possibly records that the run refers to.
+        let mut rounds = 0;
         load_records(&mut self.state, &command, |keys| {
+            assert!(rounds < 3, "fetched records are requested again: {keys:02x?}");
+            rounds += 1;
             Ok(keys.iter().map(|key| self.store.get(key).cloned()).collect())
         })
         .expect("what the machine stored can be read");

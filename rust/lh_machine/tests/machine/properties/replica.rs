@@ -59,7 +59,7 @@ impl Replica {
 
     /// Returns the same without a restart.
     pub fn store_problems(&self) -> Vec<String> {
-        let owns = |_: &str, _: &str| true;
+        let owns = |tenant: &str, _root: &str| tenant == TENANT;
         let get_many =
             |keys: &[Vec<u8>]| Ok::<_, Infallible>(keys.iter().map(|key| self.store.get(key).cloned()).collect());
         let visit = |verifier: &mut StoreVerifier<'_>| {
