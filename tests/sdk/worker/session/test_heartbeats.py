@@ -152,6 +152,10 @@ def test_a_function_in_a_thread_keeps_its_overall_timeout() -> None:
         begun.set()
         return str(may_end.wait(SECONDS))
 
+    def own_sessions() -> int:
+        """Workers of other tests' fixtures may run in other loops of this process."""
+        return sum(loop is asyncio.get_running_loop() for loop, *_ in list(worker_session._sessions))
+
     async def scenario() -> None:
         other = Job()
         async with (
@@ -164,14 +168,14 @@ def test_a_function_in_a_thread_keeps_its_overall_timeout() -> None:
             await until(begun.is_set, "it has begun")
             witness = await client.run_task("other", "")
             await until(lambda: other.events, "the other has begun")
-            assert len(worker_session._sessions) == 1, "both share one session"
+            assert own_sessions() == 1, "both share one session"
             passes.clear()
             await until(lambda: attempts(witness)[-1].status == TaskStatus.TASK_TIMEOUT, "the other times out")
             passes.set()
             may_end.set()
             assert await run.result(timeout=SECONDS) == "True"
             assert len(attempts(run)) == 1
-        assert not worker_session._sessions
+        assert own_sessions() == 0
 
     asyncio.run(scenario())
 
