@@ -23,6 +23,19 @@ T = TypeVar("T")
 TRACER = TracerProvider(shutdown_on_exit=False).get_tracer("shop")
 OUTAGES: dict[str, int] = {}
 """Number of further attempts that fail, by order."""
+CHECKOUT_TREE = [
+    "run checkout",
+    "  start checkout",
+    "  step charge",
+    "    attempt charge TASK_FAILED",
+    "    attempt charge",
+    "  run shipping",
+    "    start shipping",
+    "    step pack",
+    "      attempt pack",
+    "  step shipping",
+]
+"""The trace of a checkout whose first attempt to charge fails."""
 
 
 @task(retries=1)
@@ -99,18 +112,7 @@ def test_one_trace_leads_from_the_caller_into_the_functions(server: Server, coll
     caller, run_id, seen = with_workers(server, scenario, checkout)
     root = collector.wait_for("run checkout", run_id)
     assert f"{root.trace}-{root.parent}" == caller
-    assert collector.tree(root) == [
-        "run checkout",
-        "  start checkout",
-        "  step charge",
-        "    attempt charge TASK_FAILED",
-        "    attempt charge",
-        "  run shipping",
-        "    start shipping",
-        "    step pack",
-        "      attempt pack",
-        "  step shipping",
-    ]
+    assert collector.tree(root) == CHECKOUT_TREE
     attempts = [span for span in collector.of_trace(root.trace) if span.name.startswith("attempt")]
     assert seen == [f"{span.trace}-{span.id}" for span in attempts[1:]]
     assert [span.attributes["littlehorse.attempt.number"] for span in attempts] == [0, 1, 0]
