@@ -110,8 +110,8 @@ pub struct ReplicaCore<C> {
     pub(super) evictions: u64,
     /// An entry is partly applied: no flush may start, and nothing may be evicted.
     pub(super) is_amid_entry: bool,
-    /// Messages that must not be sent before the `Ready` with this number is synced.
-    messages_awaiting_sync: VecDeque<(u64, Vec<RaftMessage>)>,
+    /// Number of each `Ready` whose records are being synced, with the messages that must not be sent before that.
+    syncing: VecDeque<(u64, Vec<RaftMessage>)>,
     last_ticket: u64,
     /// Fetches without a reply yet, whatever their purpose: the store must not be closed before they end.
     pub(super) open_fetches: usize,
@@ -133,7 +133,7 @@ impl<C> ReplicaCore<C> {
             flush_generation: 0,
             evictions: 0,
             is_amid_entry: false,
-            messages_awaiting_sync: VecDeque::new(),
+            syncing: VecDeque::new(),
             last_ticket: 0,
             open_fetches: 0,
             last_read_token: parts.entropy.next_u64(),
@@ -208,16 +208,20 @@ impl<C: Consensus> ReplicaCore<C> {
     /// replica has the entries (I1).
     pub(super) fn sync_and_send(&mut self, ready: &mut Ready) {
         self.send(std::mem::take(&mut ready.messages));
-        if !ready.must_sync() {
-            return;
-        }
         let (number, shard) = (ready.number, self.parts.shard);
-        let messages = std::mem::take(&mut ready.persisted_messages);
+        let mut messages = std::mem::take(&mut ready.persisted_messages);
         if mutants::is_on(Mutant::VoteBeforeSync) {
-            self.send(messages);
-        } else if !messages.is_empty() {
-            self.messages_awaiting_sync.push_back((number, messages));
+            self.send(std::mem::take(&mut messages));
         }
+        if !ready.must_sync() {
+            // Messages such as the reply to a heartbeat wait only for the earlier records of this shard.
+            match self.syncing.back_mut() {
+                Some((_, waiting)) => waiting.append(&mut messages),
+                None => self.parts.consensus.on_persist_ready(number),
+            }
+            return self.send(messages);
+        }
+        self.syncing.push_back((number, messages));
         let hard_state = ready.hard_state.take().into_iter().map(|state| state.into_record(shard));
         let entries = std::mem::take(&mut ready.entries).into_iter().map(|entry| entry.into_record(shard));
         let events = self.parts.events.0.clone();
@@ -229,8 +233,8 @@ impl<C: Consensus> ReplicaCore<C> {
     /// Tells the consensus that everything up to this `Ready` is synced, and sends the messages that waited for it.
     pub(super) fn on_persist_ready(&mut self, ready: u64) {
         self.parts.consensus.on_persist_ready(ready);
-        while self.messages_awaiting_sync.front().is_some_and(|(number, _)| *number <= ready) {
-            let (_, messages) = self.messages_awaiting_sync.pop_front().unwrap_or_default();
+        while self.syncing.front().is_some_and(|(number, _)| *number <= ready) {
+            let (_, messages) = self.syncing.pop_front().unwrap_or_default();
             self.send(messages);
         }
     }

@@ -76,7 +76,7 @@ pub struct Ready {
     pub hard_state: Option<HardState>,
     /// 2. New entries, to be synced together with the hard state.
     pub entries: Vec<LogEntry>,
-    /// 3. Messages that may be sent only after 2 is synced.
+    /// 3. Messages that may be sent only after 2 is synced, and that of all earlier `Ready` values.
     pub persisted_messages: Vec<RaftMessage>,
     /// 4. Committed entries to apply.
     pub committed_entries: Vec<CommittedEntry>,
@@ -85,9 +85,9 @@ pub struct Ready {
 }
 
 impl Ready {
-    /// Returns whether anything must be synced before [`Consensus::on_persist_ready`] is called.
+    /// Returns whether it has records to sync before [`Consensus::on_persist_ready`] is called.
     pub fn must_sync(&self) -> bool {
-        self.hard_state.is_some() || !self.entries.is_empty() || !self.persisted_messages.is_empty()
+        self.hard_state.is_some() || !self.entries.is_empty()
     }
 }
 

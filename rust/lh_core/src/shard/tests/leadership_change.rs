@@ -2,7 +2,7 @@
 //! reply.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering::SeqCst},
@@ -38,6 +38,8 @@ pub struct LeadershipControl {
     leading: Mutex<BTreeSet<u32>>,
     /// Actions of a leader that happened while another peer led.
     violations: Mutex<Vec<String>>,
+    /// Numbers of the `Ready` values that each shard has not confirmed. The library keeps a record of each.
+    unconfirmed: Mutex<BTreeMap<u32, Vec<u64>>>,
 }
 
 impl LeadershipControl {
@@ -117,11 +119,13 @@ impl Consensus for SwitchableRaft {
         if let Some(ready) = &mut ready {
             ready.messages.clear();
             ready.persisted_messages.clear();
+            self.control.unconfirmed.lock().unwrap().entry(self.shard).or_default().push(ready.number);
         }
         ready
     }
 
     fn on_persist_ready(&mut self, ready: u64) {
+        self.control.unconfirmed.lock().unwrap().entry(self.shard).or_default().retain(|number| *number > ready);
         self.raft.on_persist_ready(ready);
     }
 
@@ -216,6 +220,17 @@ async fn a_leader_steps_down_under_load() {
     assert_eq!(server.wf_run("first").await.status(), LhStatus::Completed);
     assert_eq!(*control.violations.lock().unwrap(), Vec::<String>::new());
     server.stop().await;
+}
+
+/// Also a `Ready` with nothing to sync is confirmed. Otherwise each heartbeat of an idle leader would keep some memory.
+#[tokio::test]
+async fn an_idle_leader_has_confirmed_every_ready() {
+    let server = Setup::new(1).start();
+    let control = server.effects.control.clone();
+    server.define("chain", 1).await.unwrap();
+    server.run("chain", "first").await.unwrap();
+    server.stop().await;
+    assert!(control.unconfirmed.lock().unwrap()[&0].is_empty(), "{:?}", control.unconfirmed);
 }
 
 /// A sole voter relies on the timers of its effects, which are dropped when another peer takes over. After its group
