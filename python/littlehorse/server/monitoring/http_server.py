@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import selectors
 import socket
 import socketserver
 import sys
@@ -13,8 +14,6 @@ from typing import Any
 
 logger = logging.getLogger(__name__)
 
-# How often a closing server checks whether it must stop.
-_POLL_SECONDS = 0.1
 # Without free file descriptors, immediate retries would take a core from the server.
 _PAUSE_SECONDS = 1.0
 _BUSY = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\nRetry-After: 1\r\n\r\n"
@@ -30,6 +29,8 @@ class HttpServer(socketserver.ThreadingMixIn, HTTPServer):
     allow_reuse_address = sys.platform != "win32"
     daemon_threads = True
     block_on_close = False
+    # `handle_request` must not wait for the next client if this one has disconnected already.
+    timeout = 0
     # A browser tab may send several requests at once, and tabs resume together.
     request_queue_size = 64
 
@@ -40,8 +41,9 @@ class HttpServer(socketserver.ThreadingMixIn, HTTPServer):
         self._name = name
         self._pause = threading.Event()  # never set: used to sleep
         self._permits = threading.BoundedSemaphore(connections)
-        self._thread = threading.Thread(target=self.serve_forever, args=(_POLL_SECONDS,), name=name, daemon=True)
+        self._thread = threading.Thread(target=self._serve, name=name, daemon=True)
         super().__init__((host, port), handler)
+        self._closed, self._closer = socket.socketpair()
 
     @property
     def url(self) -> str:
@@ -55,9 +57,18 @@ class HttpServer(socketserver.ThreadingMixIn, HTTPServer):
 
     def close(self) -> None:
         """Stops listening. Responses that are being sent are cut off."""
-        self.shutdown()
+        self._closer.close()
         self._thread.join()
+        self._closed.close()
         self.server_close()
+
+    def _serve(self) -> None:
+        """Does the work of `serve_forever`, which would wake up all the time to check whether it must stop."""
+        with selectors.DefaultSelector() as selector:
+            selector.register(self, selectors.EVENT_READ)
+            selector.register(self._closed, selectors.EVENT_READ)
+            while all(key.fileobj is self for key, _ in selector.select()):
+                self.handle_request()
 
     def server_bind(self) -> None:
         """Binds without the reverse DNS look-up of HTTPServer."""

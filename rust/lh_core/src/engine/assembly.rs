@@ -152,7 +152,11 @@ async fn open(parts: StartupParts, threads: &EngineThreads) -> io::Result<(Runni
     let config = shards_config(&settings, &directory, metrics, replication, on_failure)?;
     let retained_from = settings.log_retained_from;
     let shards = RunningShards::open(&environment, stores, &effects, &peers, &config, (threads, retained_from))?;
-    tokio::spawn(memory::track_usage(config.metrics.memory.clone(), settings.process_memory_bytes));
+    tokio::spawn(memory::track_usage(
+        config.metrics.memory.clone(),
+        settings.process_memory_bytes,
+        environment.clock.clone(),
+    ));
     let shared_parts = SharedParts { effects: &effects, identities, cluster_peers, slots, threads };
     let outcome = tokio::select! {
         outcome = serve(&settings, certificates, &environment, test_clock, &shards, shared_parts, cold_pool) => outcome,

@@ -1,17 +1,21 @@
 //! Measures the memory of the process, so that it stays within its limit.
 
-use std::{io, mem, time::Duration};
+use std::{io, mem, sync::Arc};
 
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 
-use crate::{environment, ports::RunMemoryLimit};
+use crate::{
+    environment,
+    ports::{Clock, RunMemoryLimit},
+    shard::replication::ticks::next_tick,
+};
 
-/// Interval of measurements: runs grow by some MiB within it at most.
-const MEASURE_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval of measurements in ms: runs grow by a few MiB within it at most. The shards tick at the same moments.
+const MEASURE_INTERVAL_MS: u64 = 100;
 
 /// Reports the memory of the process to the limit of runs. Without a limit, it returns at once; otherwise it runs until
 /// its task is aborted.
-pub async fn track_usage(run_limit: RunMemoryLimit, limit_bytes: usize) {
+pub async fn track_usage(run_limit: RunMemoryLimit, limit_bytes: usize, clock: Arc<dyn Clock>) {
     if limit_bytes == 0 {
         return;
     }
@@ -25,14 +29,18 @@ pub async fn track_usage(run_limit: RunMemoryLimit, limit_bytes: usize) {
             )),
             Err(_) => {}
         }
-        sleep(MEASURE_INTERVAL).await;
+        sleep_until(next_tick(clock.as_ref(), MEASURE_INTERVAL_MS)).await;
     }
 }
 
 /// Returns the resident memory of this process.
 #[cfg(not(target_os = "macos"))]
 fn resident_bytes() -> io::Result<usize> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
+    use io::Read;
+
+    // The file reports no size, so without a buffer it would be read in many small steps.
+    let mut status = String::with_capacity(4096);
+    std::fs::File::open("/proc/self/status")?.read_to_string(&mut status)?;
     let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB")?.parse().ok());
     kib.map(|kib: usize| kib << 10).ok_or_else(|| io::Error::other("/proc/self/status has no VmRSS"))
 }
