@@ -268,6 +268,10 @@ class LHConfig:
             self._warn_about_plaintext(target)
         return self._async_channel(target, secure) if async_channel else self._sync_channel(target, secure)
 
+    def exclusive_channel(self, server: str) -> Any:
+        """Creates a synchronous channel with a new connection, which no other channel shares. The caller closes it."""
+        return self._sync_channel(server, self.is_secure(), ("grpc.use_local_subchannel_pool", 1))
+
     @classmethod
     def _warn_about_plaintext(cls, target: str) -> None:
         """Logs a warning once per process, because a program has at least one channel for each worker.
@@ -280,8 +284,8 @@ class LHConfig:
                 "The connection to %s is not encrypted (set LHC_API_PROTOCOL to TLS to change that)", target
             )
 
-    def _sync_channel(self, target: str, secure: bool) -> grpc.Channel:
-        options = self._channel_options(target)
+    def _sync_channel(self, target: str, secure: bool, *more_options: tuple[str, int]) -> grpc.Channel:
+        options = [*self._channel_options(target), *more_options]
         if secure:
             channel = grpc.secure_channel(target, self._credentials(), options=options)
         else:

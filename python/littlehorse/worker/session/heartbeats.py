@@ -1,7 +1,8 @@
 """Cancels the attempts whose heartbeats no server confirms, before they time out (04/TW-54d).
 
 The session sends the heartbeats. A receipt lets an attempt continue for one heartbeat timeout from the moment at which
-its heartbeat was sent. If receipts cease, each server of the cluster gets heartbeats in calls of their own.
+its heartbeat was sent. If receipts cease, each server of the cluster gets heartbeats in calls of their own. If the
+session then stays silent, a firewall may have dropped its connection, and it is replaced.
 """
 
 from __future__ import annotations
@@ -18,6 +19,10 @@ from littlehorse.worker.session.worker_session import WorkerSession
 _CHECK_SECONDS = 0.1
 """Interval of the checks. It is a part of SESSION_MARGIN_SECONDS."""
 
+_SILENT_CHECKS_MAX = 10
+"""Checks without any response, while receipts are overdue, after which the session is replaced. Unlike a time, their
+number does not grow while the process is paused."""
+
 
 class Heartbeats:
     """The attempts of one connection that have a heartbeat timeout, until they are reported."""
@@ -29,6 +34,7 @@ class Heartbeats:
         self._attempts: dict[Work, RunningAttempt] = {}
         self._rescues: dict[Work, asyncio.Task[None]] = {}
         self._timer: asyncio.TimerHandle | None = None
+        self._responses = self._silent_checks = 0
         session.receipt_listeners.append(self._on_receipts)
 
     def add(self, work: Work, attempt: RunningAttempt) -> None:
@@ -77,5 +83,9 @@ class Heartbeats:
                     self._rescues[work] = asyncio.create_task(self._watch.send_heartbeats(attempt))
             elif work in self._rescues:
                 self._rescues.pop(work).cancel()
+        is_silent = self._rescues and self._session.responses == self._responses
+        self._responses, self._silent_checks = self._session.responses, self._silent_checks + 1 if is_silent else 0
+        if self._silent_checks == _SILENT_CHECKS_MAX:
+            self._session.abandon()
         loop = asyncio.get_running_loop()
         self._timer = loop.call_later(_CHECK_SECONDS, self._check) if self._attempts else None

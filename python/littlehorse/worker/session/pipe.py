@@ -18,7 +18,6 @@ from littlehorse.admin.admin_pb2 import WorkerSessionRequest
 from littlehorse.config import LHConfig
 from littlehorse.worker.transport import can_use_extension
 
-CHANNEL = "session"
 _PATH = "/lhadmin.Admin/WorkerSession"
 
 
@@ -38,7 +37,10 @@ class SessionError(grpc.RpcError):
 
 
 class Pipe(Protocol):
-    """One call of WorkerSession. It calls a function in the event loop when there is something to take."""
+    """One call of WorkerSession, on a connection of its own.
+
+    It calls a function in the event loop when there is something to take.
+    """
 
     def send(self, request: bytes) -> None:
         """Sends a request; never blocks. It is dropped if the call has ended."""
@@ -69,12 +71,13 @@ class GrpcPipe:
         self._on_readable = on_readable
         self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._received: deque[bytes | grpc.RpcError] = deque()
-        self._call = config.channel(server, CHANNEL).stream_stream(_PATH)(self._with_heartbeats())
+        self._channel = config.exclusive_channel(server)
+        self._call = self._channel.stream_stream(_PATH)(self._with_heartbeats())
         threading.Thread(target=self._read, name="lh-session", daemon=True).start()
 
     def _with_heartbeats(self) -> Iterator[bytes]:
         """Yields the requests. gRPC iterates in a thread of its own."""
-        due = time.monotonic() + settings.SESSION_HEARTBEAT_SECONDS
+        due = time.monotonic()
         while True:
             if (now := time.monotonic()) >= due:
                 due = now + settings.SESSION_HEARTBEAT_SECONDS
@@ -93,6 +96,7 @@ class GrpcPipe:
             end = SessionError(error.code(), error.details() or "")
         finally:
             self._push(end)
+            self._channel.close()
 
     def _push(self, item: bytes | grpc.RpcError) -> None:
         self._received.append(item)

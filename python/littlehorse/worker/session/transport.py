@@ -58,7 +58,6 @@ class SessionTransport:
         self._heartbeat_timeout = heartbeat_timeout
         self._pending_polls: deque[float] = deque()  # the times at which they were sent
         self._stream = 0
-        self._is_withdrawing = False
         self._opening: asyncio.Task[bool] | None = None
 
     def use(self, client: LittleHorseAsyncStub) -> None:
@@ -101,17 +100,16 @@ class SessionTransport:
     async def _serve_in_session(self) -> None:
         self.is_in_session = True
         await self._serve_stream()
-        while self._is_withdrawing and self._session.is_open and not self._slots.is_closed:
+        # The polls were withdrawn: on request, or by the server while this process was paused.
+        while self._session.is_open and not self._slots.is_closed:
             await self._serve_stream(self._stream)
 
     def withdraw_polls(self) -> None:
         """Replaces the stream by one that has only as many polls as there are slots now."""
         if self.is_in_session and self._session.is_open:
-            self._is_withdrawing = True
             self._session.half_close(self._stream)
 
     async def _serve_stream(self, number: int = 0) -> None:
-        self._is_withdrawing = False
         self._stream, ended = self._session.open_stream(self._poll, self._heartbeat_timeout, self._on_responses, number)
         polls = asyncio.create_task(self._send_polls(self._stream))
         try:

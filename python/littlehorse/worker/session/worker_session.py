@@ -66,11 +66,13 @@ class WorkerSession:
 
     Attributes:
         is_open: Whether the server has accepted the present stream.
+        responses: Number of responses so far.
         receipt_listeners: Functions that get the receipts of heartbeats, in any thread.
     """
 
     def __init__(self, server: str, config: LHConfig) -> None:
         self.is_open = False
+        self.responses = 0
         self.receipt_listeners: list[ReceiptListener] = []
         self._server = server
         self._config = config
@@ -113,6 +115,11 @@ class WorkerSession:
         if error is None and not self.is_open:
             return SessionError(grpc.StatusCode.UNAVAILABLE, "the session has ended at once")
         return error
+
+    def abandon(self) -> None:
+        """Closes a connection that has gone silent. The workers then open a new one."""
+        if self.is_open:
+            self._end(SessionError(grpc.StatusCode.UNAVAILABLE, "the server does not answer heartbeats"))
 
     # ---- requests, while the session is open
 
@@ -198,6 +205,7 @@ class WorkerSession:
             try:
                 for response in map(WorkerSessionResponse.FromString, messages):
                     self._received.append(response)
+                    self.responses += 1
                     if response.receipts:
                         for listener in tuple(self.receipt_listeners):
                             listener(response.receipts)

@@ -104,13 +104,13 @@ impl WorkerClient {
         let requests = lock(&self.stream).as_ref().and_then(|stream| Some(stream.polls.as_ref()?.downgrade()));
         runtime()?.spawn(async move {
             loop {
-                tokio::time::sleep(heartbeat_interval).await;
                 let heartbeat_seconds = Some(now_seconds + opened.elapsed().as_secs_f64());
                 let heartbeat = WorkerSessionRequest { heartbeat_seconds, ..WorkerSessionRequest::default() };
                 let stream = requests.as_ref().and_then(mpsc::WeakUnboundedSender::upgrade);
                 if stream.is_none_or(|stream| stream.send(heartbeat.encode_to_vec().into()).is_err()) {
                     return;
                 }
+                tokio::time::sleep(heartbeat_interval).await;
             }
         });
         Ok(())

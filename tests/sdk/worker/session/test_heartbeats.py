@@ -58,16 +58,21 @@ class Job:
 
 
 @contextlib.asynccontextmanager
-async def relayed() -> AsyncIterator[tuple[LHConfig, asyncio.Event]]:
-    """Yields a configuration whose connections pass data only while the event is set."""
+async def relayed(*, spares_new: bool = False) -> AsyncIterator[tuple[LHConfig, asyncio.Event]]:
+    """Yields a configuration whose connections pass data only while the event is set.
+
+    With `spares_new`, connections that open while it is clear always work.
+    """
     passes, copies = asyncio.Event(), list[asyncio.Task[None]]()
     passes.set()
     host, _, port = LHConfig().bootstrap_server.rpartition(":")
 
     async def copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
+        is_spared = spares_new and not passes.is_set()
         with contextlib.closing(sink), contextlib.suppress(ConnectionError):
             while data := await source.read(65536):
-                await passes.wait()
+                if not is_spared:
+                    await passes.wait()
                 sink.write(data)
 
     async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -118,6 +123,50 @@ def test_a_worker_that_is_cut_off_cancels_first() -> None:
                 passes.set()
             with pytest.raises(Exception, match="The worker sent no heartbeat for 3 seconds"):
                 await run.result(timeout=SECONDS)
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.usefixtures("lh_server", "transport")
+def test_a_connection_that_goes_silent_is_replaced_in_time() -> None:
+    """04/TW-54d: the running job needs no second attempt, and the worker takes the next one."""
+
+    async def scenario() -> None:
+        job = Job()
+        async with (
+            relayed(spares_new=True) as (config, passes),
+            AsyncClient() as client,
+            Workers({"job": job}, config, concurrency=2) as workers,
+        ):
+            await workers.ready()
+            first = await start(client)
+            await until(lambda: job.events, "it has begun")
+            [session] = worker_session._sessions.values()
+            silent = session._pipe
+            passes.clear()
+            await until(lambda: session._pipe is not silent, "the session is abandoned")
+            second = await start(client)
+            job.may_end.set()
+            assert [await run.result(timeout=SECONDS) for run in (first, second)] == ["done"] * 2
+            assert job.events == ["begun"] * 2
+            passes.set()
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.usefixtures("lh_server", "transport")
+def test_a_worker_that_seemed_dead_polls_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    """04/TW-34l: only its first heartbeat arrives, so the server withdraws its polls."""
+    monkeypatch.setattr(littlehorse.worker, "SESSION_HEARTBEAT_SECONDS", 3600)
+    session = worker_session.WorkerSession
+
+    async def scenario() -> None:
+        job = Job()
+        job.may_end.set()
+        with mock.patch.object(session, "open_stream", autospec=True, side_effect=session.open_stream) as opening:
+            async with Workers({"job": job}), AsyncClient() as client:
+                await until(lambda: opening.call_count > 1, "it opens its stream again")
+                assert await (await start(client)).result(timeout=SECONDS) == "done"
 
     asyncio.run(scenario())
 

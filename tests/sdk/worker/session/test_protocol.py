@@ -106,6 +106,19 @@ def test_a_half_closed_stream_gets_no_more_tasks(jobs: Jobs, hand: HandSession) 
     jobs.client.wait(run)
 
 
+def test_a_worker_whose_heartbeats_cease_gets_no_more_tasks(jobs: Jobs, hand: HandSession) -> None:
+    """04/TW-34l: its connection stays open, as that of a paused process does. It may poll again."""
+    stream = hand.poll(jobs.name, 5)
+    hand.send(heartbeat_seconds=0)
+    assert hand.end_of(stream) == "OK"
+    jobs.start()
+    task = jobs.client.take(jobs.name)
+    assert (hand.codes("report", success(task)), hand.tasks) == (["OK"], [])
+    jobs.start()
+    hand.poll(jobs.name)
+    hand.read_until(lambda: hand.tasks)
+
+
 def test_invalid_streams_and_calls_end_alone(jobs: Jobs, hand: HandSession) -> None:
     """04/TW-34l: only a request that breaks the protocol ends the session."""
     assert hand.end_of(hand.poll("")) == "INVALID_ARGUMENT"

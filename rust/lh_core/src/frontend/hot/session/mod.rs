@@ -22,6 +22,7 @@ use http::HeaderMap;
 use http_body::Frame;
 use hyper::body::Incoming;
 use lh_machine::admin::{SessionStatus, WorkerSessionRequest, WorkerSessionResponse};
+use tokio::time::{Sleep, sleep};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
@@ -38,6 +39,7 @@ use crate::frontend::{
         frames::{EncodedFrames, FrameReader},
     },
     hot::decode,
+    limits,
     outgoing_responses::ResponseSender,
     routes, status,
 };
@@ -66,6 +68,7 @@ pub fn open(
         shutdown: Box::pin(async move { drop(is_stopping.wait_for(|is_stopping| *is_stopping).await) }),
         requests: Some(requests),
         held_request: None,
+        silence: None,
         streams: SessionStreams::new(origin.clone()),
         calls: SessionCalls::new(origin.clone()),
         attempts: HeldAttempts::default(),
@@ -117,6 +120,8 @@ pub struct SessionBody {
     requests: Option<FrameReader<Incoming>>,
     /// A request that waits for the check of the token.
     held_request: Option<WorkerSessionRequest>,
+    /// Ends when the worker has stopped sending heartbeats. A dead process may leave its connection open.
+    silence: Option<Pin<Box<Sleep>>>,
     streams: SessionStreams,
     calls: SessionCalls,
     attempts: HeldAttempts,
@@ -154,6 +159,9 @@ impl SessionBody {
             }
             self.recheck_permissions(context)?;
             ready!(self.read_requests(context))?;
+            if self.silence.take_if(|silence| silence.as_mut().poll(context).is_ready()).is_some() {
+                self.streams.half_close_all();
+            }
             if self.streams.poll_deliveries(context) {
                 ready!(self.poll_token(context))?;
             }
@@ -222,6 +230,7 @@ impl SessionBody {
             self.streams.change(change, &mut self.attempts)?;
         }
         if let Some(sent_seconds) = heartbeat_seconds {
+            self.silence = Some(Box::pin(sleep(limits::SESSION_SILENCE)));
             self.attempts.take_due().for_each(|attempt| self.calls.start_heartbeat(attempt, sent_seconds));
         }
         self.attempts.check_count()
