@@ -207,12 +207,12 @@ impl<C: Consensus> ReplicaCore<C> {
         self.parts.flusher.flush(set, flushing.persist);
     }
 
-    /// Evicts runs and completes a finished flush. Must be called between two batches only.
-    pub(super) fn release_memory(&mut self) {
+    /// Evicts runs, and completes a written flush unless `must_wait`. Must be called between two batches only.
+    pub(super) fn release_memory(&mut self, must_wait: impl FnOnce() -> bool) {
         let has_packed = self.parts.state.pack(self.parts.flush_slice * limits::SLICES_TO_PACK);
         let has_swept = self.parts.state.drop_finished(self.parts.flush_slice);
         self.evictions += u64::from(has_packed || has_swept);
-        if !self.flushes.is_written {
+        if !self.flushes.is_written || must_wait() {
             return;
         }
         self.flushes.is_written = false;

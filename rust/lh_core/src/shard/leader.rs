@@ -47,6 +47,15 @@ pub enum FetchPurpose {
     Claims(QueueKey),
 }
 
+/// A fetch in progress.
+struct RunningFetch {
+    purpose: FetchPurpose,
+    /// The flush generation in which it started. Its values are stale in a later one.
+    generation: u64,
+    /// It replaces a stale fetch, so the generation lasts until it has ended.
+    is_repeated: bool,
+}
+
 /// Leader of a shard that has applied everything committed before: it executes effects and serves requests.
 pub struct Leader {
     /// Term of its leadership.
@@ -55,14 +64,16 @@ pub struct Leader {
     pub(super) ready: VecDeque<PendingCommand>,
     /// Commands whose records are missing, and that wait for a free fetch.
     pub(super) unfetched: VecDeque<PendingCommand>,
-    /// Running fetches by ticket, with the flush generation in which they started. Ordered, so that a shard that is
-    /// dropped with pending replies drops them in the same order in every run of a simulation.
-    fetching: BTreeMap<u64, (u64, FetchPurpose)>,
+    /// Running fetches by ticket. Ordered, so that a shard that is dropped with pending replies drops them in the same
+    /// order in every run of a simulation.
+    fetching: BTreeMap<u64, RunningFetch>,
     /// Number of commands in [`Leader::fetching`].
     fetching_commands: usize,
     /// Records that were fetched for callers that had disconnected.
     retry_cache: RetryCache,
     pub(super) claims: ClaimPlanner,
+    /// Records that were fetched for the claims of the next batch.
+    pub(super) claim_pins: Vec<Vec<u8>>,
     pub(super) remote_polls: RemotePolls,
     pub(super) heartbeats: Heartbeats,
     pub(super) pacer: BatchPacer,
@@ -100,6 +111,7 @@ impl Leader {
             fetching_commands: 0,
             retry_cache: RetryCache::default(),
             claims,
+            claim_pins: Vec::new(),
             remote_polls: RemotePolls::default(),
             pacer: BatchPacer::default(),
             overload: OverloadDetector::default(),
@@ -131,8 +143,8 @@ impl Leader {
         let mut unfinished = self.read_index.drain();
         let ready = self.heavy.abandon_split().into_iter().chain(self.ready.drain(..)).chain(self.unfetched.drain(..));
         let mut commands: Vec<PendingCommand> = ready.chain(self.heavy.drain()).collect();
-        for (_, purpose) in std::mem::take(&mut self.fetching).into_values() {
-            match purpose {
+        for fetch in std::mem::take(&mut self.fetching).into_values() {
+            match fetch.purpose {
                 FetchPurpose::Command(waiting) => commands.push(*waiting),
                 FetchPurpose::Read(read) => unfinished.push(read.into_message()),
                 FetchPurpose::Claims(_) => {}
@@ -143,6 +155,7 @@ impl Leader {
             unfinished.push(ShardMessage::Propose { command, reply });
         }
         core.unpin(&self.retry_cache.drain());
+        core.unpin(&self.claim_pins);
         core.parts.new_runs.close_until(0);
         (self.in_flight, unfinished)
     }
@@ -268,34 +281,45 @@ impl Leader {
         self.in_flight.is_none() && !self.heavy.is_splitting()
     }
 
+    /// Returns whether a written flush must not be completed yet. Otherwise no fetch would ever succeed in a shard that
+    /// flushes faster than it fetches.
+    pub fn has_repeated_fetch(&self) -> bool {
+        self.fetching.values().any(|fetch| fetch.is_repeated)
+    }
+
     /// Requests records; [`Leader::on_fetched`] continues with their values.
     pub(super) fn fetch<C>(&mut self, core: &mut ReplicaCore<C>, keys: Vec<Vec<u8>>, purpose: FetchPurpose) {
+        let is_repeated = matches!(&purpose, FetchPurpose::Read(read) if read.is_restarted());
+        self.start_fetch(core, keys, purpose, is_repeated);
+    }
+
+    fn start_fetch<C>(
+        &mut self,
+        core: &mut ReplicaCore<C>,
+        keys: Vec<Vec<u8>>,
+        purpose: FetchPurpose,
+        is_repeated: bool,
+    ) {
         self.fetching_commands += usize::from(matches!(purpose, FetchPurpose::Command(_)));
         let ticket = core.fetch(keys);
-        self.fetching.insert(ticket, (core.flush_generation, purpose));
+        self.fetching.insert(ticket, RunningFetch { purpose, generation: core.flush_generation, is_repeated });
     }
 
     /// Continues with the purpose of a fetch.
     pub fn on_fetched<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, ticket: u64, values: FetchReply) {
-        let Some((generation, purpose)) = self.fetching.remove(&ticket) else { return };
+        let Some(RunningFetch { purpose, generation, .. }) = self.fetching.remove(&ticket) else { return };
         self.fetching_commands -= usize::from(matches!(purpose, FetchPurpose::Command(_)));
         let stale = generation != core.flush_generation;
         match purpose {
             FetchPurpose::Read(read) => self.resume_read(core, *read, values, stale),
+            // Runs may have changed and been evicted since the fetch started.
+            purpose if stale => self.start_fetch(core, values.into_iter().map(|(key, _)| key).collect(), purpose, true),
             FetchPurpose::Claims(queue) => {
-                if !stale {
-                    core.insert(&values);
-                }
+                core.insert_pinned(&values, &mut self.claim_pins);
                 self.claims.on_fetched(queue);
             }
             FetchPurpose::Command(mut pending) => {
-                // Runs may have changed and been evicted since the fetch started. Then the records are requested again.
-                if !stale && core.insert(&values) {
-                    for (key, _) in &values {
-                        core.parts.state.pin(key);
-                        pending.pins.push(key.clone());
-                    }
-                }
+                core.insert_pinned(&values, &mut pending.pins);
                 // Later commands may have overtaken it.
                 if pending.is_abandoned() {
                     let evicted = self.retry_cache.insert(std::mem::take(&mut pending.pins), &values);

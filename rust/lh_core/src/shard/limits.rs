@@ -227,10 +227,6 @@ pub const BUSY_FORMER_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bytes of committed entries that are applied at a time: bounds memory while a long log is replayed.
 pub const APPLY_BYTES: u64 = 4 << 20;
 
-/// Restarts of a read whose data was flushed meanwhile before it is refused: each restart needs a flush in between, so
-/// this many mean that the store is far too slow.
-pub const READ_RESTARTS_MAX: u32 = 16;
-
 /// A wall clock that is set back by no more is slightly off, and time waits for it; by more it was wrong before.
 pub const CLOCK_SET_BACK_MIN_MS: i64 = 10_000;
 

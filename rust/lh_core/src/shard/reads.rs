@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 use super::{
     fetch::FetchReply,
     leader::{FetchPurpose, Leader},
-    limits, moving_trees,
+    moving_trees,
     replica_core::ReplicaCore,
 };
 use crate::ports::{ShardError, ShardMessage};
@@ -17,13 +17,18 @@ pub struct PendingRead {
     read: Read,
     reply: oneshot::Sender<Result<Vec<u8>, ShardError>>,
     records: FetchedRecords,
-    restarts: u32,
+    is_restarted: bool,
 }
 
 impl PendingRead {
     /// Creates a read without fetched records.
     pub fn new(tenant: String, read: Read, reply: oneshot::Sender<Result<Vec<u8>, ShardError>>) -> Self {
-        Self { tenant, read, reply, records: FetchedRecords::new(), restarts: 0 }
+        Self { tenant, read, reply, records: FetchedRecords::new(), is_restarted: false }
+    }
+
+    /// Returns whether it has begun again, because its records were stale.
+    pub fn is_restarted(&self) -> bool {
+        self.is_restarted
     }
 
     /// Returns the read as the message that requested it.
@@ -55,7 +60,7 @@ impl Leader {
     ) {
         if stale {
             pending.records.clear();
-            pending.restarts += 1;
+            pending.is_restarted = true;
         } else {
             pending.records.extend(values);
         }
@@ -78,9 +83,6 @@ impl Leader {
                     outcome = outcome.map(|state| self.heartbeats.on_heartbeat(&pending.tenant, id, state, now_ns));
                 }
                 pending.finish(outcome.map_err(ShardError::from));
-            }
-            ReadOutcome::Fetch(_) if pending.restarts > limits::READ_RESTARTS_MAX => {
-                pending.finish(Err(ShardError::Unavailable("the store is too slow to answer this read".to_owned())));
             }
             ReadOutcome::Fetch(keys) => self.fetch(core, keys, FetchPurpose::Read(Box::new(pending))),
         }

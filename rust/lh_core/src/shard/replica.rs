@@ -124,7 +124,7 @@ impl<C: Consensus> Replica<C> {
             self.process_events();
             // Evicting first avoids that commands which are found ready are checked a second time.
             if self.may_release() {
-                self.core.release_memory();
+                self.core.release_memory(|| matches!(&self.role, Role::Leader(leader) if leader.has_repeated_fetch()));
             }
             self.process_messages();
             if let Role::Leader(leader) = &mut self.role {

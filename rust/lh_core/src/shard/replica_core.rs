@@ -170,6 +170,16 @@ impl<C> ReplicaCore<C> {
         true
     }
 
+    /// Loads stored records into memory, pins them, and adds their keys to `pins`.
+    pub(super) fn insert_pinned(&mut self, values: &FetchReply, pins: &mut Vec<Vec<u8>>) {
+        if self.insert(values) {
+            for (key, _) in values {
+                self.parts.state.pin(key);
+                pins.push(key.clone());
+            }
+        }
+    }
+
     /// Unpins fetched records. Commands that were found ready because of them are checked again.
     pub(super) fn unpin(&mut self, keys: &[Vec<u8>]) {
         for key in keys {

@@ -205,6 +205,7 @@ struct StoreContent {
     writes: u64,
     reads: u64,
     read_calls: u64,
+    read_delay: std::time::Duration,
     failure: Option<io::ErrorKind>,
 }
 
@@ -235,6 +236,11 @@ impl MemoryStore {
         self.0.lock().unwrap().read_calls
     }
 
+    /// Makes each read return its values only after this time.
+    pub fn delay_reads(&self, delay: std::time::Duration) {
+        self.0.lock().unwrap().read_delay = delay;
+    }
+
     /// Makes all writes fail with this error from now on.
     pub fn fail(&self, failure: Option<io::ErrorKind>) {
         self.0.lock().unwrap().failure = failure;
@@ -246,7 +252,10 @@ impl Store for MemoryStore {
         let mut stored = self.0.lock().unwrap();
         stored.reads += keys.len() as u64;
         stored.read_calls += 1;
-        Ok(keys.iter().map(|key| stored.now.get(key).cloned()).collect())
+        let (values, delay) = (keys.iter().map(|key| stored.now.get(key).cloned()).collect(), stored.read_delay);
+        drop(stored);
+        std::thread::sleep(delay);
+        Ok(values)
     }
 
     fn scan(&self, start: &[u8], end: &[u8], limit: usize) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {

@@ -53,8 +53,9 @@ impl Leader {
         let mut draft = self.select_commands(core, now_ns);
         let count = draft.commands.len();
         self.append_claims(core, now_ns, &mut draft.commands);
+        draft.pins.append(&mut self.claim_pins);
         if draft.commands.is_empty() && draft.chunk.is_none() {
-            return;
+            return core.unpin(&draft.pins);
         }
         draft.replies.resize_with(draft.commands.len(), || None);
         self.pacer.on_batch_closed(now_ns, count, &core.parts.latest_batch_ns);

@@ -154,6 +154,37 @@ async fn the_oldest_task_keeps_its_turn_while_its_run_is_fetched() {
     assert_eq!(claimed[8], "oldest");
 }
 
+/// A flush makes the fetches in progress stale. Claims, commands and reads succeed although each fetch takes as long as
+/// many flushes, as it does in an overloaded server.
+#[tokio::test]
+async fn fetches_succeed_between_continuous_flushes() {
+    let mut setup = Setup::new(1);
+    setup.memory_bytes = 0;
+    let server = setup.start();
+    server.define("chain", 1).await.unwrap();
+    server.run("chain", "evicted").await.unwrap();
+    server.flush(0).await;
+    server.setup.stores[0].delay_reads(std::time::Duration::from_millis(100));
+    let flushes = async {
+        for number in 0.. {
+            server.define(&format!("other-{number}"), 1).await.unwrap();
+            server.flush(0).await;
+        }
+    };
+    let run = async {
+        server.poll();
+        let task = server.effects.task().await;
+        server.flush(0).await;
+        server.report(&task).await.unwrap();
+        server.flush(0).await;
+        server.wf_run("evicted").await.status()
+    };
+    tokio::select! {
+        () = flushes => unreachable!("they never end"),
+        status = run => assert_eq!(status, pb::LhStatus::Completed),
+    }
+}
+
 /// Read-your-writes for scans: after a flush the store has every record, and the applied entry with them.
 #[tokio::test]
 async fn a_flush_brings_the_store_up_to_date() {
