@@ -57,9 +57,9 @@ class HttpServer(socketserver.ThreadingMixIn, HTTPServer):
 
     def close(self) -> None:
         """Stops listening. Responses that are being sent are cut off."""
-        self._closer.close()
-        self._thread.join()
-        self._closed.close()
+        with self._closed, self._closer:
+            self._closer.send(b"\0")
+            self._thread.join()
         self.server_close()
 
     def _serve(self) -> None:
