@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.monitoring.metric_samples import Sample
+from littlehorse.server.settings.setting import SHARDS_MAX
 
 
 def shard_name(shard: int) -> str:
@@ -92,19 +94,17 @@ class GroupEngine(Protocol):
 
 def parse_groups(rows: Iterable[Row]) -> list[GroupStatus]:
     """Converts the rows of all groups: run shards by number, then the metadata group."""
-    return [_parse_group(row) for row in rows]
+    return [
+        GroupStatus(
+            shard, leader, term, frozenset(voters), frozenset(learners), is_changing, applied, last,
+            {server: PeerProgress(matched, active, lacks) for server, matched, active, lacks in peers}, needs_data_copy,
+        )
+        if voters or learners or term or needs_data_copy else _remote_group(shard, leader)
+        for shard, leader, term, voters, learners, is_changing, applied, last, peers, needs_data_copy in rows
+    ]  # fmt: skip
 
 
-_latest: dict[int, tuple[Row, GroupStatus]] = {}
-"""The last conversion of each shard. Several loops ask every second, and the groups of an idle server do not change."""
-
-
-def _parse_group(row: Row) -> GroupStatus:
-    if (latest := _latest.get(row[0])) and latest[0] == row:
-        return latest[1]
-    shard, leader, term, voters, learners, is_changing, applied, last, peers, needs_data_copy = row
-    progress = {server: PeerProgress(matched, active, lacks) for server, matched, active, lacks in peers}
-    members = frozenset(voters), frozenset(learners)
-    group = GroupStatus(shard, leader, term, *members, is_changing, applied, last, progress, needs_data_copy)
-    _latest[shard] = row, group
-    return group
+@functools.lru_cache(maxsize=2 * SHARDS_MAX)
+def _remote_group(shard: int, leader: int) -> GroupStatus:
+    """Returns the group of a shard that this server does not store. In a large cluster, these are nearly all."""
+    return GroupStatus(shard, leader, 0, frozenset(), frozenset(), False, 0, 0)
