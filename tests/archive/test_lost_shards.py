@@ -6,6 +6,8 @@ import contextlib
 import itertools
 import json
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -19,6 +21,7 @@ from tests.faults.backups import lh, run_lh
 from tests.support.driver import ServerProcess, eventually
 
 SHARDS = 2
+CLIENTS = 8
 
 
 def _orders(prefix: str, run_shard: int, key_shard: int) -> Iterator[str]:
@@ -118,6 +121,29 @@ def test_shards_continue_from_their_last_replicas(tmp_path: Path) -> None:
         with contextlib.suppress(AssertionError):  # it may end before it is ready
             cluster[3].start()
         wait_expelled(cluster[3])
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("is_recovered", [False, True], ids=["restarted", "recovered"])
+def test_a_returning_shard_knows_what_was_deployed_meanwhile(tmp_path: Path, is_recovered: bool) -> None:
+    """02/G-4: clients repeat their starts throughout the outage, and none is told that the workflow is missing."""
+    with Servers(tmp_path) as servers, contextlib.closing(Ledger()) as ledger, ThreadPoolExecutor(CLIENTS) as clients:
+        cluster = _cluster(tmp_path, servers, ledger, {0: [1, 2, 3], 1: [3, 4, 5]})
+        ledger.connect(cluster[2])
+        assert ledger.runs() == set()
+        for server in cluster[3:]:
+            server.kill()
+        ledger.deploy("later")
+        orders = list(itertools.islice(_orders("order", 1, 1), CLIENTS))
+        starts = clients.map(partial(ledger.start, workflow="later"), orders)
+        if is_recovered:
+            _preview(cluster[0])
+            run_lh("cluster", "recover-shards", cluster[0].data_dir, "--unsafe", "--yes")
+        else:
+            cluster[3].start()
+        list(starts)
+        assert ledger.runs() == set(orders)
 
 
 @pytest.mark.slow

@@ -32,6 +32,7 @@ use crate::shard::{
         batch_pacer::BatchPacer,
         claims::{ClaimPlanner, QueueKey},
         heavy_commands::HeavyCommands,
+        missed_definitions::MissedDefinitions,
         overload::OverloadDetector,
     },
     replication::{consensus::Consensus, read_index::ReadIndexQueue},
@@ -62,6 +63,7 @@ pub struct Leader {
     pub(super) term: u64,
     /// Commands whose records are in memory, in the order of their arrival.
     pub(super) ready: VecDeque<PendingCommand>,
+    missed_definitions: MissedDefinitions,
     /// Commands whose records are missing, and that wait for a free fetch.
     pub(super) unfetched: VecDeque<PendingCommand>,
     /// Running fetches by ticket. Ordered, so that a shard that is dropped with pending replies drops them in the same
@@ -106,6 +108,7 @@ impl Leader {
             term,
             heartbeats: Heartbeats::new(parts.shard, term, inherited_ms, parts.clock.monotonic_ns()),
             ready: VecDeque::new(),
+            missed_definitions: MissedDefinitions::new(parts.clock.monotonic_ns()),
             unfetched: VecDeque::new(),
             fetching: BTreeMap::new(),
             fetching_commands: 0,
@@ -150,6 +153,7 @@ impl Leader {
                 FetchPurpose::Claims(_) => {}
             }
         }
+        commands.extend(self.missed_definitions.drain());
         for PendingCommand { command, reply, pins, .. } in commands {
             core.unpin(&pins);
             unfinished.push(ShardMessage::Propose { command, reply });
@@ -249,7 +253,7 @@ impl Leader {
     pub fn stop<C>(&mut self, core: &mut ReplicaCore<C>) {
         let stopping = || ShardError::Unavailable("the server is stopping".to_owned());
         self.read_index.drain().into_iter().for_each(|message| message.reject(stopping()));
-        for pending in self.heavy.drain() {
+        for pending in self.missed_definitions.drain().into_iter().chain(self.heavy.drain()) {
             self.reject(core, pending, "the server is stopping");
         }
         core.pending_replies.fail_all();
@@ -272,6 +276,7 @@ impl Leader {
         self.in_flight.is_some()
             || !self.ready.is_empty()
             || !self.heavy.is_empty()
+            || !self.missed_definitions.is_empty()
             || !self.unfetched.is_empty()
             || !self.fetching.is_empty()
     }
@@ -379,8 +384,22 @@ impl Leader {
             return drop(reply.send(Err(error)));
         }
         self.load.add(pending.bytes);
-        self.enqueue_or_fetch(core, pending);
-        self.fetch_next(core);
+        if let Some(pending) = self.missed_definitions.hold(core, pending) {
+            self.enqueue_or_fetch(core, pending);
+            self.fetch_next(core);
+        }
+    }
+
+    /// Queues the commands that have waited for definitions, once those have arrived.
+    pub fn release_held<C>(&mut self, core: &mut ReplicaCore<C>) {
+        while let Some(pending) = self.missed_definitions.release(core) {
+            if pending.is_abandoned() {
+                self.reject(core, pending, CALLER_DISCONNECTED);
+            } else {
+                self.enqueue_or_fetch(core, pending);
+                self.fetch_next(core);
+            }
+        }
     }
 
     /// Returns whether the shard is not overloaded, and publishes the result for the frontend.

@@ -53,6 +53,10 @@ pub const SPIN_NS: u64 = 1_000_000;
 /// costs throughput, no interval costs 60 % more fsyncs.
 pub const BATCH_WINDOW_NS: u64 = 500_000;
 
+/// Time in ns after an election in which commands wait for definitions that the shard has missed. They normally arrive
+/// within a second; the limit keeps a shard working while the metadata group has no majority.
+pub const MISSED_DEFINITIONS_WAIT_NS: u64 = 10_000_000_000;
+
 /// Queued commands of a shard above which new runs are refused: about a third of a second of full speed.
 pub const QUEUED_COMMANDS_SOFT_MAX: usize = 8192;
 

@@ -229,6 +229,7 @@ fn open_with_consensus<C: Consensus>(
         polls: polls.clone(),
         config: config.clone(),
         log: log.clone(),
+        metadata_sequence: Arc::default(),
         wrap,
     });
     let hosts = checked_replicas.into_iter().map(|(shard, checked)| ShardHost::new(&opener, shard, checked));

@@ -128,6 +128,7 @@ impl<C: Consensus> Replica<C> {
             }
             self.process_messages();
             if let Role::Leader(leader) = &mut self.role {
+                leader.release_held(&mut self.core);
                 leader.close_batch(&mut self.core);
             }
             self.process_ready();

@@ -85,6 +85,8 @@ pub struct ReplicaParts<C> {
     pub new_runs: NewRunGate,
     /// When any shard of this server has closed its latest batch.
     pub latest_batch_ns: Arc<AtomicU64>,
+    /// See [`ReplicaCore::metadata_sequence`].
+    pub metadata_sequence: Arc<AtomicU64>,
     /// Metrics of the shard.
     pub metrics: Arc<ShardMetrics>,
     /// Publishes the current leader to the other components of the server.
@@ -189,9 +191,18 @@ impl<C> ReplicaCore<C> {
 
     /// Publishes new metadata on this server, whichever server leads the metadata group.
     pub(super) fn publish_metadata(&mut self) {
-        if std::mem::take(&mut self.has_new_metadata) && self.parts.shard == MachineConfig::META_SHARD {
+        if self.parts.shard != MachineConfig::META_SHARD {
+            return;
+        }
+        self.parts.metadata_sequence.store(self.parts.state.applied().outbox_sequence, Ordering::Relaxed);
+        if std::mem::take(&mut self.has_new_metadata) {
             self.parts.effector.publish_metadata(self.parts.state.meta());
         }
+    }
+
+    /// Returns the sequence of the latest change of metadata that this server has applied.
+    pub(super) fn metadata_sequence(&self) -> u64 {
+        self.parts.metadata_sequence.load(Ordering::Relaxed)
     }
 
     /// Applies one command. A panic is a bug and fails the shard: the state must not be used after it.

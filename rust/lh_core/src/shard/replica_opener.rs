@@ -1,6 +1,6 @@
 //! Opens replicas of shards: at the start of the server, and for shards that it gets later.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicU64};
 
 use lh_machine::{MachineConfig, State};
 use tokio::sync::oneshot;
@@ -32,6 +32,8 @@ pub struct ReplicaOpener<C> {
     pub polls: Arc<dyn ClaimSource>,
     pub config: ShardsConfig,
     pub log: LogHandle,
+    /// Set by the replica of the metadata group.
+    pub metadata_sequence: Arc<AtomicU64>,
     /// Creates the consensus of a shard from Raft.
     pub wrap: WrapConsensus<C>,
 }
@@ -117,6 +119,7 @@ impl<C: Consensus> ReplicaOpener<C> {
             inbox,
             new_runs,
             latest_batch_ns: config.metrics.latest_batch_ns.clone(),
+            metadata_sequence: self.metadata_sequence.clone(),
             metrics,
             leader,
             network: config.replication.network.clone(),

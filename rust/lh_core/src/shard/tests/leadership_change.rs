@@ -178,7 +178,8 @@ async fn a_leader_steps_down_under_load() {
     server.poll();
     server.run("chain", "first").await.unwrap();
     let task = server.effects.task().await;
-    // A definition that never reaches the run shard: its caller waits for the acknowledgement.
+    // A definition that never reaches the run shard: its caller waits for the acknowledgement, but the starts do not.
+    server.setup.clock.advance_ns(crate::shard::limits::MISSED_DEFINITIONS_WAIT_NS);
     server.effects.hold_outbox.store(true, SeqCst);
     let definition = server.send_command(MachineConfig::META_SHARD, definitions("held", 1));
     server.effects.until_held().await;

@@ -5,6 +5,7 @@ mod chunks;
 mod doctor;
 mod groups;
 mod leadership_change;
+mod missed_definitions;
 mod recovery;
 mod replica_roles;
 mod server;

@@ -49,6 +49,13 @@ pub struct TestClock {
     ticks: AtomicU64,
 }
 
+impl TestClock {
+    /// Moves the monotonic clock.
+    pub fn advance_ns(&self, duration_ns: u64) {
+        self.ticks.fetch_add(duration_ns, Ordering::SeqCst);
+    }
+}
+
 impl Clock for TestClock {
     fn wall_us(&self) -> i64 {
         self.wall_ms.load(Ordering::SeqCst) * 1_000
