@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from typing import Any
 
 import grpc
@@ -52,11 +53,11 @@ def row(client: ServerClient, id: WfRunId) -> dict[str, Any] | None:
         if error.code() is grpc.StatusCode.NOT_FOUND and client.find("GetWfRun", id) is None:
             return None
         raise
-    return _row(client, data)
+    return row_of(client, run, data.variables, _waits(data))
 
 
-def row_of(client: ServerClient, data: RunData) -> dict[str, Any]:
-    """Builds the row of a run whose data has been fetched already. Wait reasons may need further calls."""
+def fetch_waits(client: ServerClient, data: RunData) -> list[dict[str, Any]]:
+    """Returns the `wait_reason_rows` of a run from a list, which lacks its user tasks and workers."""
     if data.run.status not in (COMPLETED, ERROR, EXCEPTION):
         for node in data.nodes:
             if node.user_task.HasField("user_task_run_id"):
@@ -66,7 +67,11 @@ def row_of(client: ServerClient, data: RunData) -> dict[str, Any]:
         for name in {task.task_def_id.name for task in data.tasks if task.status == TASK_SCHEDULED}:
             for group in client.list_if_permitted(lambda name=name: client.workers(name)):  # type: ignore[misc]
                 data.workers[name] = group
-    return _row(client, data)
+    return _waits(data)
+
+
+def _waits(data: RunData) -> list[dict[str, Any]]:
+    return [] if data.run.status == COMPLETED else wait_reason_rows(describe_run(data))
 
 
 def wait_reason_rows(story: Story) -> list[dict[str, Any]]:
@@ -118,9 +123,10 @@ def _wait_reason(wait: WaitReason) -> dict[str, Any]:
     } | ({"queue": wait.task_def} if wait.kind == "no worker" else {})
 
 
-def _row(client: ServerClient, data: RunData) -> dict[str, Any]:
-    run = data.run
-    waits = [] if run.status == COMPLETED else wait_reason_rows(describe_run(data))
+def row_of(
+    client: ServerClient, run: WfRun, variables: Iterable[Variable], waits: list[dict[str, Any]]
+) -> dict[str, Any]:
+    """Builds the row of a run from its `wait_reason_rows`."""
     return {
         "id": run_name(run.id),
         "workflow": run.wf_spec_id.name,
@@ -128,7 +134,7 @@ def _row(client: ServerClient, data: RunData) -> dict[str, Any]:
         "status": LHStatus.Name(run.status),
         "started": to_milliseconds(run.start_time),
         "ended": to_milliseconds(run.end_time) if run.HasField("end_time") else None,
-        "about": _about(client, run, data.variables),
+        "about": _about(client, run, variables),
         "stands": waits[0] if waits else None,
         "others": max(len(waits) - 1, 0),
     }
@@ -137,7 +143,7 @@ def _row(client: ServerClient, data: RunData) -> dict[str, Any]:
 def key_values(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:
     """Returns the values by which people identify this run."""
     listed = client.results("ListVariables", ListVariablesRequest(wf_run_id=run.id), _VARIABLES_MAX)
-    return _about(client, run, list(listed))
+    return _about(client, run, listed)
 
 
 def title_variables(spec: WfSpec) -> list[ThreadVarDef]:
@@ -148,7 +154,7 @@ def title_variables(spec: WfSpec) -> list[ThreadVarDef]:
     ]
 
 
-def _about(client: ServerClient, run: WfRun, variables: list[Variable]) -> list[dict[str, Any]]:
+def _about(client: ServerClient, run: WfRun, variables: Iterable[Variable]) -> list[dict[str, Any]]:
     names = [variable.var_def.name for variable in title_variables(client.wf_spec(run.wf_spec_id))]
     values = {variable.id.name: variable.value for variable in variables if variable.id.thread_run_number == 0}
     return [

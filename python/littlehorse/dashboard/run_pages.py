@@ -13,7 +13,7 @@ from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse,
 from littlehorse.dashboard.gaps import note_unexamined
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.dashboard.response import RequestError
-from littlehorse.dashboard.rows import row_of
+from littlehorse.dashboard.rows import fetch_waits, row_of
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.model import LHStatus, SearchWfRunRequest, WfSpecId
 from littlehorse.story import RunData, fetch_permit_waits
@@ -22,17 +22,47 @@ DAY_MS = 24 * 60 * 60 * 1000
 _STATUSES: dict[str, Any] = dict(LHStatus.items())
 
 
+@dataclass(slots=True)
+class ListedRun:
+    """A run of a page. Its parts are built on demand, because filters and counts discard most runs."""
+
+    client: ServerClient
+    found: WfRunRow
+    with_limits: bool
+    _waits: list[dict[str, Any]] | None = None
+
+    def waits(self) -> list[dict[str, Any]]:
+        """Returns what the run waits for, or the failure that ended it."""
+        if self._waits is None:
+            # No reason mentions a variable.
+            data = RunData(self.found.wf_run, nodes=list(self.found.node_runs), tasks=list(self.found.task_runs))
+            if self.with_limits:
+                fetch_permit_waits(self.client.call, data)
+            self._waits = fetch_waits(self.client, data)
+        return self._waits
+
+    def row(self, columns: Sequence[str] = ()) -> dict[str, Any]:
+        """Returns the row of the run, with the values of the variables `columns`."""
+        values = values_of(self.found, columns) if columns else {}
+        return row_of(self.client, self.found.wf_run, self.found.variables, self.waits()) | {"values": values}
+
+
 @dataclass(frozen=True, slots=True)
 class RunPage:
-    """Some rows, the bookmark of the next page, and the number of runs that were examined.
+    """Some runs, the bookmark of the next page, and the number of runs that were examined.
 
     The bookmark is empty if there are no more runs; otherwise the next run started at `until`, in ms.
     """
 
-    rows: list[dict[str, Any]]
+    runs: list[ListedRun]
     bookmark: str
     examined: int
     until: int
+
+    @property
+    def rows(self) -> list[dict[str, Any]]:
+        """The rows of all runs."""
+        return [run.row() for run in self.runs]
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,10 +93,9 @@ def fetch_page(
     bookmark: str = "",
     *,
     newest_first: bool = True,
-    columns: Sequence[str] = (),
     with_limits: bool = False,
 ) -> RunPage:
-    """Fetches up to `most` runs that match a search, with the values of the variables `columns`.
+    """Fetches up to `most` runs that match a search.
 
     With `with_limits`, the reasons include limits, which costs a call for each run or task that waits for its start.
     Raises RequestError for an invalid bookmark.
@@ -80,13 +109,8 @@ def fetch_page(
         except binascii.Error as error:
             raise RequestError(400, "no place", "before is not a position in the list.") from error
     found: ListWfRunsResponse = client.call_admin("ListWfRuns" if newest_first else "ListOldestWfRuns", request)
-    rows = []
-    for row in found.rows:
-        data = run_data_of(row)
-        if with_limits:
-            fetch_permit_waits(client.call, data)
-        rows.append(row_of(client, data) | {"values": values_of(row, columns)})
-    return RunPage(rows, base64.urlsafe_b64encode(found.bookmark).decode(), found.looked_at, found.until_ms)
+    runs = [ListedRun(client, row, with_limits) for row in found.rows]
+    return RunPage(runs, base64.urlsafe_b64encode(found.bookmark).decode(), found.looked_at, found.until_ms)
 
 
 def run_counts(

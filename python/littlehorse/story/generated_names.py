@@ -95,4 +95,4 @@ def without_edges(error: str) -> str:
 
 def with_titles(text: str) -> str:
     """Replaces the names of nodes in a text by their titles."""
-    return _NODE.sub(r"\1", text)
+    return _NODE.sub(r"\1", text) if "-" in text else text

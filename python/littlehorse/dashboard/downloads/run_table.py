@@ -72,7 +72,7 @@ def _cells(client: ServerClient, row: WfRunRow, query: Query, names: list[str]) 
     failure: dict[str, Any] = {}
     if run.status in (ERROR, EXCEPTION):
         failure = next(iter(wait_reason_rows(describe_run(run_data_of(row)))), {})
-    if not passes({"stands": failure}, query):
+    if not passes(failure, query):
         return None
     ended = run.end_time if run.HasField("end_time") else None
     cells: dict[str, Cell] = {

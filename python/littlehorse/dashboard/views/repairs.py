@@ -10,9 +10,9 @@ from littlehorse.dashboard.gaps import first_of
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.response import RequestError
-from littlehorse.dashboard.run_pages import fetch_page
+from littlehorse.dashboard.run_pages import ListedRun, fetch_page
 from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.dashboard.views.runs import passes, request_of
+from littlehorse.dashboard.views.runs import matching, request_of
 from littlehorse.model import SearchWfRunRequest
 from littlehorse.story.error_causes import node_title
 
@@ -54,14 +54,14 @@ def view_plan(client: ServerClient, query: Query) -> dict[str, Any]:
     """
     query.required_text("workflow")
     search = search_of(client, query)
-    found: list[dict[str, Any]] = []
+    found: list[ListedRun] = []
     examined, bookmark = 0, ""
     while True:
         page = fetch_page(client, search, _AT_ONCE, bookmark)
         examined, bookmark = examined + page.examined, page.bookmark
-        found += [row for row in page.rows if passes(row, query)]
+        found += matching(page.runs, query)
         if not bookmark or examined >= LOOKED_AT_MAX:
-            return {"count": len(found), "isMore": bool(bookmark), "rows": found[:MOST]}
+            return {"count": len(found), "isMore": bool(bookmark), "rows": [run.row() for run in found[:MOST]]}
 
 
 def search_of(client: ServerClient, query: Query) -> SearchWfRunRequest:

@@ -7,7 +7,7 @@ from typing import Any
 from littlehorse.dashboard.graph import inputs_of
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.response import RequestError
-from littlehorse.dashboard.run_pages import fetch_page, run_counts, status_named, version_named
+from littlehorse.dashboard.run_pages import ListedRun, fetch_page, run_counts, status_named, version_named
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.typed_value import typed_value
 from littlehorse.dashboard.views.limits import name_limits
@@ -30,12 +30,12 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """
     search = request_of(client, query)
     rows: list[dict[str, Any]] = []
-    examined, bookmark = 0, query.text("before")
+    examined, bookmark, columns = 0, query.text("before"), query.names("columns")
     while True:
-        page = fetch_page(client, search, ROWS, bookmark, columns=query.names("columns"))
+        page = fetch_page(client, search, ROWS, bookmark)
         examined += page.examined
         bookmark = page.bookmark
-        rows += [found for found in page.rows if passes(found, query)]
+        rows += [run.row(columns) for run in matching(page.runs, query)]
         if not bookmark or _fill_a_page(rows, query) or examined >= LOOKED_AT_MAX:
             break
     name_limits(client, rows)
@@ -93,14 +93,20 @@ def _folded(text: str) -> str:
     return " ".join(text.casefold().split())
 
 
-def passes(row: dict[str, Any], query: Query) -> bool:
-    """Returns whether a row matches the filters `step`, `cause` and `error`. The last one ignores case."""
-    wait = row["stands"] or {}
-    if _folded(query.text("error")) not in _folded(f"{wait.get('failure', '')} {wait.get('text', '')}"):
-        return False
-    return all(
-        not query.text(name) or wait.get(field, "") == query.text(name)
-        for name, field in (("step", "subject"), ("cause", "cause"))
+def matching(runs: list[ListedRun], query: Query) -> list[ListedRun]:
+    """Returns the runs that match the filters `step`, `cause` and `error`."""
+    if not any(map(query.text, ("step", "cause", "error"))):
+        return runs
+    return [run for run in runs if passes(next(iter(run.waits()), {}), query)]
+
+
+def passes(wait: dict[str, Any], query: Query) -> bool:
+    """Returns whether the first reason of a run matches the filters of `matching`. `error` ignores case."""
+    step, cause, error = map(query.text, ("step", "cause", "error"))
+    return (
+        step in ("", wait.get("subject"))
+        and cause in ("", wait.get("cause"))
+        and (not error or _folded(error) in _folded(f"{wait.get('failure', '')} {wait.get('text', '')}"))
     )
 
 
