@@ -73,6 +73,8 @@ def retried(call: Callable[[], Any]) -> Any:
         except grpc.RpcError as error:
             if error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
                 return None
+            if error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED and "has no leader" in error.details():
+                return None
             if error.code() is not grpc.StatusCode.ALREADY_EXISTS:
                 raise
             return [None]
