@@ -34,8 +34,7 @@ class ListedRun:
     def waits(self) -> list[dict[str, Any]]:
         """Returns what the run waits for, or the failure that ended it."""
         if self._waits is None:
-            # No reason mentions a variable.
-            data = RunData(self.found.wf_run, nodes=list(self.found.node_runs), tasks=list(self.found.task_runs))
+            data = run_data_of(self.found)
             if self.with_limits:
                 fetch_permit_waits(self.client.call, data)
             self._waits = fetch_waits(self.client, data)
@@ -152,8 +151,8 @@ def values_of(row: WfRunRow, names: Sequence[str]) -> dict[str, Any]:
 
 
 def run_data_of(row: WfRunRow) -> RunData:
-    """Returns the messages of a row as if they had been fetched with separate calls."""
-    return RunData(row.wf_run, variables=list(row.variables), nodes=list(row.node_runs), tasks=list(row.task_runs))
+    """Returns the messages of a row that explain why its run waits or has failed. Variables are not among them."""
+    return RunData(row.wf_run, nodes=list(row.node_runs), tasks=list(row.task_runs))
 
 
 def status_named(name: str) -> Any:
