@@ -113,18 +113,20 @@ def fetch_page(
 
 
 def run_counts(
-    client: ServerClient, days: int, workflow: str = "", *, with_late_failures: bool = False
+    client: ServerClient, days: int, workflow: str = "", *, with_late_failures: bool = False, with_origins: bool = False
 ) -> Iterator[DailyRunCounts]:
     """Yields the counts of the last days, including today, for one workflow or for all.
 
     0 days = all runs, in total. `with_late_failures` adds the runs that started earlier and failed in these days.
+    `with_origins` adds them too, and counts an exception that was raised again at the step that it came from. For
+    that, the server examines all failed runs.
     """
     request = CountWfRunsRequest(
         wf_spec=workflow,
         earliest_ms=first_day_ms(days),
         all_days=days == 0,
-        by_cause=with_late_failures,
-        only_late=True,
+        by_cause=with_late_failures or with_origins,
+        only_late=not with_origins,
     )
     found: CountWfRunsResponse = client.call_admin("CountWfRuns", request)
     note_unexamined(found.failures_left_out)

@@ -18,6 +18,7 @@ from littlehorse.dashboard.versions import changes
 from littlehorse.dashboard.views.overview import cause_row
 from littlehorse.dashboard.views.steps import step_durations
 from littlehorse.model import WfSpecId
+from littlehorse.story.generated_names import is_python
 
 _NEW_CAUSES_MAX = 20
 
@@ -48,7 +49,7 @@ def _version_steps(client: ServerClient, id: WfSpecId) -> dict[StepName, StepTot
     """Returns the steps of a version with their median duration, and how many runs failed there."""
     _, durations = step_durations(client, id)
     failed: Counter[tuple[str, str]] = Counter()
-    for part in run_counts(client, 0, id.name):
+    for part in run_counts(client, 0, id.name, with_origins=is_python(client.wf_spec(id))):
         if part.version == (id.major_version, id.revision):
             failed.update({(at.thread, at.node): at.threads for at in part.step_counts if at.status == "ERROR"})
     keys = [

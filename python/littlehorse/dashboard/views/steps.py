@@ -19,7 +19,7 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.story.error_causes import node_title
-from littlehorse.story.generated_names import is_internal
+from littlehorse.story.generated_names import is_internal, is_python
 from littlehorse.text.run_ids import run_id_of
 
 # Failures within this number of days are counted.
@@ -30,6 +30,7 @@ _STEPS_MAX = 1000
 _NOW = {"RUNNING": "here", "STARTING": "here", "HALTING": "stopped", "HALTED": "stopped"}
 _FAILED = {"ERROR": "errors", "EXCEPTION": "exceptions"}
 # Steps that wait or fail because of other threads. The steps of those threads are counted instead.
+# An exit that raises an exception is not one of them.
 _OF_OTHERS = ("wait_for_threads", "exit", "entrypoint")
 
 # Name of the ThreadSpec, name of the node.
@@ -44,20 +45,22 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """
     name = query.required_text("name")
     id = version_named(name, query.text("version")) if query.text("version") else _latest(client, query)
+    wf_spec = client.wf_spec(id)
     own = {
-        (thread, name): node.WhichOneof("node") not in _OF_OTHERS
-        for thread, spec in client.wf_spec(id).thread_specs.items()
+        (thread, name): node.WhichOneof("node") not in _OF_OTHERS or node.exit.HasField("failure_def")
+        for thread, spec in wf_spec.thread_specs.items()
         for name, node in spec.nodes.items()
     }
     numbers: dict[StepKey, Counter[str]] = {key: Counter() for key in own}
     other_versions = 0
-    for days, kinds in ((0, _NOW), (DAYS, _FAILED)):
-        for part in run_counts(client, days, id.name, with_late_failures=days > 0):
+    recent = run_counts(client, DAYS, id.name, with_late_failures=True, with_origins=is_python(wf_spec))
+    for parts, kinds in ((run_counts(client, 0, id.name), _NOW), (recent, _FAILED)):
+        for part in parts:
             is_other = part.version != (id.major_version, id.revision)
             for step in part.step_counts:
                 kind, key = kinds.get(step.status), (step.thread, step.node)
                 if kind is not None and is_other:
-                    other_versions += step.threads if days == 0 else 0
+                    other_versions += step.threads if kinds is _NOW else 0
                 elif kind is not None and own.get(key, False):
                     numbers[key][kind] += step.threads
     runs, durations = step_durations(client, id)

@@ -13,7 +13,7 @@ import itertools
 import sys
 import threading
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, NodeRun, WfRun, WfRunId
@@ -62,6 +62,9 @@ class Failure:
     ended_ms: int
     message: str
     positions: tuple[ThreadPosition, ...] = ()
+    """Where its threads have failed. An exception that was raised again counts where it came from (03/E-1003)."""
+    counted: tuple[ThreadPosition, ...] = ()
+    """The current nodes of its threads, by which the run counts know it; empty if they are the same."""
 
 
 @dataclass(slots=True)
@@ -80,6 +83,8 @@ class FailureTotals:
     causes: dict[Cause, CauseCount] = field(default_factory=dict)
     late: list[tuple[tuple[str, int, int, int], Failure]] = field(default_factory=list)
     """Those of WfRuns that started before that day, with WfSpec, major version, revision and day of the start."""
+    raised_again: list[tuple[tuple[str, int, int, int], Failure]] = field(default_factory=list)
+    """Of the others, those that have `counted`."""
     left_out: int = 0
     """Number of failed WfRuns that have not been examined yet."""
 
@@ -259,17 +264,25 @@ def _failure(services: DataServices, wf_spec: str, record: bytes) -> Failure:
     # The failures of the nodes are sufficient. Tasks have the same error once per attempt.
     failure = root_failure(describe_run(RunData(run, nodes=nodes)))
     ended = (run.end_time if run.HasField("end_time") else run.start_time).ToMilliseconds()
-    statuses = {thread.number: thread.status for thread in run.thread_runs}
-    positions = tuple(
-        (sys.intern(node.thread_spec_name), sys.intern(node.node_name), statuses[node.id.thread_run_number])
-        for node in {node.id.thread_run_number: node for node in nodes}.values()  # the current ones
-    )
     if cancellation_of(run) is not None:
-        return Failure(hash(record), None, run_name(run.id), ended, "", positions)
+        return Failure(hash(record), None, run_name(run.id), ended, "")
+    # A row has the origins first, then the current nodes.
+    origins, current = _positions(run, reversed(nodes)), _positions(run, nodes)
+    places = origins, () if current == origins else current
     if failure is None:
-        return Failure(hash(record), Cause(wf_spec, run.status, "", "", ""), run_name(run.id), ended, "", positions)
+        return Failure(hash(record), Cause(wf_spec, run.status, "", "", ""), run_name(run.id), ended, "", *places)
     cause = Cause(wf_spec, run.status, failure.title, failure.name, failure.cause)
-    return Failure(hash(record), cause, run_name(run.id), ended, failure.text[:_MESSAGE_LENGTH_MAX], positions)
+    return Failure(hash(record), cause, run_name(run.id), ended, failure.text[:_MESSAGE_LENGTH_MAX], *places)
+
+
+def _positions(run: WfRun, nodes: Iterable[NodeRun]) -> tuple[ThreadPosition, ...]:
+    """Returns the position of each thread's last node among `nodes`."""
+    last = {node.id.thread_run_number: node for node in nodes}
+    return tuple(
+        (sys.intern(node.thread_spec_name), sys.intern(node.node_name), thread.status)
+        for thread in run.thread_runs
+        if (node := last.get(thread.number)) is not None
+    )
 
 
 def _add_up(totals: FailureTotals, day: _Day, started: tuple[str, int, int, int], first_day: int) -> None:
@@ -279,6 +292,8 @@ def _add_up(totals: FailureTotals, day: _Day, started: tuple[str, int, int, int]
             continue
         if started[3] < first_day:
             totals.late.append((started, failure))
+        elif failure.counted:
+            totals.raised_again.append((started, failure))
         total = totals.causes.get(failure.cause)
         if total is None:
             totals.causes[failure.cause] = CauseCount(1, failure.ended_ms, failure)

@@ -42,7 +42,8 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
     """Counts the WfRuns of `wf_spec` (all, if empty), by version, day of their start, status and step.
 
     With `all_days` all days are added up, and `day_ms` is the first one included. With `by_cause` those that failed on
-    these days are also counted by step and cause.
+    these days are also counted by step and cause, and an exception that was raised again stands at the step that it
+    came from.
     """
     first_day = request.earliest_ms // DAY_MS
     sums: dict[tuple[str, int, int, int], _RunTotal] = {}
@@ -55,7 +56,7 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
         total.node_runs += found.counts.node_runs
         for position in found.counts.thread_positions:
             total.standing[position.thread_spec_name, position.node_name, position.status] += position.count
-    response = CountWfRunsResponse(counts=[_to_count(*key, sums[key]) for key in sorted(sums)])
+    response = CountWfRunsResponse()
     if request.by_cause:
         failures = services.failure_counts.by_cause(
             services, call.tenant, request.wf_spec or None, first_day, only_late=request.only_late
@@ -64,6 +65,12 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
         response.failures.extend(_to_failure(cause, it, known.get(cause)) for cause, it in failures.causes.items())
         response.failures_left_out = failures.left_out
         response.late_failures.extend(_late_counts(failures))
+        for started, failure in failures.raised_again:
+            # The counts were read earlier, and may lack the run.
+            if counted := sums.get((*started[:3], first_day) if request.all_days else started):
+                counted.standing -= Counter(failure.counted)
+                counted.standing.update(failure.positions)
+    response.counts.extend(_to_count(*key, sums[key]) for key in sorted(sums))
     return response
 
 
