@@ -74,6 +74,7 @@ SHOP_PAGES = {
     "workflow": "workflow?name=order",
     "workflow-long-names": f"workflow?name={LONG}",
     "definitions": "definitions",
+    "form": "definitions?kind=form&name=inspect-parcel&version=0",
     "access": "access",
     "notifications": "notifications",
     "inbox": "inbox?list=free",
@@ -81,14 +82,25 @@ SHOP_PAGES = {
     "inbox-mine": "inbox?list=mine",
     "login": "login",
     "shortcuts": "definitions",
-    "found": "found?text=order",
+    "found": "found?text=order&all=1",
     "not-found": "run?id=no-such-run",
 }
 MANY_PAGES = {name: name for name in ("now", "runs", "workflows", "metrics", "tasks", "definitions")}
 EMPTY_PAGES = {name: name for name in SHOP_PAGES if name in SHOP_PAGES.values()} | {"repairs": "repair"}
-INCIDENT_PAGES = {"now": "now", "runs": "runs", "runs-unfolded": "runs", "runs-failed": "runs?status=ERROR"}
+INCIDENT_PAGES = {
+    "now": "now",
+    "runs": "runs",
+    "runs-unfolded": "runs",
+    "runs-failed": "runs?status=ERROR",
+    "run-source": "run?id=checkout-1",
+    "run-diagram": "run?id=checkout-1&view=diagram",
+    "compare": "compare?one=checkout-1",
+    "workflow": "workflow?name=checkout",
+    "task": "tasks?name=charge",
+    "repair-trial": "repair?workflow=payment&status=ERROR",
+}
 # What a picture needs after its page has loaded.
-CLICKS = {"shortcuts": "Shortcuts", "runs-unfolded": "1 child failed"}
+CLICKS = {"shortcuts": "Shortcuts", "runs-unfolded": "1 child failed", "repair-trial": "Try it with one"}
 CHECKOUTS = 30
 QUIET_MS = 2000
 SIZES = {"phone": {"width": 390, "height": 800}, "wide": {"width": 1280, "height": 800}}
@@ -175,6 +187,9 @@ async def charge(number: int) -> str:
     return "paid"
 
 
+count_stock = task(name="count-stock")(count)
+
+
 @workflow
 async def payment(number: int) -> str:
     """A child workflow."""
@@ -184,7 +199,11 @@ async def payment(number: int) -> str:
 @workflow
 async def checkout(customer: str, number: int) -> str:
     """Fails if its child does."""
-    return await payment(number)
+    await asyncio.gather(count_stock(1), count_stock(2))
+    try:
+        return await payment(number)
+    finally:
+        await count_stock(3)
 
 
 def fill_incident(client: Client) -> None:
@@ -194,8 +213,10 @@ def fill_incident(client: Client) -> None:
     deployment = Deployment([checkout])
     deployment.register(client.config)
     client.serve("charge", charge.function)
+    client.serve("count-stock", count)
     for number in range(CHECKOUTS):
-        run = client.start("checkout", customer=CUSTOMER if number == 27 else f"Customer {number}", number=number)
+        customer = CUSTOMER if number == 27 else f"Customer {number}"
+        run = client.start("checkout", id=f"checkout-{number}", customer=customer, number=number)
         client.wait(run, ERROR if number % 3 or number in (6, 12) else COMPLETED)
 
 
@@ -248,6 +269,7 @@ def take_pictures(address: str, folder: Path, scene: str, pages: dict[str, str])
             wait_until_quiet(page)
             if name in CLICKS:
                 page.get_by_role("button", name=CLICKS[name]).first.click()
+                page.wait_for_timeout(QUIET_MS)
             for size, viewport in SIZES.items():
                 page.set_viewport_size(viewport)
                 for theme in THEMES:

@@ -42,8 +42,21 @@ PAGES = [
     "metrics",
     "inbox?list=free&run=back-4711&task=0-2",
     "run?id=no-such-run",
+    "found?text=order&all=1",
     "nowhere",
 ]
+# The short words in tables that are spread over several lines, because their column is too narrow.
+BROKEN_WORDS = """() => [...document.querySelectorAll("td")].flatMap((cell) => {
+  const [texts, range, broken] = [document.createTreeWalker(cell, NodeFilter.SHOW_TEXT), new Range(), []];
+  for (let text; (text = texts.nextNode()); ) {
+    for (const { 0: word, index } of text.data.matchAll(/\\b[a-z]{2,9}\\b/gi)) {
+      range.setStart(text, index);
+      range.setEnd(text, index + word.length);
+      if (new Set([...range.getClientRects()].map(({ top }) => top)).size > 1) broken.push(word);
+    }
+  }
+  return broken;
+})"""
 
 
 @pytest.mark.slow
@@ -51,7 +64,7 @@ PAGES = [
 @pytest.mark.parametrize("width", [1280, 390])
 @pytest.mark.parametrize("theme", ["light", "dark"])
 def test_axe_finds_nothing(open_page: Callable[..., Any], shop: Client, theme: str, width: int) -> None:
-    """No page has violations or is wider than the screen. Dark pages differ in colour only, so only that is checked."""
+    """No page has violations, is wider than the screen or breaks words. In dark pages, axe checks only the colours."""
     axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="needs the package axe-playwright-python")
     shop.stub.PutTenant(PutTenantRequest(id=EMPTY))
     options: dict[str, Any] = {"resultTypes": ["violations"]}
@@ -68,6 +81,8 @@ def test_axe_finds_nothing(open_page: Callable[..., Any], shop: Client, theme: s
             findings[address] = result.generate_report()
         if page.evaluate("document.documentElement.scrollWidth > innerWidth"):
             findings[address] = findings.get(address, "") + f"{address} is wider than the screen"
+        if words := page.evaluate(BROKEN_WORDS):
+            findings[address] = findings.get(address, "") + f"{address} breaks the words {words}"
     assert not findings, "\n".join(findings.values())
 
 

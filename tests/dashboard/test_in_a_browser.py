@@ -249,8 +249,8 @@ def test_a_waiting_run_gets_its_event(open_page: Callable[..., Any], shop: Clien
     page = open_page(f"run?id={run.id.id}")
     page.get_by_role("heading", name=re.compile("^Waits for event parcel-arrived")).wait_for()
     page.get_by_role("button", name=re.compile("^parcel-arrived")).click()
-    page.get_by_role("button", name="Post the event").click()
-    page.get_by_role("button", name="Post it").click()
+    page.get_by_role("button", name="Send the event").click()
+    page.get_by_role("button", name="Send it").click()
     page.get_by_role("heading", name=re.compile("waits for someone in group warehouse")).wait_for()
     assert page.get_by_role("button", name=re.compile("^parcel-arrived")).get_attribute("aria-pressed") == "true"
     page.close()

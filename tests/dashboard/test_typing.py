@@ -117,7 +117,7 @@ def test_other_forms_take_every_letter(open_page: Callable[..., Any], address: s
     """Events with and without a key, the name of the user, and receivers of notifications."""
     page = open_page(address)
     if address.startswith("run"):
-        page.get_by_role("button", name="Post the event").click()
+        page.get_by_role("button", name="Send the event").click()
     assert type_everywhere(page) == fields
 
 
@@ -191,7 +191,7 @@ def test_every_form_has_a_draft(open_page: Callable[..., Any], address: str, lab
     """It survives another page, the way back, and a reload."""
     page = open_page(address)
     if address.startswith("run"):
-        page.get_by_role("button", name="Post the event").click()
+        page.get_by_role("button", name="Send the event").click()
     field = page.get_by_role("textbox", name=label)
     field.fill("Half a thought")
     page.get_by_role("link", name="Definitions", exact=True).click()

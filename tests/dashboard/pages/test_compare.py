@@ -35,7 +35,7 @@ def test_a_failed_run_is_compared_with_a_good_one(open_page: Callable[..., Any])
     """Without choosing anything."""
     page = open_page("run?id=order-4713")
     page.get_by_role("link", name="Compare with the last good run").click()
-    page.get_by_role("heading", name="order-4713 failed at charge-card, the other passed it.").wait_for()
+    page.get_by_role("heading", name="order-4713 failed at charge-card, but the other passed it.").wait_for()
     row = page.get_by_role("table", name="Steps").get_by_role("row").filter(has_text="charge-card")
     row.get_by_text("1 failed").wait_for()
 

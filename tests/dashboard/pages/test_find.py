@@ -158,6 +158,19 @@ def test_suggestions_appear_while_typing(open_page: Callable[..., Any]) -> None:
     page.get_by_role("heading", name="Failed at").wait_for()
 
 
+def test_an_exact_match_does_not_hide_the_other_results(open_page: Callable[..., Any]) -> None:
+    """`order-4714` is the id of one run, and a value of the run that returns its parcel."""
+    page = open_page("found?text=order-4714")
+    page.get_by_role("heading", name="1 exact match for order-4714").wait_for()
+    page.get_by_role("link", name="Search for values and partial matches too").click()
+    page.locator("main a[href*='back-4714']").wait_for()
+    page = open_page("now")
+    page.get_by_role("combobox", name="Find a run").fill("order-4714")
+    page.get_by_role("option", name="Show all results").click()
+    page.locator("main a[href*='back-4714']").wait_for()
+    assert page.locator("main a[href$='id=order-4714']").count() == 1
+
+
 def test_several_results_are_listed(open_page: Callable[..., Any]) -> None:
     """A single one opens at once."""
     page = open_page("now", user="ada")

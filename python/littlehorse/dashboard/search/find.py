@@ -66,7 +66,8 @@ class Known:
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns `hits`, the pages that `text` identifies, and `left`, the workflows that were not searched.
 
-    `name=value` finds only runs with this value. An id or a complete name finds only its object.
+    `name=value` finds only runs with this value. An id or a complete name finds only its object, and the result has
+    `isExact`, unless `all` is set.
     """
     text = query.required_text("text").strip()
     deadline = time.monotonic() + SECONDS_MAX
@@ -75,8 +76,8 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     if not equals:
         known = fetch_known(client)
         add_exact(client, text, known, found)
-        if found.hits:
-            return found.as_json()
+        if found.hits and not query.text("all"):
+            return found.as_json() | {"isExact": True}
         add_names(text, known, found)
         for hit in runs_like(client, text, deadline, RECENT):
             found.add(hit)

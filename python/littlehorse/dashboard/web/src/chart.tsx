@@ -41,6 +41,7 @@ export function HistoryChart({ of: { data: history, error }, workflow }: { of: V
   const marks = group(history, end);
   return (
     <div class="since">
+      {!completed.some(Boolean) && <p class="soft">No run has completed in the last {duration(bars * bar, true)}.</p>}
       <Bars name="failed" numbers={failed} history={history} />
       <Bars name="completed" numbers={completed} history={history} />
       <div class="hours" aria-hidden="true">{hours(from, end).map((at) => <span key={at} style={{ left: place(at) }}>{minuteOf(at)}</span>)}</div>
@@ -86,7 +87,7 @@ function Bars({ name, numbers, history: { from, bar } }: { name: "failed" | "com
   const most = Math.max(...numbers);
   const total = numbers.reduce((sum, number) => sum + number, 0);
   const first = numbers.findIndex((number) => number > 0);
-  if (!total) return name === "failed" ? null : <p class="soft">No run has completed in the last {duration(numbers.length * bar, true)}.</p>;
+  if (!total) return null;
   const peak = `most ${most.toLocaleString("en")} at ${clock(from + numbers.indexOf(most) * bar)}`;
   const label = `${count(total, "run")} ${name} since ${clock(from + first * bar)}, ${peak}`;
   const columns = numbers.map((number, index) => ({
@@ -94,7 +95,7 @@ function Bars({ name, numbers, history: { from, bar } }: { name: "failed" | "com
   }));
   return (
     <div class="bars">
-      <p><strong class={name === "failed" ? "bad" : ""}>{total.toLocaleString("en")}</strong> {name} <small>in bars of {duration(bar, true)}</small></p>
+      <p><strong class={name === "failed" ? "bad" : ""}>{total.toLocaleString("en")}</strong> {name} <small>one bar per {duration(bar, true)}</small></p>
       <Plot columns={columns} label={label} />
     </div>
   );

@@ -33,7 +33,10 @@ function useSuggestions(text: string, pages: Suggestion[]): Suggestion[] {
   if (wanted.length < 2) return [];
   const named = pages.filter(({ title }) => title.toLowerCase().startsWith(wanted.toLowerCase()));
   // The previous suggestions stay until there are new ones, so that the list does not flicker.
-  return [...named, ...(wanted.startsWith(found.text) || found.text.startsWith(wanted) ? found.hits : [])];
+  const hits = wanted.startsWith(found.text) || found.text.startsWith(wanted) ? found.hits : [];
+  // Enter opens an exact match at once, so this is the way to the other results.
+  const all = { kind: "", title: "Show all results", page: "found", fields: { text: wanted, all: "1" } };
+  return [...named, ...hits, ...(hits.length ? [all] : [])];
 }
 
 export function Find({ pages }: { pages: Suggestion[] }) {

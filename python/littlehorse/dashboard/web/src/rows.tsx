@@ -6,14 +6,11 @@ import { type Line, parentOf } from "./folding";
 import { Icon } from "./icons";
 import { Moment, RunName, runTitle, Status, Took } from "./parts";
 import type { Row, WaitReason } from "./shapes";
-import { clock, count } from "./text";
-
-// The words before the error of a child run. The name of the step already says where it comes from.
-const PASSED_ON = /^(Child WfRun failed: )+(Task execution failed: )?/;
+import { clock, count, ownError } from "./text";
 
 /** Returns the sentence that explains why a run waits or failed. */
 export function sentence(stands: WaitReason): string {
-  if (stands.kind === "failure") return stands.text?.replace(PASSED_ON, "") || stands.failure || "";
+  if (stands.kind === "failure") return ownError(stands.text ?? "") || stands.failure || "";
   if (stands.kind === "resume") return "stopped until it is resumed";
   const words = stands.words.replace(/^it (was )?/, "");
   return stands.moment === null ? words : `${words} ${clock(stands.moment)}`;

@@ -5,7 +5,7 @@ import { kindWord } from "./diagram/shapes";
 import { Moment, Status, Values, Waiting } from "./parts";
 import { useView } from "./server";
 import type { Attempt, Detail, Named, Problem, StepDetail } from "./shapes";
-import { count, duration } from "./text";
+import { clock, count, duration, ownError } from "./text";
 
 export function StepPanel({ run, thread, position }: { run: string; thread: number; position: number }) {
   const { data, error } = useView<StepDetail>("step", { id: run, thread: String(thread), position: String(position) }, 3);
@@ -31,7 +31,7 @@ export function StepPanel({ run, thread, position }: { run: string; thread: numb
       {problems.map(({ problem, is_handled }) => (
         <div key={problem.message}>
           <ErrorText problem={problem} />
-          {is_handled && <p class="soft">A handler of the workflow handled it.</p>}
+          {is_handled && <p class="soft">It was passed to a handler, or to an <code>except</code> or <code>finally</code> clause.</p>}
         </div>
       ))}
       {data.error && !latest?.problem && <ErrorText problem={data.error} />}
@@ -45,7 +45,7 @@ export function StepPanel({ run, thread, position }: { run: string; thread: numb
 export function ErrorText({ problem }: { problem: Problem }) {
   return (
     <div class="problem">
-      <pre tabIndex={0} aria-label="Error"><bdi>{problem.told || problem.name}</bdi></pre>
+      <pre tabIndex={0} aria-label="Error"><bdi>{ownError(problem.told) || problem.name}</bdi></pre>
       {problem.message.trim() !== problem.told.trim() && (
         <details><summary>Full message</summary><pre tabIndex={0}><bdi>{problem.message}</bdi></pre></details>
       )}
@@ -113,7 +113,7 @@ function Attempts({ of, series }: { of: Attempt[]; series: number[] }) {
               <Status of={first.status} />
               {length > 1 && <> {count(length, "time")}{first.problem && " with the same error"},</>}
               {first.started !== null && <> <Moment at={first.started} /></>}
-              {length > 1 && last.ended !== null && <> to <Moment at={last.ended} /></>}
+              {length > 1 && last.ended !== null && clock(last.ended) !== clock(first.started ?? 0) && <> to <Moment at={last.ended} /></>}
               {length === 1 && first.started !== null && first.ended !== null && <span class="soft">, took {duration(first.ended - first.started)}</span>}
               {first.problem && last !== of.at(-1) && <details><summary>Error</summary><ErrorText problem={first.problem} /></details>}
             </li>

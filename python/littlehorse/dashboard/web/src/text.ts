@@ -34,6 +34,11 @@ export function showEverything(): void {
   };
 }
 
+/** Removes the words before the error of a child run. The name of the step already says where it comes from. */
+export function ownError(text: string): string {
+  return text.replace(/^(Child WfRun failed: )+(Task execution failed: )?/, "");
+}
+
 /** Formats a duration in its two largest units, or only in the largest. */
 export function duration(ms: number, isRough = false): string {
   if (ms < 1000) return `${Math.max(0, Math.round(ms))} ms`;

@@ -17,7 +17,7 @@ const DIRECTIONS: Record<string, [number, number]> = { ArrowUp: [0, -1], ArrowDo
 const CONTROLS = "button, a";
 
 /**
- * `target` is scrolled into view whenever it is another one. Once the viewer has touched the diagram, that happens only
+ * `target` is scrolled into view whenever it or the width changes. Once the viewer has touched the diagram, that happens only
  * if `isExplicit` is set, so that new data keeps zoom and position.
  */
 export function Viewport({ drawing, target, isExplicit, label, children }: {
@@ -46,8 +46,12 @@ export function Viewport({ drawing, target, isExplicit, label, children }: {
     if (at) pane.current!.scrollTo(at.x * zoom - at.left, at.y * zoom - at.top);
     anchor.current = undefined;
   }, [zoom]);
+  const revealTarget = () => reveal(pane.current!, target ?? { x: drawing.axis - 100, y: 0, width: 200, height: 0 }, zoom, !target);
   useLayoutEffect(() => {
-    if (room && ((isExplicit && target) || !isTouched.current)) reveal(pane.current!, target ?? { x: drawing.axis - 100, y: 0, width: 200, height: 0 }, zoom, !target);
+    if (room && !isTouched.current) revealTarget();
+  }, [target?.key, room]);
+  useLayoutEffect(() => {
+    if (room && isExplicit && target) revealTarget();
   }, [target?.key, room > 0]);
 
   // The height of the window follows its content, up to a limit.

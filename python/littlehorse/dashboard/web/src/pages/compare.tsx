@@ -45,11 +45,11 @@ function CompareRuns({ fields }: { fields: URLSearchParams }) {
       <h1>{data.isComplete ? headline(data) : "Reading the steps of both runs…"}</h1>
       <Trouble error={error} />
       <table aria-label="Runs">
-        <thead><tr><th>Run</th><th>Status</th><th class="spare">Version</th><th class="end">Started</th><th class="end">Duration</th></tr></thead>
+        <thead><tr><th>Run</th><th>Status</th><th class="spare">Version</th><th class="end spare">Started</th><th class="end">Duration</th></tr></thead>
         <tbody>{[one, other].map((run) => (
           <tr key={run.id}>
-            <td><RunName id={run.id} about={run.about} /></td><td><Status of={run.status} /></td><td class="spare"><bdi>{run.workflow}</bdi> {run.version}</td>
-            <td class="end"><Moment at={run.started} /></td><td class="end"><Took from={run.started} to={run.ended} /></td>
+            <td><RunName id={run.id} about={run.about} /></td><td><Status of={run.status} /></td><td class="spare"><bdi>{run.workflow}</bdi>&nbsp;{run.version}</td>
+            <td class="end spare"><Moment at={run.started} /></td><td class="end"><Took from={run.started} to={run.ended} /></td>
           </tr>
         ))}</tbody>
       </table>
@@ -94,7 +94,7 @@ function headline({ one, parting, steps, gaps }: Comparison): string {
   if (!parting && gaps) return "The same steps, as far as they were compared.";
   if (!parting) return slower ? `Same steps, but ${slower.title} took ${duration(slower.one!.ms - slower.other!.ms)} longer in ${one.id}.` : "Both runs took the same steps.";
   const step = parting.other.step === parting.one.step ? "it" : parting.other.step;
-  return `${parting.one.run} ${parting.one.does}${parting.one.step && ` ${parting.one.step}`}, the other ${parting.other.does}${step && ` ${step}`}.`;
+  return `${parting.one.run} ${parting.one.does}${parting.one.step && ` ${parting.one.step}`}, but the other ${parting.other.does}${step && ` ${step}`}.`;
 }
 
 function PartingSide({ side }: { side: Side }) {
@@ -193,7 +193,7 @@ function Steps({ steps, heads, isMedian }: { steps: ComparedStep[]; heads: [stri
   return (
     <Section title="Steps" aside={<span class="soft">{isMedian ? "median duration of the latest runs" : "total duration"}, largest difference first</span>}>
       <table aria-label="Steps" class="compared">
-        <thead><tr><th>Step</th>{heads.map((head) => <th key={head}><bdi>{head}</bdi></th>)}<th class="end"><bdi>{heads[0]}</bdi> by comparison</th></tr></thead>
+        <thead><tr><th>Step</th>{heads.map((head) => <th key={head}><bdi>{head}</bdi></th>)}<th class="end"><bdi>{heads[0]}</bdi> was</th></tr></thead>
         <tbody>{steps.map((step, index) => (
           <tr key={index}><td><bdi>{step.title}</bdi></td>{cell(step.one)}{cell(step.other)}<td class={pace(step) === "slower" ? "end bad" : "end soft"}>{pace(step) ? <>{duration(Math.abs(step.one!.ms - step.other!.ms))} <span class="pace">{pace(step)}</span></> : step.one?.times && step.other?.times ? "similar" : "–"}</td></tr>
         ))}</tbody>

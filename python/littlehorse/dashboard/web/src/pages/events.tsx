@@ -43,7 +43,7 @@ export function EventsPage({ fields }: { fields: URLSearchParams }) {
           <UnclaimedEvents rows={data.loose} />
         </Section>
       )}
-      {keyed.length > 0 && <Post events={keyed} />}
+      {keyed.length > 0 && <Send events={keyed} />}
     </>
   );
 }
@@ -89,17 +89,17 @@ function UnclaimedEvents({ rows }: { rows: UnclaimedEvent[] }) {
   );
 }
 
-/** Posts an event with a key, for any run that waits for this key. Events for one run are posted on its page. */
-function Post({ events }: { events: Event[] }) {
+/** Sends an event with a key, for any run that waits for this key. Events for one run are sent on its page. */
+function Send({ events }: { events: Event[] }) {
   const draft = useDraft("event with key");
   const event = events.find((one) => one.name === draft.texts.event) ?? events[0]!;
-  const post = async () => {
+  const send = async () => {
     const { event: _, key, ...content } = draft.texts;
     if (!key?.trim()) throw new Error("“Key” is needed.");
     await submit("PutCorrelatedEvent", { key: key.trim(), externalEventDefId: { name: event.name } }, content);
   };
   return (
-    <Section title="Post an event">
+    <Section title="Send an event">
       <div class="inline-form">
         <label class="field"><span>Event</span>
           <select value={event.name} onChange={(changed) => draft.enter("event", changed.currentTarget.value)}>
@@ -110,7 +110,7 @@ function Post({ events }: { events: Event[] }) {
           { name: "key", title: "Key", help: "", type: "ID", isRequired: true },
           { name: "content", title: "Content", help: "", type: event.carries || "STR", isRequired: Boolean(event.carries) },
         ]} />
-        <Action isMain act={post} done={() => draft.discard()}>Post it</Action>
+        <Action isMain act={send} done={() => draft.discard()}>Send it</Action>
       </div>
     </Section>
   );

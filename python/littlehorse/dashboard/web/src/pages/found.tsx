@@ -7,7 +7,11 @@ import { count } from "../text";
 
 interface Hit { kind: string; title: string; page: string; fields: Record<string, string> }
 /** `left` has the workflows whose values were not searched, because there are too many. `gaps` says what else was not. */
-export interface Found { hits: Hit[]; left: string[]; gaps?: string[] }
+export interface Found {
+  hits: Hit[]; left: string[]; gaps?: string[];
+  /** The text is an id or a name, so nothing else was searched. */
+  isExact?: true;
+}
 
 const KINDS: [kind: string, title: string][] = [
   ["run", "Runs"], ["runs", "Lists of runs"], ["user task", "User tasks"], ["workflow", "Workflows"], ["schedule", "Schedules"], ["task", "Tasks"],
@@ -27,13 +31,21 @@ export function isPartial({ left, gaps }: Found): boolean {
   return left.length > 0 || gaps !== undefined;
 }
 
+function headline(found: Found): string {
+  const { length } = found.hits;
+  if (found.isExact) return count(length, "exact match", "exact matches");
+  if (!length) return isPartial(found) ? "Nothing found so far" : "Nothing found";
+  return `${isPartial(found) ? "At least " : ""}${count(length, "result")}`;
+}
+
 export function FoundPage({ fields }: { fields: URLSearchParams }) {
   const text = fields.get("text") ?? "";
-  const { data, error } = useView<Found>("find", { text }, SECONDS);
+  const { data, error } = useView<Found>("find", { text, all: fields.get("all") ?? undefined }, SECONDS);
   if (!data) return <Blank error={error} />;
   return (
     <>
-      <h1>{data.hits.length ? `${isPartial(data) ? "At least " : ""}${count(data.hits.length, "result")}` : `Nothing found${isPartial(data) ? " so far" : ""}`} for <bdi>{text}</bdi></h1>
+      <h1>{headline(data)} for <bdi>{text}</bdi></h1>
+      {data.isExact && <p><a href={to("found", { text, all: "1" })}>Search for values and partial matches too</a></p>}
       <Trouble error={error} />
       {KINDS.map(([kind, title]) => {
         const hits = data.hits.filter((hit) => hit.kind === kind);

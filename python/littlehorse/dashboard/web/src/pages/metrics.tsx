@@ -89,7 +89,7 @@ function Line({ of }: { of: Workflow }) {
 function People({ rows }: { rows: OpenTasks[] }) {
   return (
     <table aria-label="Open user tasks">
-      <thead><tr><th>Task</th><th>Assigned to</th><th class="end">Open</th></tr></thead>
+      <thead><tr><th>Task</th><th>First assigned to</th><th class="end">Open</th></tr></thead>
       <tbody>
         {rows.map((row) => (
           <tr key={`${row.form} ${row.who}`}>

@@ -111,7 +111,7 @@ function ChannelForm({ before, done }: { before: Channel | null; done: () => voi
       </fieldset>
       <Fields fields={hours} draft={draft} />
       <p class="actions">
-        <Action isMain act={save}>{before ? "Save" : "Notify"}</Action>
+        <Action isMain act={save}>{before ? "Save" : "Add the recipient"}</Action>
         {before && <button type="button" onClick={() => { draft.discard(); done(); }}>Cancel</button>}
       </p>
       {secret && <p class="saved" role="status">The first message is on its way. The server signs every message with this secret, which is shown only once: <code>{secret}</code></p>}

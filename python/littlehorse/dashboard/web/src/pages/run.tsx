@@ -42,7 +42,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       </p>
       <h1>{headline(data, first)}</h1>
       <Trouble error={error} />
-      {first?.kind === "failure" && <p class="error large"><bdi>{first.text || first.failure!}</bdi></p>}
+      {first?.kind === "failure" && <p class="error large"><bdi>{sentence(first)}</bdi></p>}
       {data.traceback && <details class="problem" open><summary>Traceback</summary><pre tabIndex={0} aria-label="Traceback"><bdi>{data.traceback}</bdi></pre></details>}
       {data.status === "COMPLETED" && data.result && data.result.type !== "null" && <Values of={[{ name: "Result", value: data.result }]} />}
       <OtherReasons run={data} />
@@ -50,6 +50,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       <Actions run={data} />
       <p class="soft">
         Started <Moment at={data.started} />{data.ended === null ? <>, <Ago at={data.started} /></> : `, took ${duration(data.ended - data.started)}`}
+        {" "}· version {data.workflow.version}
         {data.about.map(({ name, value }) => (
           <span key={name}> · <bdi>{name}</bdi>{canFilter(value) ? " " : ": "}
             {canFilter(value)
@@ -130,7 +131,7 @@ function Actions({ run }: { run: Run }) {
       {run.stands[0]?.child && <a class="button" href={to("run", { id: run.stands[0].child })}>Open the failed run</a>}
       {failed && <Action isMain act={rescue(false)} done={() => change({ step: undefined })}>Try the step again</Action>}
       {failed && <Action act={rescue(true)} ask={`Continue ${run.id} without ${run.stands[0]?.subject ?? "this step"}?`}>Skip the step</Action>}
-      {awaited.slice(0, 1).map((stands) => <PostEvent key={stands.subject} run={run} stands={stands} />)}
+      {awaited.slice(0, 1).map((stands) => <SendEvent key={stands.subject} run={run} stands={stands} />)}
       {abandoned && <a class="button" href={to("tasks", { name: abandoned.queue })}>Open the queue</a>}
       {run.stands.some(({ kind }) => kind === "person") && <a class="button" href={to("inbox")}>Open the inbox</a>}
       {run.ended !== null && run.workflow.threads.length > 0 && !run.workflow.parent && <a class="button" href={to("workflow", { name: run.workflow.name, like: run.id })}>Start another run with the same input</a>}
@@ -162,22 +163,22 @@ function CancelRun({ run }: { run: Run }) {
   );
 }
 
-/** Posts the event that a run waits for. */
-function PostEvent({ run, stands }: { run: Run; stands: WaitReason }) {
+/** Sends the event that a run waits for. */
+function SendEvent({ run, stands }: { run: Run; stands: WaitReason }) {
   const draft = useDraft(`event ${run.id} ${stands.subject}`);
   const [isOpen, open] = useState(Object.keys(draft.texts).length > 0);
   const type = stands.carries ?? "";
   const field = { name: "content", title: `Content of ${stands.subject}`, help: "", type: type || "STR", isRequired: Boolean(type) };
-  if (!isOpen) return <button type="button" class="main" onClick={() => open(true)}>Post the event</button>;
+  if (!isOpen) return <button type="button" class="main" onClick={() => open(true)}>Send the event</button>;
   const close = () => {
     draft.discard();
     open(false);
   };
-  const post = () => submit("PutExternalEvent", { wfRunId: runId(run.id), externalEventDefId: { name: stands.subject } }, draft.texts);
+  const send = () => submit("PutExternalEvent", { wfRunId: runId(run.id), externalEventDefId: { name: stands.subject } }, draft.texts);
   return (
     <div class="inline-form">
       <Fields fields={[field]} draft={draft} />
-      <Action isMain act={post} done={close}>Post it</Action>
+      <Action isMain act={send} done={close}>Send it</Action>
       <button type="button" onClick={close}>Cancel</button>
     </div>
   );
@@ -314,9 +315,9 @@ function Relatives({ run }: { run: Run }) {
       )}
       {run.children.length > 0 && (
         <Section title="Child runs" aside={<a href={to("runs", { parent: run.id })}>As a list</a>}>
-          <ul class="waits">
+          <ul class="waits children">
             {run.children.map((child) => (
-              <li key={child.id}><a href={to("run", { id: child.id })} data-row><bdi>{child.id}</bdi></a><bdi>{child.workflow}</bdi><Status of={child.status} /></li>
+              <li key={child.id}><a href={to("run", { id: child.id })} data-row><bdi>{child.id}</bdi></a><bdi class="short">{child.workflow}</bdi><Status of={child.status} /></li>
             ))}
           </ul>
         </Section>
