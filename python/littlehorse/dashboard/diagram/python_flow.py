@@ -6,6 +6,7 @@ import ast
 from collections.abc import Iterator
 
 from littlehorse.dashboard.diagram.flow import OTHERWISE, STARTS, Item, Link, in_order, predecessors, simplified
+from littlehorse.dashboard.diagram.labels import case_at, edge_labels, line_within, side_of
 from littlehorse.dashboard.timeline.loops import loops_of
 from littlehorse.definitions.spec_extensions import EXCLUSIVE
 from littlehorse.model import ThreadSpec
@@ -128,7 +129,7 @@ class _Reader:
         regular = self._next([to for to, fails in edges if not fails], through_failures=False)
         failing = self._next([to for to, fails in edges if fails], through_failures=True)
         later = self._next([to for to, fails in edges if not fails], through_failures=True)
-        item.links = [Link(items[it]) for it in regular if it in items]
+        item.links = self._case_links(item) or [Link(items[it]) for it in regular if it in items]
         if not item.links:
             failing += later
             item.links = [Link(items[it]) for it in later if self._is_end(it)]
@@ -140,13 +141,34 @@ class _Reader:
         item.links += [Link(it, is_failure=True) for it in handlers]
         return [items[it] for it in later if it in items and not self._is_end(it)]
 
+    def _case_links(self, item: Item) -> list[Link]:
+        """Returns the regular links of a test of a `match` statement, with their cases."""
+        name = item.nodes[0]
+        statement, own = self._statement(name), self._frames(name)
+        if item.kind != "decision" or not isinstance(statement, ast.Match):
+            return []
+        edges, links = self._edges[name], []
+        if_true, if_false = edge_labels(statement, own[-1].line)
+        for (sink, fails), label in zip(edges, [*[if_true] * (len(edges) - 1), if_false], strict=True):
+            for node in (it for it in self._next([sink], through_failures=False) if it in self._items and not fails):
+                line = None if self._is_same_test(name, node) else line_within(own, self._frames(node))
+                links.append(Link(self._items[node], case_at(statement, line) or label))
+        return links
+
+    def _is_same_test(self, one: str, other: str) -> bool:
+        """Returns whether two nodes are tests of one statement, in one call of its function."""
+        statement, frames = self._statement(one), (self._frames(one), self._frames(other))
+        is_same_match = isinstance(statement, ast.Match) and statement is self._statement(other)
+        is_same = frames[0][:-1] == frames[1][:-1] if is_same_match else frames[0] == frames[1]
+        return is_same and self._spec.nodes[other].HasField("nop")
+
     def _merge_tests(self, items: list[Item]) -> None:
         """Makes one item of the tests of one statement, such as those of `if a and b`."""
         before = predecessors(items)
         owners: dict[Item, Item] = {}
         for item in (it for it in items if it.kind in ("decision", "except") and not it.is_kept):
             first, *others = {owners.get(it, it) for it in before[item]}
-            if not others and first.kind == item.kind and self._frames(first.nodes[0]) == self._frames(item.nodes[0]):
+            if not others and first.kind == item.kind and self._is_same_test(first.nodes[0], item.nodes[0]):
                 owners[item] = first
                 first.nodes += item.nodes
                 first.links = [new for it in first.links for new in (item.links if it.target is item else [it])]
@@ -158,7 +180,7 @@ class _Reader:
         if len(links) != 2 or not isinstance(statement, ast.If | ast.ExceptHandler):
             return
         own = self._frames(item.nodes[0])
-        sides = [_side(statement, own, self._frames(it.target.nodes[0]) if it.target.nodes else ()) for it in links]
+        sides = [side_of(statement, own, self._frames(it.target.nodes[0]) if it.target.nodes else ()) for it in links]
         if sides[0] == sides[1]:
             return
         is_first_true = sides[0] is True or sides[1] is False
@@ -193,23 +215,11 @@ def _statements(program: Program) -> Iterator[tuple[Frame, _Statement]]:
         for node in reversed(list(ast.walk(tree))):
             if isinstance(node, _SHOWN) and node.lineno >= function.first_line:
                 yield function.frame(node.lineno), node
+            # The tests of a `match` statement have the lines of its patterns.
+            if isinstance(node, ast.Match):
+                yield from ((function.frame(it.pattern.lineno), node) for it in node.cases)
 
 
 def _heading(statement: _Statement) -> str:
     """Returns the first line of a statement without its colon, also if the source has it on several lines."""
     return ast.unparse(statement).partition("\n")[0].removesuffix(":")
-
-
-def _side(test: ast.If | ast.ExceptHandler, own: tuple[Frame, ...], frames: tuple[Frame, ...]) -> bool | None:
-    """Returns whether a node is reached if a test holds, or if it does not; None if its line does not show that."""
-    depth = len(own) - 1
-    if len(frames) <= depth or frames[:depth] != own[:depth] or frames[depth].function != own[depth].function:
-        return None
-    line, body_end = frames[depth].line, test.body[-1].end_lineno or 0
-    if test.body[0].lineno <= line <= body_end:
-        return True
-    if isinstance(test, ast.ExceptHandler):
-        return False if frames[depth].text.startswith("except") and line > body_end else None
-    is_in_else = body_end < line <= (test.end_lineno or 0)
-    has_jumped = isinstance(test.body[-1], ast.Continue | ast.Return | ast.Raise) and line > body_end
-    return False if is_in_else or has_jumped else None

@@ -1,0 +1,108 @@
+"""The diagram of a Python workflow has the statements of its source, and no others."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from littlehorse.dashboard.diagram.python_flow import python_flow
+from littlehorse.durable import receive, task, workflow
+from littlehorse.durable.compiler import compile_workflow
+from littlehorse.story.program import program_of
+from tests.dashboard.diagram.geometry import only
+from tests.dashboard.diagram.test_layout import drawn_python
+from tests.dashboard.diagram.workflows import notify, pack, release
+
+
+@task
+async def approve(size: int) -> bool:
+    """A step in a guard."""
+    return size > 0
+
+
+@workflow
+async def by_patterns(sizes: list[int]) -> None:
+    """Has patterns with several tests, a guard and a default."""
+    match sizes:
+        case [1] | [2, 3]:
+            await pack()
+        case [first, *_] if not first > 9:
+            await notify()
+        case _:
+            await release()
+
+
+@workflow
+async def by_jumps(limit: int) -> None:
+    """Has cases without a step, and no default."""
+    while True:
+        match await receive("order", str):
+            case "pack":
+                await pack()
+            case "skip" | "later":
+                continue
+            case _ if not limit:
+                break
+        await notify()
+    await release()
+
+
+@workflow
+async def by_default(size: int) -> None:
+    """Has a default without a step."""
+    match size:
+        case 1:
+            await asyncio.sleep(1)
+        case _:
+            pass
+    await release()
+
+
+@workflow
+async def by_guard(size: int) -> None:
+    """Has a step between its tests."""
+    match size:
+        case 1 if await approve(size):
+            await pack()
+        case 2:
+            await notify()
+    await release()
+
+
+@pytest.mark.parametrize(
+    ("definition", "expected"),
+    [
+        (
+            by_patterns,
+            [{"case [1] | [2, 3]": "pack", "case [first, *_] if not first > 9": "notify", "case _": "release"}],
+        ),
+        (
+            by_jumps,
+            [
+                {
+                    "case 'pack'": "pack",
+                    "case 'skip' | 'later'": "while True",
+                    "case _ if not limit": "release",
+                    "otherwise": "notify",
+                }
+            ],
+        ),
+        (by_default, [{"case 1": "sleep", "case _": "release"}]),
+        (
+            by_guard,
+            [
+                {"case 1": "approve", "otherwise": "match size"},
+                {"case 1 if await approve(size)": "pack", "otherwise": "match size"},
+                {"case 2": "notify", "otherwise": "release"},
+            ],
+        ),
+    ],
+)
+def test_each_way_of_a_match_has_its_case(definition: Any, expected: list[dict[str, str]]) -> None:
+    """Also one that leads out of the statement at once."""
+    compiled = compile_workflow(definition)
+    flow = python_flow("entrypoint", compiled.request.thread_specs["entrypoint"], program_of(compiled.source))
+    decisions = [it for it in flow if it.title.startswith("match ")]
+    assert [{link.label: link.target.title for link in it.links} for it in decisions] == expected
+    diagram = drawn_python(definition)
+    assert all(only(diagram, it, "label") for ways in expected for it in ways if it != "otherwise")
