@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from littlehorse.dashboard.diagram.python_flow import python_flow
-from littlehorse.durable import receive, task, workflow
+from littlehorse.durable import on, receive, task, workflow
 from littlehorse.durable.compiler import compile_workflow
 from littlehorse.story.program import program_of
-from tests.dashboard.diagram.geometry import only
+from tests.dashboard.diagram.geometry import boxes, only
 from tests.dashboard.diagram.test_layout import drawn_python
 from tests.dashboard.diagram.workflows import notify, pack, release
 
@@ -106,3 +106,32 @@ def test_each_way_of_a_match_has_its_case(definition: Any, expected: list[dict[s
     assert [{link.label: link.target.title for link in it.links} for it in decisions] == expected
     diagram = drawn_python(definition)
     assert all(only(diagram, it, "label") for ways in expected for it in ways if it != "otherwise")
+
+
+@workflow
+async def listening() -> None:
+    """Has a handler that may fail in its code, and one that raises an exception."""
+    share = 0
+
+    @on("parts")
+    def divide(parts: int) -> None:
+        nonlocal share
+        share = 100 // parts
+
+    @on("limit")
+    def check_limit(limit: int) -> None:
+        if limit < share:
+            raise ValueError("too low")
+
+    await receive("closed")
+
+
+def test_a_handler_has_only_its_own_steps() -> None:
+    """The thread that reports its exception is no part of the source, and an exception does not end its loop."""
+    assert [it["title"] for it in boxes(drawn_python(listening)) if it["title"]] == [
+        "3 in parallel",
+        *("on parts", "def divide(parts: int) -> None", "parts"),
+        *("on limit", "def check_limit(limit: int) -> None", "limit"),
+        *("if limit < share", "yes", "no", "raise ValueError('too low')"),
+        "closed",
+    ]

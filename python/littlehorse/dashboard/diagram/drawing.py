@@ -10,6 +10,7 @@ from littlehorse.dashboard.diagram.blocks import Block, Lane, Shape
 from littlehorse.dashboard.diagram.flow import STARTS, Item
 from littlehorse.dashboard.diagram.lanes import Threads, draw_child, draw_lane
 from littlehorse.dashboard.diagram.layers import Arrow, layered
+from littlehorse.dashboard.diagram.python_flow import report_name
 from littlehorse.dashboard.diagram.scene import Place, Plan
 from littlehorse.dashboard.diagram.trail import Trail
 from littlehorse.dashboard.diagram.words import failure_words, step_words
@@ -231,7 +232,20 @@ class _Drawing:
                 started = self._threads_of(name, [it for visit in self._visits(item) for it in threads_of(visit)])
                 title = f"on {caught_failures(handler)}" + (" of a thread" if is_of_thread else "")
                 lanes.append(self._lane(self._place.at(node, at), name, title, "handler", started))
-        return lanes
+        return [*lanes, *self._reports(item)]
+
+    def _reports(self, item: Item) -> list[Lane]:
+        """Draws the exceptions that an `@on` handler has raised, beside its event."""
+        if (
+            self._trail is None
+            or not self._plan.is_listener
+            or not self._nodes[item.nodes[0]].HasField("external_event")
+        ):
+            return []
+        name = report_name(self._plan.name)
+        started = self._threads_of(name, [it for step in self._trail.steps for it in threads_of(step)])
+        place = self._place.at(item.nodes[0], "reports")
+        return [self._lane(place, name, "the handler has failed", "handler", started)] if started else []
 
     def _interrupts(self) -> list[Lane]:
         started: list[int] = []

@@ -24,6 +24,16 @@ def python_flow(name: str, spec: ThreadSpec, program: Program | None) -> list[It
     return _Reader(name, spec, program).flow()
 
 
+def is_listener(thread: str) -> bool:
+    """Returns whether a thread belongs to an `@on` handler."""
+    return thread.startswith("_on-")
+
+
+def report_name(listener: str) -> str:
+    """Returns the ThreadSpec that the thread of an `@on` handler starts for an exception, only to end with it."""
+    return f"{listener}-failure"
+
+
 class _Reader:
     """The nodes of one thread with their statements."""
 
@@ -31,6 +41,9 @@ class _Reader:
         self._name, self._spec, self._program = name, spec, program
         self._statements = {} if program is None else dict(_statements(program))
         steps = {*steps_of(spec), *(it for it, node in spec.nodes.items() if node.WhichOneof("node") in STARTS)}
+        self._reports = {it for it in steps if spec.nodes[it].start_thread.thread_spec_name == report_name(name)}
+        self._is_report = is_listener(name) and not steps
+        steps -= self._reports
         # The compiler repeats a wait for threads after a cancellation, which is no loop of the source.
         work = [it for it in steps if not spec.nodes[it].HasField("wait_for_threads")]
         loops = loops_of(spec)
@@ -99,9 +112,11 @@ class _Reader:
             return Item("step", [name], node.run_child_wf.wf_spec_name or node_title(name))
         if node.HasField("entrypoint") or self._is_end(name):
             return Item("start" if edges else "end", [name])
+        if self._is_report:
+            return Item("raise", [name]) if node.HasField("exit") else None
         if is_loop:
             frames = self._frames(name)
-            title = _heading(statement) if statement else frames[-1].text if frames else ""
+            title = _heading(statement) if statement else frames[-1].text.removesuffix(":") if frames else ""
             return Item("decision", [name], title, is_kept=True)
         if isinstance(statement, ast.Raise):
             is_raising = node.HasField("exit") or (node.HasField("nop") and all(fails for _, fails in edges))
@@ -111,13 +126,13 @@ class _Reader:
         return Item("except" if isinstance(statement, ast.ExceptHandler) else "decision", [name], _heading(statement))
 
     def _next(self, starts: list[str], through_failures: bool) -> list[str]:
-        """Returns the first nodes with an item on the ways from these nodes, and the exits that have none."""
+        """Returns the first nodes with an item on the ways from these nodes, and the exits and reports."""
         found, seen, pending = [], set(), starts[::-1]
         while pending:
             if (node := pending.pop()) in seen:
                 continue
             seen.add(node)
-            if node in self._items or not self._edges[node]:
+            if node in self._items or node in self._reports or not self._edges[node]:
                 found.append(node)
             else:
                 pending += [to for to, fails in reversed(self._edges[node]) if through_failures or not fails]
@@ -136,6 +151,10 @@ class _Reader:
         # A branch hands its exception to `gather` at its end.
         handlers = [items[it] for it in failing if it in items and items[it] is not item and not self._is_end(it)]
         exits = [it for it in (*later, *failing) if it not in items]
+        if not item.links and not handlers and (report := next((it for it in exits if it in self._reports), None)):
+            # An `@on` handler that has raised an exception waits for the next event.
+            following = self._next([to for to, _ in self._edges[report]], through_failures=False)
+            item.links = [Link(items[it]) for it in following if it in items]
         if not item.links and not handlers and exits and item.kind != "raise":
             item.links = [Link(self._raises.setdefault(exits[0], Item("raise", exits[:1], "raise")))]
         item.links += [Link(it, is_failure=True) for it in handlers]

@@ -8,7 +8,7 @@ from functools import cached_property
 
 from littlehorse.dashboard.diagram.flow import plain_flow
 from littlehorse.dashboard.diagram.progress import Progress
-from littlehorse.dashboard.diagram.python_flow import python_flow
+from littlehorse.dashboard.diagram.python_flow import is_listener, python_flow
 from littlehorse.dashboard.diagram.structure import structured
 from littlehorse.dashboard.json_view import version
 from littlehorse.dashboard.server_client import ServerClient
@@ -33,6 +33,7 @@ class Plan:
         """The items that can follow each of them, without headings, and whether they follow an exception."""
         self.items = structured(self.flow, self.spec)
         """The outermost items afterwards."""
+        self.is_listener = is_python(wf_spec) and is_listener(name)
 
     @cached_property
     def may_hide_failure(self) -> bool:

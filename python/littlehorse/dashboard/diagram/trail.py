@@ -25,7 +25,7 @@ class Trail:
     """The steps of a thread, by the nodes of the version that the thread has now."""
 
     def __init__(self, client: ServerClient, progress: Progress, thread: ThreadRun, plan: Plan) -> None:
-        self.progress, self.thread = progress, thread
+        self.progress, self.thread, self._plan = progress, thread, plan
         self.steps = progress.steps(thread)
         self.removed: dict[tuple[str, str], list[NodeRun]] = defaultdict(list)
         """The steps before a migration that the present version lacks, by their version and node."""
@@ -109,6 +109,9 @@ class Trail:
         if not visits:
             return {"status": ""}
         shown = next((it for it in visits if it is self.cause), visits[-1])
+        if self._plan.is_listener and any(it.failure_name == "cancelled" for it in shown.failures):
+            # The end of the workflow cancels the wait of an `@on` handler, which is no failure.
+            return {"status": "HALTED", "visits": len(visits), "place": self.place(visits)}
         is_open = not shown.HasField("end_time")
         status = "HALTED" if is_open and self.thread.status == HALTED else LHStatus.Name(shown.status)
         failures = sum(bool(it.failures) for it in visits)
