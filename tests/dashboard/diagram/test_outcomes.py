@@ -3,25 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
+from littlehorse import create_workflow_spec
 from littlehorse.client import Client
+from littlehorse.config import LHConfig
 from littlehorse.testing import Server
 from littlehorse.web.in_process import Dashboard, serve
-from tests.dashboard.diagram.geometry import boxes, only
+from littlehorse.workflow import Workflow
+from tests.dashboard.diagram import outcomes
+from tests.dashboard.diagram.geometry import Shape, boxes, only
 from tests.dashboard.diagram.test_runs import diagram_of, statuses
 from tests.dashboard.diagram.test_statements import listening
 from tests.source.conftest import server
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 
 __all__ = ["server"]
+FAILING = (outcomes.after_a_child, outcomes.after_branches, outcomes.in_groups)
 
 
 @pytest.fixture(scope="module")
 def client(server: Server) -> Iterator[Client]:
     """A client of the server, while the workers run."""
-    loop, workers = EventLoopThread(), server.workers(listening)
+    loop, workers = EventLoopThread(), server.workers(listening, *FAILING, outcomes.after_a_rescue)
     loop.run(workers.__aenter__())
     with Client() as connected:
         yield connected
@@ -51,3 +57,43 @@ def test_a_handler_shows_the_exception_that_it_has_raised(client: Client, served
         "ZeroDivisionError"
     ]
     assert statuses(diagram, "parts") == statuses(diagram, "limit") == ["HALTED"]
+    assert not red_steps(diagram)
+
+
+def red_steps(diagram: Shape) -> list[str]:
+    """Returns the titles of the boxes that show a failure which is not handled, without frames and waits."""
+    failed = [it for it in boxes(diagram) if it.get("status") in ("ERROR", "EXCEPTION") and not it["isHandled"]]
+    return [it["title"] for it in failed if it["shape"] != "frame" and it["kind"] != "wait_for_threads"]
+
+
+@pytest.mark.parametrize("definition", FAILING)
+def test_only_the_cause_of_a_failed_run_is_red(client: Client, served: Dashboard, definition: Any) -> None:
+    """The page opens at the first red step. A failure is handled also if a thread or a run above it handles it."""
+    run = client.start(definition)
+    run.wait(DEADLINE_SECONDS)
+    diagram = diagram_of(served, run.id)
+    assert red_steps(diagram)[0] == "last"
+    assert {(it["status"], it["isHandled"]) for it in boxes(diagram, "early", "card") if it["status"]} == {
+        ("ERROR", True)
+    }
+    for frame in boxes(diagram, "early × 5"):
+        assert frame["isHandled"]
+        assert [it["status"] for it in frame["counts"] if it["isHandled"]] == ["ERROR"]
+
+
+def test_failures_that_a_built_workflow_handles_are_not_red(client: Client, served: Dashboard) -> None:
+    """Also not that of a child run whose wait is another step."""
+    with LHConfig() as config:
+        create_workflow_spec(Workflow("built", outcomes.built), config)
+    client.start("built", key="built").wait(DEADLINE_SECONDS)
+    assert red_steps(diagram_of(served, "built")) == ["last"]
+
+
+def test_a_skipped_step_is_not_red(client: Client, served: Dashboard) -> None:
+    """It was before the rescue."""
+    run = client.start(outcomes.after_a_rescue)
+    run.wait(DEADLINE_SECONDS)
+    assert red_steps(diagram_of(served, run.id)) == ["early"]
+    run.rescue(skip=True)
+    run.wait(DEADLINE_SECONDS)
+    eventually(lambda: red_steps(diagram_of(served, run.id)) == ["last"], "only the second failure is red")

@@ -53,7 +53,7 @@ class _Drawing:
         self._place, self._plan, self._nodes = place, plan, plan.spec.nodes
         self._trail = None
         if place.progress is not None and thread is not None:
-            self._trail = Trail(place.scene.client, place.progress, thread, plan)
+            self._trail = Trail(place.scene.client, place.progress, thread, plan, place.is_handled)
         self._is_plan = place.progress is None
 
     def draw(self, has_ends: bool) -> Block:
@@ -135,9 +135,11 @@ class _Drawing:
             return self._with_sides(item, self._mark(item), [])
         if self._nodes[item.nodes[0]].HasField("run_child_wf"):
             place, node = self._place.at(item.nodes[-1]), self._nodes[item.nodes[0]].run_child_wf
-            return self._with_sides(
-                item, draw_child(place, self._step(item), node, self._visits(item), _draw_thread), []
-            )
+            visits = self._visits(item)
+            starts = [it for it in visits if it.HasField("run_child_wf")]
+            if self._trail is not None and starts and self._trail.failures.has_handled_child(starts[-1]):
+                place = replace(place, is_handled=True)
+            return self._with_sides(item, draw_child(place, self._step(item), node, visits, _draw_thread), [])
         # The wait for these threads is not on all ways from here, or is after the loop around this step.
         is_start = self._nodes[item.nodes[0]].WhichOneof("node") in STARTS
         lanes = [(lane, "flow") for lane in self._started(item)] if is_start else []
@@ -182,8 +184,8 @@ class _Drawing:
         trail = self._trail
         if trail is None or trail.last is not item:
             return None
-        step = trail.cause or trail.steps[-1]
-        is_notable = step is trail.cause or (step.HasField("task") and not step.HasField("end_time"))
+        step = trail.failures.cause or trail.steps[-1]
+        is_notable = step is trail.failures.cause or (step.HasField("task") and not step.HasField("end_time"))
         return step if is_notable and not trail.visits([step.node_name]) else None
 
     def _parallel(self, item: Item) -> Block:
@@ -244,7 +246,7 @@ class _Drawing:
             return []
         name = report_name(self._plan.name)
         started = self._threads_of(name, [it for step in self._trail.steps for it in threads_of(step)])
-        place = self._place.at(item.nodes[0], "reports")
+        place = replace(self._place.at(item.nodes[0], "reports"), is_handled=True)
         return [self._lane(place, name, "the handler has failed", "handler", started)] if started else []
 
     def _interrupts(self) -> list[Lane]:
@@ -270,7 +272,9 @@ class _Drawing:
         return {it.number: f"thread {it.number}" for it in found if it is not None and it.thread_spec_name == name}
 
     def _lane(self, place: Place, name: str, title: str, kind: str, labels: dict[int, str]) -> Lane:
-        return draw_lane(place, Threads(name, title, kind, labels), _draw_thread)
+        passed = set() if self._trail is None else self._trail.failures.passed_threads
+        handled = set(labels) if place.is_handled else passed.intersection(labels)
+        return draw_lane(place, Threads(name, title, kind, labels, handled), _draw_thread)
 
     def _removed_steps(self) -> list[Block]:
         """Draws the steps that the thread has executed before a migration, and that its present version lacks."""

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from littlehorse.dashboard.diagram import blocks
 from littlehorse.dashboard.diagram.blocks import Block, Lane, Shape
+from littlehorse.dashboard.diagram.failures import FAILED
 from littlehorse.dashboard.diagram.progress import ENDED, QUEUED, Progress, shown_status
 from littlehorse.dashboard.diagram.scene import Place
 from littlehorse.model import GetLatestWfSpecRequest, LHStatus, NodeRun, RunChildWfNode, ThreadRun, WfRun, WfSpec
@@ -20,7 +21,6 @@ _OPEN_DEPTH_MAX = 8
 _DEPTH_MAX = 24
 # The order in which the threads of one lane are shown.
 _URGENCY = ("ERROR", "EXCEPTION", "HALTING", "HALTED", "RUNNING", "STARTING", "COMPLETED", ENDED, QUEUED)
-_FAILED = ("ERROR", "EXCEPTION")
 # The room in a header for a status, for a status with two buttons, and for two counts.
 _STATUS_WIDTH, _BUTTONS_WIDTH, _COUNTS_WIDTH = 112, 170, 288
 
@@ -36,14 +36,15 @@ class Threads:
     title: str
     kind: str
     labels: dict[int, str]
+    passed: set[int]
+    """Those after which the run has continued. Their failures are handled."""
 
 
 def draw_lane(place: Place, threads: Threads, draw: DrawThread) -> Lane:
     """Draws a ThreadSpec in a frame, with the most urgent of its threads, or the one that the viewer has picked."""
     progress, plan, labels = place.progress, place.scene.plan(place.wf_spec, threads.name), threads.labels
     statuses = {} if progress is None else progress.statuses(list(labels), plan is not None and plan.may_hide_failure)
-    # Of the rounds of a loop, the latest one comes first, as for a step.
-    order = sorted(labels, key=lambda it: (_URGENCY.index(statuses[it]), it if threads.kind == "threads" else -it))
+    order = sorted(labels, key=lambda it: _rank(threads, it, statuses[it]))
     picker = place.at("picked").key
     number = next((it for it in (*place.selected, place.scene.choices.get(picker), *order[:1]) if it in labels), None)
     thread = None if progress is None or number is None else progress.thread(number)
@@ -53,14 +54,15 @@ def draw_lane(place: Place, threads: Threads, draw: DrawThread) -> Lane:
         shape["status"] = (
             "" if thread is None else QUEUED if statuses[thread.number] == QUEUED else shown_status(thread)
         )
+        shape["isHandled"] = shape["status"] in FAILED and number in threads.passed
 
     is_recursive = threads.name in place.around and thread is None
     has_room = len(place.around) < _OPEN_DEPTH_MAX and place.scene.steps < _OPEN_STEPS_MAX
-    is_open_anyway = number in place.selected or shape.get("status") in _FAILED or (has_room and not is_recursive)
+    is_open_anyway = number in place.selected or shape.get("status") in FAILED or (has_room and not is_recursive)
     may_open = len(place.around) < _DEPTH_MAX
     is_open = may_open and (is_open_anyway or place.is_open(False))
     shape |= {"isOpen": is_open} if may_open and not is_open_anyway else {}
-    content = draw(place, threads.name, thread) if is_open else None
+    content = draw(replace(place, is_handled=number in threads.passed), threads.name, thread) if is_open else None
 
     if content is None:
         shape |= {"shape": "card", "kind": "recursion" if is_recursive else "thread"}
@@ -76,7 +78,7 @@ def draw_lane(place: Place, threads: Threads, draw: DrawThread) -> Lane:
             "previous": order[at - 1],
             "next": order[(at + 1) % len(order)],
         }
-        counts = _counts(order, statuses)
+        counts = _counts(order, statuses, threads.passed)
         block = blocks.frame(
             shape | {"counts": counts, "pager": pager}, content, 2 + (len(counts) + 1) // 2, _COUNTS_WIDTH
         )
@@ -87,13 +89,25 @@ def draw_lane(place: Place, threads: Threads, draw: DrawThread) -> Lane:
     return Lane(block, is_entered, progress is None or any(it in ("COMPLETED", ENDED) for it in statuses.values()))
 
 
-def _counts(order: Sequence[int], statuses: dict[int, str]) -> list[Shape]:
-    """Returns the number of threads with each status, and the first of them."""
+def _rank(threads: Threads, number: int, status: str) -> tuple[int, ...]:
+    """Returns the place of a thread in its lane. Failed ones come first, and among them those that are not handled."""
+    # Of the rounds of a loop, the latest one comes first, as for a step.
+    return (
+        status not in FAILED,
+        number in threads.passed,
+        _URGENCY.index(status),
+        number if threads.kind == "threads" else -number,
+    )
+
+
+def _counts(order: Sequence[int], statuses: dict[int, str], passed: set[int]) -> list[Shape]:
+    """Returns the number of threads with each status, the first of them, and whether all are handled failures."""
     counted = Counter(statuses.values())
+    firsts = {statuses[it]: it for it in reversed(order)}
     return [
-        {"status": status, "count": counted[status], "first": next(it for it in order if statuses[it] == status)}
-        for status in _URGENCY
-        if counted[status]
+        {"status": it, "count": counted[it], "first": firsts[it], "isHandled": it in FAILED and firsts[it] in passed}
+        for it in _URGENCY
+        if counted[it]
     ]
 
 
@@ -107,9 +121,10 @@ def draw_child(place: Place, step: Shape, node: RunChildWfNode, visits: Sequence
         took = run.end_time.ToMilliseconds() - run.start_time.ToMilliseconds() if run.HasField("end_time") else None
         shape |= {"title": wf_spec.id.name, "took": took}
         # The step may have failed by a timeout, while its child still runs.
-        shape |= {} if step["status"] in _FAILED else {"status": LHStatus.Name(run.status)}
+        shape |= {} if step["status"] in FAILED else {"status": LHStatus.Name(run.status)}
+        shape["isHandled"] = shape["status"] in FAILED and (place.is_handled or step.get("isHandled", False))
     content = None
-    if place.is_open(shape.get("status") in _FAILED and place.scene.steps < _OPEN_STEPS_MAX):
+    if place.is_open(shape.get("status") in FAILED and place.scene.steps < _OPEN_STEPS_MAX):
         progress = None if run is None else Progress(place.scene.client, run)
         inside = replace(place, wf_spec=wf_spec, progress=progress, selected=frozenset())
         content = draw(inside, wf_spec.entrypoint_thread_name, None if progress is None else progress.thread(0))

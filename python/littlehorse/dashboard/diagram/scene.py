@@ -84,6 +84,8 @@ class Place:
     key: str = ""
     around: tuple[str, ...] = ()
     """The names of the ThreadSpecs and child workflows around this place."""
+    is_handled: bool = False
+    """Whether the run has continued after the thread or child run around this place, even if that has failed."""
 
     def at(self, *names: object) -> Place:
         """Returns a place within this one. Its key is short, and stays the same while the run goes on."""

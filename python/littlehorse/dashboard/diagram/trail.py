@@ -6,12 +6,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from littlehorse.dashboard.diagram.failures import Failures
 from littlehorse.dashboard.diagram.flow import Item
-from littlehorse.dashboard.diagram.progress import Progress, shown_status
+from littlehorse.dashboard.diagram.progress import Progress
 from littlehorse.dashboard.diagram.scene import Plan
 from littlehorse.dashboard.json_view import to_milliseconds, version
 from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.model import ERROR, EXCEPTION, HALTED, LHStatus, NodeRun, ThreadRun, WfSpec
+from littlehorse.model import HALTED, LHStatus, NodeRun, ThreadRun, WfSpec
 from littlehorse.story.error_causes import node_title
 from littlehorse.story.generated_names import is_python
 from littlehorse.story.step_order import steps_of
@@ -22,9 +23,15 @@ _POSITIONS_MAX = 100
 
 
 class Trail:
-    """The steps of a thread, by the nodes of the version that the thread has now."""
+    """The steps of a thread, by the nodes of the version that the thread has now.
 
-    def __init__(self, client: ServerClient, progress: Progress, thread: ThreadRun, plan: Plan) -> None:
+    With `is_handled`, a thread or run above it has continued after its failure.
+    """
+
+    def __init__(
+        self, client: ServerClient, progress: Progress, thread: ThreadRun, plan: Plan, is_handled: bool
+    ) -> None:
+        self._is_handled = is_handled
         self.progress, self.thread, self._plan = progress, thread, plan
         self.steps = progress.steps(thread)
         self.removed: dict[tuple[str, str], list[NodeRun]] = defaultdict(list)
@@ -52,8 +59,7 @@ class Trail:
                 self._reached.update(one.nodes[:1], other.nodes[:1])
                 for node in one.nodes:
                     self._moves[node].update(other.nodes)
-        self.cause = self._cause()
-        """The step whose failure has ended the thread."""
+        self.failures = Failures(progress, thread, self.steps)
 
     def _counterpart(self, client: ServerClient, step: NodeRun) -> str | None:
         """Returns the node of the present version for a step of an earlier one."""
@@ -70,17 +76,6 @@ class Trail:
         if step.node_name in found and found[step.node_name] is None:
             self.removed[key[0], step.node_name].append(step)
         return found.get(step.node_name)
-
-    def _cause(self) -> NodeRun | None:
-        if not self.steps or shown_status(self.thread) not in ("ERROR", "EXCEPTION"):
-            return None
-        failed = [it for it in self.steps if it.failures]
-        if self.thread.status not in (ERROR, EXCEPTION):
-            return failed[-1] if failed else None
-        # A Python workflow raises a failure again after `finally`.
-        last = self.steps[-1]
-        same = (it for it in reversed(failed) if last.failures and it.failures[-1].message == last.failures[-1].message)
-        return next((it for it in same if not it.HasField("exit")), last) if last.HasField("exit") else last
 
     def visits(self, nodes: Iterable[str]) -> list[NodeRun]:
         """Returns the steps at these nodes, in order."""
@@ -108,7 +103,7 @@ class Trail:
         """Describes the visits of a step by the latest one, or by the one that has ended the thread."""
         if not visits:
             return {"status": ""}
-        shown = next((it for it in visits if it is self.cause), visits[-1])
+        shown = next((it for it in visits if it is self.failures.cause), visits[-1])
         if self._plan.is_listener and any(it.failure_name == "cancelled" for it in shown.failures):
             # The end of the workflow cancels the wait of an `@on` handler, which is no failure.
             return {"status": "HALTED", "visits": len(visits), "place": self.place(visits)}
@@ -122,7 +117,7 @@ class Trail:
             notes.append("then stopped")
         return {
             "status": status,
-            "isHandled": bool(shown.failures) and shown.failures[-1].was_properly_handled and shown is not self.cause,
+            "isHandled": self.failures.is_handled(shown) or (self._is_handled and bool(shown.failures)),
             "took": None if is_open else to_milliseconds(shown.end_time) - to_milliseconds(shown.arrival_time),
             "visits": sum(it.node_name == shown.node_name for it in visits),
             "isPartial": len(self.steps) <= self.thread.current_node_position,

@@ -1,0 +1,92 @@
+"""Workflows with several failures or rounds. Each step that is named `last` fails its run."""
+
+import asyncio
+from contextlib import suppress
+
+from littlehorse.durable import each, task, workflow
+from littlehorse.workflow import SpawnedThreads, WorkflowThread
+from tests.dashboard.diagram.workflows import notify, pack, release
+
+
+@task
+async def early() -> None:
+    """Fails, and is handled."""
+    raise RuntimeError("early")
+
+
+@task
+async def last() -> None:
+    """Fails the run."""
+    raise RuntimeError("last")
+
+
+@workflow
+async def failing_child() -> None:
+    """Fails in a branch."""
+    await asyncio.gather(early(), pack())
+
+
+@workflow
+async def after_a_child() -> None:
+    """Handles the failure of a child run."""
+    with suppress(RuntimeError):
+        await failing_child()
+    await last()
+
+
+@workflow
+async def after_branches(size: int = 5) -> None:
+    """Handles the failures of branches in each possible way."""
+    await asyncio.gather(*[early() for _ in range(size)], return_exceptions=True)
+    with suppress(RuntimeError):
+        await each([early() for _ in range(size)], at_once=2)
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(early())
+    except* RuntimeError:
+        await notify()
+    await asyncio.gather(last(), pack())
+
+
+async def cleaning_up() -> None:
+    """Has a handled failure after the one that ends it."""
+    try:
+        await last()
+    finally:
+        with suppress(RuntimeError):
+            await early()
+
+
+async def grouping() -> None:
+    """Has a handled failure before its group fails, and another group afterwards."""
+    with suppress(RuntimeError):
+        await early()
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(cleaning_up())
+    finally:
+        async with asyncio.TaskGroup() as other:
+            other.create_task(release())
+
+
+@workflow
+async def in_groups() -> None:
+    """Fails through two groups."""
+    async with asyncio.TaskGroup() as group:
+        group.create_task(grouping())
+
+
+@workflow
+async def after_a_rescue() -> None:
+    """Fails again if its first step is skipped."""
+    await early()
+    await last()
+
+
+def built(thread: WorkflowThread) -> None:
+    """Handles the failures of a thread, and of a child run that it waits for later."""
+    child = thread.run_wf("failing-child", {})
+    side = thread.spawn_thread(lambda it: it.execute("early") and None, "side")
+    thread.handle_any_failure(thread.wait_for_threads(SpawnedThreads.from_list(side)), lambda it: None)
+    thread.handle_any_failure(thread.wait_for_child_wf(child), lambda it: None)
+    thread.execute("last")
