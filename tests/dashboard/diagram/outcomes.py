@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from littlehorse.durable import each, task, workflow
 from littlehorse.workflow import SpawnedThreads, WorkflowThread
-from tests.dashboard.diagram.workflows import notify, pack, release
+from tests.dashboard.diagram.workflows import notify, pack, release, reserve
 
 
 @task
@@ -90,3 +90,10 @@ def built(thread: WorkflowThread) -> None:
     thread.handle_any_failure(thread.wait_for_threads(SpawnedThreads.from_list(side)), lambda it: None)
     thread.handle_any_failure(thread.wait_for_child_wf(child), lambda it: None)
     thread.execute("last")
+
+
+@workflow
+async def shrinking(first: str) -> None:
+    """Has rounds with four, three and two items."""
+    for size in range(4, 1, -1):
+        await asyncio.gather(*[reserve(first if size == 4 else "cup") for _ in range(size)], return_exceptions=True)

@@ -27,7 +27,7 @@ FAILING = (outcomes.after_a_child, outcomes.after_branches, outcomes.in_groups)
 @pytest.fixture(scope="module")
 def client(server: Server) -> Iterator[Client]:
     """A client of the server, while the workers run."""
-    loop, workers = EventLoopThread(), server.workers(listening, *FAILING, outcomes.after_a_rescue)
+    loop, workers = EventLoopThread(), server.workers(listening, *FAILING, outcomes.after_a_rescue, outcomes.shrinking)
     loop.run(workers.__aenter__())
     with Client() as connected:
         yield connected
@@ -97,3 +97,13 @@ def test_a_skipped_step_is_not_red(client: Client, served: Dashboard) -> None:
     run.rescue(skip=True)
     run.wait(DEADLINE_SECONDS)
     eventually(lambda: red_steps(diagram_of(served, run.id)) == ["last"], "only the second failure is red")
+
+
+@pytest.mark.parametrize(("first", "shown"), [("cup", "round 3, item 1"), ("tea", "round 1, item 1")])
+def test_a_fan_out_in_a_loop_opens_at_its_latest_round(
+    client: Client, served: Dashboard, first: str, shown: str
+) -> None:
+    """A failed thread still comes first. The title does not claim that all threads ran at once."""
+    run = client.start(outcomes.shrinking, first)
+    run.wait(DEADLINE_SECONDS)
+    assert only(diagram_of(served, run.id), "reserve, 9 in 3 rounds")["pager"]["title"] == shown

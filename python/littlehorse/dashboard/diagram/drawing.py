@@ -214,17 +214,21 @@ class _Drawing:
         is_multiple = node.HasField("start_multiple_threads")
         name = (node.start_multiple_threads if is_multiple else node.start_thread).thread_spec_name
         title, place = thread_title(self._plan.program, name), self._place.at(item.nodes[0], "threads")
-        names: dict[int, str] = {}
-        for visit in visits:
-            numbers = visit.start_multiple_threads.child_thread_ids
-            names |= {number: f"item {at:,}" for at, number in enumerate(numbers, 1)}
-            if visit.start_thread.HasField("child_thread_id"):
-                names[visit.start_thread.child_thread_id] = f"round {len(names) + 1:,}"
-        if is_multiple and len(visits) == 1 and 0 < len(names) <= _SIDE_BY_SIDE_MAX:
+        if not is_multiple:
+            numbers = [it.start_thread.child_thread_id for it in visits if it.start_thread.HasField("child_thread_id")]
+            return [self._lane(place, name, title, "thread", {it: f"round {at:,}" for at, it in enumerate(numbers, 1)})]
+        # A start that has failed and was repeated by a rescue is no round.
+        started = [it.start_multiple_threads.child_thread_ids for it in visits if not it.failures or it is visits[-1]]
+        rounds = {number: at for at, numbers in enumerate(started, 1) for number in numbers}
+        names = {number: f"item {at:,}" for numbers in started for at, number in enumerate(numbers, 1)}
+        if len(started) > 1:
+            names = {number: f"round {rounds[number]:,}, {it}" for number, it in names.items()}
+            title = f"{title}, {len(names):,} in {len(started):,} rounds"
+        elif 0 < len(names) <= _SIDE_BY_SIDE_MAX:
             return [self._lane(place.at(it), name, f"{title}, {names[it]}", "thread", {it: ""}) for it in names]
-        if is_multiple:
+        else:
             title = f"{title} × {len(names):,}" if visits else f"{title}, for each item"
-        return [self._lane(place, name, title, "threads" if is_multiple else "thread", names)]
+        return [self._lane(place, name, title, "threads", names, rounds)]
 
     def _handlers(self, item: Item) -> list[Lane]:
         lanes = []
@@ -271,10 +275,18 @@ class _Drawing:
         found = (progress.thread(it) for it in sorted(set(numbers))[-_HANDLERS_MAX:]) if progress else ()
         return {it.number: f"thread {it.number}" for it in found if it is not None and it.thread_spec_name == name}
 
-    def _lane(self, place: Place, name: str, title: str, kind: str, labels: dict[int, str]) -> Lane:
+    def _lane(
+        self,
+        place: Place,
+        name: str,
+        title: str,
+        kind: str,
+        labels: dict[int, str],
+        rounds: dict[int, int] | None = None,
+    ) -> Lane:
         passed = set() if self._trail is None else self._trail.failures.passed_threads
         handled = set(labels) if place.is_handled else passed.intersection(labels)
-        return draw_lane(place, Threads(name, title, kind, labels, handled), _draw_thread)
+        return draw_lane(place, Threads(name, title, kind, labels, handled, rounds or {}), _draw_thread)
 
     def _removed_steps(self) -> list[Block]:
         """Draws the steps that the thread has executed before a migration, and that its present version lacks."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from littlehorse.dashboard.diagram import blocks
@@ -38,6 +38,8 @@ class Threads:
     labels: dict[int, str]
     passed: set[int]
     """Those after which the run has continued. Their failures are handled."""
+    rounds: Mapping[int, int]
+    """The round of a loop that has started each item of a fan-out. Any other thread is a round of its own."""
 
 
 def draw_lane(place: Place, threads: Threads, draw: DrawThread) -> Lane:
@@ -91,13 +93,10 @@ def draw_lane(place: Place, threads: Threads, draw: DrawThread) -> Lane:
 
 def _rank(threads: Threads, number: int, status: str) -> tuple[int, ...]:
     """Returns the place of a thread in its lane. Failed ones come first, and among them those that are not handled."""
-    # Of the rounds of a loop, the latest one comes first, as for a step.
-    return (
-        status not in FAILED,
-        number in threads.passed,
-        _URGENCY.index(status),
-        number if threads.kind == "threads" else -number,
-    )
+    is_passed, urgency = number in threads.passed, _URGENCY.index(status)
+    # Of the rounds of a loop, the latest one comes first, as for a step, unless an earlier one is still at work.
+    age = -threads.rounds.get(number, number)
+    return status not in FAILED, is_passed, *((age, urgency) if is_passed else (urgency, age)), number
 
 
 def _counts(order: Sequence[int], statuses: dict[int, str], passed: set[int]) -> list[Shape]:
