@@ -97,3 +97,30 @@ async def shrinking(first: str) -> None:
     """Has rounds with four, three and two items."""
     for size in range(4, 1, -1):
         await asyncio.gather(*[reserve(first if size == 4 else "cup") for _ in range(size)], return_exceptions=True)
+
+
+@workflow
+async def alternating(rounds: int) -> None:
+    """Takes another way in each round, and leaves the loop in the fourth."""
+    await reserve("cup")
+    for number in range(rounds):
+        if number == 3:
+            await release()
+            break
+        if number % 2:
+            await pack()
+        else:
+            await notify()
+
+
+def built_loop(thread: WorkflowThread) -> None:
+    """Has a step that only the first of two rounds executes."""
+    number = thread.declare_int("number", 0)
+
+    def body(inner: WorkflowThread) -> None:
+        inner.execute("pack")
+        inner.do_if(number.is_equal_to(0), lambda it: it.execute("notify") and None)
+        number.assign(number.add(1))
+
+    thread.do_while(number.is_less_than(2), body)
+    thread.execute("release")

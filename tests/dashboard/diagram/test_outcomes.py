@@ -27,7 +27,10 @@ FAILING = (outcomes.after_a_child, outcomes.after_branches, outcomes.in_groups)
 @pytest.fixture(scope="module")
 def client(server: Server) -> Iterator[Client]:
     """A client of the server, while the workers run."""
-    loop, workers = EventLoopThread(), server.workers(listening, *FAILING, outcomes.after_a_rescue, outcomes.shrinking)
+    loop, workers = (
+        EventLoopThread(),
+        server.workers(listening, *FAILING, outcomes.after_a_rescue, outcomes.shrinking, outcomes.alternating),
+    )
     loop.run(workers.__aenter__())
     with Client() as connected:
         yield connected
@@ -107,3 +110,26 @@ def test_a_fan_out_in_a_loop_opens_at_its_latest_round(
     run = client.start(outcomes.shrinking, first)
     run.wait(DEADLINE_SECONDS)
     assert only(diagram_of(served, run.id), "reserve, 9 in 3 rounds")["pager"]["title"] == shown
+
+
+def earlier_steps(diagram: Shape) -> set[str]:
+    """Returns the titles of the steps that are marked as those of an earlier round."""
+    return {it["title"] for it in boxes(diagram) if it.get("note") == "earlier round"}
+
+
+@pytest.mark.parametrize(("rounds", "earlier"), [(1, set()), (2, {"notify"}), (3, {"pack"}), (4, {"notify", "pack"})])
+def test_a_step_outside_the_latest_round_says_so(
+    client: Client, served: Dashboard, rounds: int, earlier: set[str]
+) -> None:
+    """Although the run records neither its decisions nor its rounds."""
+    run = client.start(outcomes.alternating, rounds)
+    run.wait(DEADLINE_SECONDS)
+    assert earlier_steps(diagram_of(served, run.id)) == earlier
+
+
+def test_the_last_test_of_a_built_loop_is_no_round(client: Client, served: Dashboard) -> None:
+    """Its run records that test."""
+    with LHConfig() as config:
+        create_workflow_spec(Workflow("built-loop", outcomes.built_loop), config)
+    client.start("built-loop", key="built-loop").wait(DEADLINE_SECONDS)
+    assert earlier_steps(diagram_of(served, "built-loop")) == {"notify"}

@@ -1,8 +1,8 @@
 """The diagram of a workflow or run, as shapes with their positions. The page only draws them.
 
 `flow`, `python_flow` and `labels` reduce a ThreadSpec to the items that people see, and `structure` finds its loops and
-its parallel work. `progress` reads a run, and `trail` follows one of its threads through the items; `failures`
-finds what has ended that thread. `drawing` turns all that into `blocks`, which `layers` arranges.
+its parallel work. `progress` reads a run, and `trail` follows one of its threads through the items, with
+`failures` and `rounds`. `drawing` turns all that into `blocks`, which `layers` arranges.
 """
 
 from __future__ import annotations

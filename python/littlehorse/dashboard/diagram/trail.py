@@ -9,6 +9,7 @@ from typing import Any
 from littlehorse.dashboard.diagram.failures import Failures
 from littlehorse.dashboard.diagram.flow import Item
 from littlehorse.dashboard.diagram.progress import Progress
+from littlehorse.dashboard.diagram.rounds import of_earlier_rounds
 from littlehorse.dashboard.diagram.scene import Plan
 from littlehorse.dashboard.json_view import to_milliseconds, version
 from littlehorse.dashboard.server_client import ServerClient
@@ -45,10 +46,12 @@ class Trail:
         # Each pair of consecutive items, and whether the first has failed.
         moves: set[tuple[Item, Item, bool]] = set()
         has_failed = False
+        in_order: list[tuple[Item, NodeRun]] = []
         for step in self.steps:
             name = step.node_name if step.wf_spec_id == thread.wf_spec_id else self._counterpart(client, step)
             if name in item_of:
                 self._visits[name].append(step)
+                in_order.append((item_of[name], step))
                 if self.last is not None and (self.last is not item_of[name] or name == self.last.nodes[0]):
                     moves.add((self.last, item_of[name], has_failed))
                 self.last, has_failed = item_of[name], bool(step.failures)
@@ -59,6 +62,7 @@ class Trail:
                 self._reached.update(one.nodes[:1], other.nodes[:1])
                 for node in one.nodes:
                     self._moves[node].update(other.nodes)
+        self._earlier = of_earlier_rounds(plan, [it for it in in_order if it[0].kind == "step"])
         self.failures = Failures(progress, thread, self.steps)
 
     def _counterpart(self, client: ServerClient, step: NodeRun) -> str | None:
@@ -113,6 +117,8 @@ class Trail:
         notes = [f"{failures:,} failed"] if failures and not shown.failures else []
         if shown.wf_spec_id != self.thread.wf_spec_id:
             notes.append(f"in {version(shown.wf_spec_id)}")
+        elif shown.node_name in self._earlier:
+            notes.append("earlier round")
         if self.thread.status == HALTED and status != "HALTED" and not shown.failures and shown is self.steps[-1]:
             notes.append("then stopped")
         return {
