@@ -135,3 +135,21 @@ def test_a_handler_has_only_its_own_steps() -> None:
         *("if limit < share", "yes", "no", "raise ValueError('too low')"),
         "closed",
     ]
+
+
+@workflow
+async def splitting() -> None:
+    """Has two clauses for the exceptions of a group."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(pack())
+    except* KeyError:
+        await notify()
+    except* ValueError:
+        await release()
+
+
+def test_a_clause_for_a_group_is_above_its_steps() -> None:
+    """It is no `finally` clause, which runs on any exception."""
+    titles = [it["title"] for it in boxes(drawn_python(splitting)) if it["title"]]
+    assert titles == ["pack", "TaskGroup", "except* KeyError", "notify", "except* ValueError", "release"]

@@ -121,6 +121,13 @@ class _Reader:
         if isinstance(statement, ast.Raise):
             is_raising = node.HasField("exit") or (node.HasField("nop") and all(fails for _, fails in edges))
             return Item("raise", [name], _heading(statement)) if is_raising else None
+        if isinstance(statement, ast.ExceptHandler) and self._frames(name)[-1].text.replace(" ", "").startswith(
+            "except*"
+        ):
+            # The test of this clause has the line of `try`. Later nodes in its line collect what its body raises.
+            before = (self._frames(it) for it, ways in self._edges.items() if (name, False) in ways)
+            is_first = any(it and it[-1].text.startswith("try") for it in before)
+            return Item("except", [name], _heading(statement).replace("except", "except*", 1)) if is_first else None
         if statement is None or not node.HasField("nop") or len(edges) < 2:
             return None
         return Item("except" if isinstance(statement, ast.ExceptHandler) else "decision", [name], _heading(statement))
