@@ -5,9 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from itertools import dropwhile
+from typing import TYPE_CHECKING
 
 from littlehorse.story.generated_names import with_titles
-from littlehorse.story.program import Frame
+
+if TYPE_CHECKING:
+    from littlehorse.story.program import Frame
 
 _BEGIN = "Traceback (most recent call last):"
 _FRAME = re.compile(r'\s*(?:\| +)?File "(?P<file>[^"]+)", line \d+')

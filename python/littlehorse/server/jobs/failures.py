@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from littlehorse.model import ERROR, EXCEPTION, NodeRun, ThreadRun, WfRun, WfRunId
 from littlehorse.story import RunData, describe_run
-from littlehorse.story.error_causes import node_title
+from littlehorse.story.error_causes import has_pasted_cause, node_title
 from littlehorse.story.root_failure import root_failure
 from littlehorse.story.tracebacks import reason_of
 from littlehorse.text.run_ids import run_name
@@ -69,6 +69,16 @@ def failed_step(wf_run: WfRun, nodes: list[NodeRun]) -> str:
     """Returns the step that lists show for a failed run. A Python workflow may have raised its failure again later."""
     root = root_failure(describe_run(RunData(wf_run, nodes=nodes)))
     return "" if root is None else root.title
+
+
+def has_failed_with(cause: str, failure: FailurePoint, row: RunWithNodes) -> bool:
+    """Returns whether a run has a cause. That of a failed handler, which lists show, counts too."""
+    wf_run, nodes = row
+    steps = {node_title(node.node_name) for node in nodes if node.failures}
+    if has_pasted_cause(failure.text, steps, cause):
+        return True
+    root = root_failure(describe_run(RunData(wf_run, nodes=nodes)))
+    return root is not None and has_pasted_cause(root.text, steps, cause)
 
 
 def rescue_target(

@@ -22,9 +22,16 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.server.definitions import StoredDefinition
-from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failed_step, failure_of, is_stopped
+from littlehorse.server.jobs.failures import (
+    FailurePoint,
+    RunWithNodes,
+    failed_step,
+    failure_of,
+    has_failed_with,
+    is_stopped,
+)
 from littlehorse.server.jobs.migrations import result_of_migration
-from littlehorse.story.error_causes import has_cause, node_title
+from littlehorse.story.error_causes import node_title
 from littlehorse.text.run_ids import run_name
 
 # Maximum number of results in the repair itself, all of which are written in each step. Beyond it, only the latest ones
@@ -200,10 +207,11 @@ class RepairJob:
             is_eligible = self.does != RESCUE and not self.failure and not self.cause
             has_node = not self.node or any(self._is_node(node.node_name) for node in nodes)
             return FailurePoint(run_name(wf_run.id), 0, "", "") if is_eligible and has_node else None
-        has_failure = self.failure in ("", failure.failure) and (not self.cause or has_cause(failure.text, self.cause))
-        if has_failure and (not self.node or self._is_node(failure.node) or self.node == failed_step(wf_run, nodes)):
-            return failure
-        return None
+        if self.failure not in ("", failure.failure):
+            return None
+        if self.node and not self._is_node(failure.node) and self.node != failed_step(wf_run, nodes):
+            return None
+        return failure if not self.cause or has_failed_with(self.cause, failure, (wf_run, nodes)) else None
 
     def _is_node(self, node: str) -> bool:
         return self.node in (node, node_title(node))

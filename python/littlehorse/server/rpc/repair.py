@@ -47,8 +47,7 @@ from littlehorse.server.search.run_index import open_index
 from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.search.wf_run_search import require_legal
 from littlehorse.server.services import Services
-from littlehorse.story.error_causes import cause_of
-from littlehorse.story.tracebacks import reason_of
+from littlehorse.story.error_causes import pasted_cause
 from littlehorse.text.run_ids import is_run_name
 
 # A higher rate would leave no time to notice a mistake.
@@ -87,7 +86,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         search={} if runs else _search(request.search, does),
         node=request.node,
         failure=request.failure,
-        cause=cause_of(reason_of(request.cause)),
+        cause=pasted_cause(request.cause),
         ended_since_ms=request.ended_since_ms or None,
         skips=request.skips,
         rate=_rate(request) or 5,

@@ -18,6 +18,7 @@ from littlehorse.admin.admin_pb2 import (
 )
 from littlehorse.admin.repair_outcome import count_left_behind, is_incomplete
 from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.commands.many_runs.causes import present_causes
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
 from littlehorse.cli.display.spelling import word
@@ -208,8 +209,11 @@ def _has_waiting_runs(connection: Connection, wf_spec: str) -> bool:
 def create_and_try(connection: Connection, request: CreateRepairRequest) -> CommandResult:
     """Creates a repair, and waits for the result of the trial."""
     result = _after_trial(connection, connection.call_admin("CreateRepair", request))
-    is_mistyped = result.note == NOTHING and not _is_known(connection, request.wf_spec)
-    return replace(result, note=f"{NOTHING} There is no workflow {request.wf_spec}.") if is_mistyped else result
+    if result.note != NOTHING:
+        return result
+    if not _is_known(connection, request.wf_spec):
+        return replace(result, note=f"{NOTHING} There is no workflow {request.wf_spec}.")
+    return replace(result, note="\n".join([NOTHING, *present_causes(connection, request)]))
 
 
 def _is_known(connection: Connection, wf_spec: str) -> bool:

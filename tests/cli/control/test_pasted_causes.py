@@ -1,0 +1,100 @@
+"""`lh repairs --cause` takes an error in each form in which `lh` shows it."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.cli.conftest import Result
+from tests.sdk.worker.test_work_command import lh_work
+
+Lh = Callable[[str], Result]
+
+SOURCE = """
+import asyncio
+
+from littlehorse.durable import task, workflow
+from littlehorse.workflow import SpawnedThreads, Workflow
+
+@task(retries=0)
+def transfer(code: int) -> int:
+    raise ConnectionError(f'the bank "{code + 1}" does not answer (HTTP {code})')
+
+@task
+def note() -> None: ...
+
+@workflow
+async def direct(code: int) -> int:
+    return await transfer(code)
+
+@workflow
+async def payout(code: int) -> int:
+    return await transfer(code)
+
+@workflow
+async def parent(code: int) -> int:
+    first, _ = await asyncio.gather(payout(code), note())
+    return first
+
+@workflow
+async def cleaning(code: int) -> int:
+    try:
+        return await transfer(code)
+    finally:
+        await note()
+
+@workflow
+async def computing(code: int) -> int:
+    return 1 // (code - 503) + [1][code]
+
+def threads(thread):
+    code = thread.declare_int("code")
+    child = thread.spawn_thread(lambda inner: inner.execute("transfer", code), "child")
+    thread.wait_for_threads(SpawnedThreads.from_list(child))
+
+built = Workflow("built", threads)
+"""
+
+
+@pytest.fixture
+def bank(real_lh: Lh, tmp_path: Path) -> Iterator[Lh]:
+    """The command line, with the workflows and their workers."""
+    (tmp_path / "bank.py").write_text(SOURCE)
+    with lh_work(tmp_path, "bank.py", "--deploy"):
+        yield real_lh
+
+
+def shown_errors(lh: Lh, workflow: str, run: str) -> list[str]:
+    """Returns the error of a run as commands show it."""
+    [row] = [it for it in json.loads(lh(f"runs list {workflow} -o json").out)["runs"] if it["id"] == run]
+    thread = json.loads(lh(f"runs get {run} -o json").out)["threadRuns"][0]
+    [reason] = re.findall(r"^Reason +(.*)", lh(f"runs describe {run}").out, re.MULTILINE)
+    return [reason, row["error"], thread["errorMessage"]]
+
+
+def matched(lh: Lh, workflow: str, cause: str) -> list[str]:
+    """Returns the runs that a repair with this cause has tried."""
+    repair = json.loads(lh(f"repairs rescue {workflow} --cause {shlex.quote(cause)} -o json").out)
+    return [it["run"] for it in repair["told"]]
+
+
+@pytest.mark.parametrize(
+    "workflow",
+    ["parent", *(pytest.param(name, marks=pytest.mark.slow) for name in ("direct", "cleaning", "computing", "built"))],
+)
+def test_a_shown_error_selects_its_runs_only(bank: Lh, workflow: str) -> None:
+    """The older run has another cause, and would be tried first. If nothing matches, the causes are listed."""
+    for code in (401, 503):
+        assert bank(f"runs start {workflow} --id {workflow}-{code} --var code={code} --wait").exit_code == 1
+    for error in shown_errors(bank, workflow, f"{workflow}-503"):
+        assert matched(bank, workflow, error) == [f"{workflow}-503"], error
+    output = bank(f"repairs rescue {workflow} --cause 'the bank'").out
+    causes = re.findall(r"^ +1 run +(.*)", output, re.MULTILINE)
+    assert sorted(run for cause in causes for run in matched(bank, workflow, cause)) == [
+        f"{workflow}-{code}" for code in (401, 503)
+    ], output
