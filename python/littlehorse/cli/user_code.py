@@ -44,7 +44,7 @@ def _import_file(path: Path) -> ModuleType:
     Either way, it can import the modules next to it and those in the working directory.
     """
     file = path.resolve()
-    root, name = _place_in_package(file)
+    root, name = place_in_package(file)
     sys.path.insert(0, str(root))
     sys.path += [str(file.parent), str(Path.cwd())]
     if root != file.parent:
@@ -58,7 +58,7 @@ def _import_file(path: Path) -> ModuleType:
     return module
 
 
-def _place_in_package(file: Path) -> tuple[Path, str]:
+def place_in_package(file: Path) -> tuple[Path, str]:
     """Returns the folder from which a file is imported, and the name of its module."""
     root, parts = file.parent, [] if file.stem == "__init__" else [file.stem]
     while (root / "__init__.py").is_file() and root.name.isidentifier():
@@ -83,7 +83,17 @@ def with_user_location(what: str, file: str | None = None) -> Iterator[None]:
         raise CliError(f"{what} raised {kind}: {message}{_source_location(error, file)}") from error
 
 
-def _source_location(error: Exception, file: str | None) -> str:
+@contextmanager
+def without_exit(what: str) -> Iterator[None]:
+    """Converts a `sys.exit` of the user's code to CliError."""
+    try:
+        yield
+    except SystemExit as error:
+        argument = "" if error.code is None else repr(error.code)
+        raise CliError(f"{what} called sys.exit({argument}){_source_location(error, None)}") from error
+
+
+def _source_location(error: BaseException, file: str | None) -> str:
     """Returns the location in the user's file, or else the innermost frame outside this package."""
     if isinstance(error, SyntaxError):
         return ""  # its message contains the line

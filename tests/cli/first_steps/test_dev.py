@@ -19,6 +19,7 @@ import pytest
 
 from littlehorse.cli.commands.tasks import dev
 from tests.cli.conftest import Result
+from tests.sdk.worker.test_work_command import lh_work
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
 Lh = Callable[[str], Result]
@@ -41,6 +42,11 @@ from littlehorse.durable import workflow
 async def idle() -> int:
     return 1
 """
+ENDINGS = {
+    "sys.exit('no key')": r"shop.py called sys.exit\('no key'\) \(.*rates.py, line 2",
+    "os._exit(0)": "has ended with exit code 0",
+    "os.kill(os.getpid(), 9)": "was ended by signal 9",
+}
 
 
 @dataclass
@@ -117,6 +123,34 @@ def test_changes_take_effect_and_runs_stay(lh: Lh, tmp_path: Path, monkeypatch: 
         session.process.kill()
         session.await_text("The workers have ended")
         eventually(lambda: not is_listening(session.port), "the server ends")
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("command", ["dev", pytest.param("work", marks=pytest.mark.slow)])
+def test_code_that_ends_its_process_ends_nothing_else(
+    command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+) -> None:
+    """The output says how it has ended. A change in a package that it imports starts it again."""
+    (tmp_path / "shop.py").write_text("import rules.rates\n" + SOURCE.format(word="hello", mark="!"))
+    (tmp_path / "rules").mkdir()
+    for name in ("__init__.py", "rates.py"):
+        (tmp_path / "rules" / name).touch()
+    if command == "work":
+        request.getfixturevalue("real_lh")
+    running = (
+        developing(tmp_path, monkeypatch) if command == "dev" else lh_work(tmp_path, "shop.py", "--reload", "--deploy")
+    )
+    with running as started:
+        session = Session(started.process, started.log)
+        for number, (code, words) in enumerate(ENDINGS.items(), 1):
+            (tmp_path / "rules/rates.py").write_text(f"import os, sys\n{code}")
+            session.await_text("Waiting for a change", number)
+            assert re.search(words, session.log.read_text())
+        (tmp_path / "rules/rates.py").write_text("")
+        session.await_text("Working on", 2)
+        session.process.terminate()
+        assert session.process.wait(DEADLINE_SECONDS) == 0
+        assert session.log.read_text().count("The workers have ended") == 1
 
 
 def test_a_server_that_cannot_start_says_why(tmp_path: Path) -> None:

@@ -17,6 +17,7 @@ from importlib import import_module
 from pathlib import Path
 
 from littlehorse.cli import tied_process
+from littlehorse.cli.commands.tasks.supervisor import Supervisor
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.connection.client_settings import API_HOST, API_PORT
@@ -57,7 +58,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def dev(arguments: argparse.Namespace) -> CommandResult:
-    """Runs until a signal, or until the server or the workers end."""
+    """Runs until a signal, or until the server ends."""
     import_module("littlehorse.server")  # the package without the server says how to get it
     if arguments.source.endswith(".py") and not Path(arguments.source).is_file():
         raise CliError(f"There is no file {arguments.source}.")
@@ -119,15 +120,12 @@ def _work(source: str, address: str, server: subprocess.Popen[str]) -> int:
     if address != DEFAULT_ADDRESS:
         _print_line(f"In another terminal: export {API_HOST}={host} {API_PORT}={port}")
     command = ["work", "--deploy", "--reload", f"--config-file={os.devnull}", "--", source]
-    with tied_process.running(command, env=environment) as workers:
-        for number in (signal.SIGINT, signal.SIGTERM):
-            signal.signal(number, lambda received, _frame: workers.send_signal(received))
-        threading.Thread(target=_end_after, args=(server, workers), name="server-end", daemon=True).start()
-        exit_code = workers.wait()
+    workers = Supervisor(source, command, environment)
+    threading.Thread(target=_end_after, args=(server, workers), name="server-end", daemon=True).start()
     # Between two restarts, the workers have no handlers of signals.
-    return 0 if exit_code in (0, 130, -signal.SIGINT, -signal.SIGTERM) else 1
+    return 0 if workers.run() in (0, 128 + signal.SIGINT, 128 + signal.SIGTERM) else 1
 
 
-def _end_after(server: subprocess.Popen[str], workers: subprocess.Popen[str]) -> None:
+def _end_after(server: subprocess.Popen[str], workers: Supervisor) -> None:
     server.wait()
-    workers.terminate()
+    workers.stop()

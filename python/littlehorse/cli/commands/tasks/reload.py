@@ -1,7 +1,7 @@
 """Restarts `lh work --reload` when the user's code changes.
 
-The process replaces itself, so it keeps its id and its terminal, and no supervisor has to forward signals. Windows
-cannot replace a process: there the first one stays, and starts all later ones.
+The process of the workers replaces itself; its parent in `supervisor.py` acts only if it ends. Windows cannot replace
+a process: there the first one stays, and starts all later ones.
 """
 
 from __future__ import annotations
@@ -23,12 +23,15 @@ from pathlib import Path
 from typing import NoReturn
 
 import littlehorse
+from littlehorse.cli.user_code import place_in_package
 
 POLL_SECONDS = 0.3
 """Interval of the checks for changed files."""
 
-_SUPERVISED = "LH_RELOAD_SUPERVISED"
-"""Variable in the environment of a process that its parent starts again when it exits with `_RESTART_CODE`."""
+WAITING = "Waiting for a change. Press Ctrl-C to stop."
+
+SUPERVISED = "LH_RELOAD_SUPERVISED"
+"""Variable in the environment of a process that its parent starts again; on Windows, after `_RESTART_CODE`."""
 _RESTART_CODE = 75
 
 _FileState = tuple[int, int]
@@ -47,7 +50,17 @@ class Reloader:
         self._known_modules: set[str] = set()
         self._folders: dict[Path, dict[Path, _FileState] | None] = {}
         self._changed: set[Path] = set()
-        self._add_file(source if source.endswith(".py") else source.replace(".", os.sep) + ".py")
+        self._add_file(_file_of(source))
+
+    def add_packages_of(self, source: str) -> None:
+        """Watches the packages that a source can import from its own place, for a process that does not import it."""
+        file = Path(_file_of(source)).resolve()
+        folders = [place_in_package(file)[0], self._directory]
+        while folders:
+            folder = folders.pop()
+            self._add_file(str(folder / "__init__.py"))
+            folders += [it.parent for it in folder.glob("*/__init__.py") if not it.parent.is_symlink()]
+        self._scan()
 
     def add_files_of(self, error: BaseException | None) -> None:
         """Watches the files that an error has passed: a module whose import fails is not among the imported ones."""
@@ -67,12 +80,16 @@ class Reloader:
                 return None if ended.is_set() else min(self._changed)
         return None
 
-    def restart(self) -> NoReturn:
-        """Replaces this process by a new one with the same command line."""
+    def remove_compiled_code(self) -> None:
+        """Removes that of changed files. Python takes it for current if the size and second of its source match."""
         self._scan()
-        for path in self._changed:  # Python takes compiled code for current if size and second of its source match
+        for path in self._changed:
             with contextlib.suppress(OSError):
                 os.unlink(importlib.util.cache_from_source(str(path)))
+
+    def restart(self) -> NoReturn:
+        """Replaces this process by a new one with the same command line."""
+        self.remove_compiled_code()
         logging.shutdown()
         sys.stdout.flush()
         sys.stderr.flush()
@@ -81,10 +98,10 @@ class Reloader:
         if sys.platform != "win32":
             os.execve(sys.executable, command, self._environment)
         code = _RESTART_CODE
-        if _SUPERVISED not in self._environment:
+        if SUPERVISED not in self._environment:
             signal.signal(signal.SIGINT, lambda _number, _frame: None)  # the console sends Ctrl-C to the child as well
             while code == _RESTART_CODE:
-                code = subprocess.call(command, env=self._environment | {_SUPERVISED: "1"})
+                code = subprocess.call(command, env=self._environment | {SUPERVISED: "1"})
         os._exit(code)  # like `execve`, it waits for no thread
 
     def _add_file(self, file: object) -> None:
@@ -109,6 +126,10 @@ class Reloader:
                 changed |= {path for path, _ in now.items() ^ before.items()}
         self._changed |= changed
         return bool(changed)
+
+
+def _file_of(source: str) -> str:
+    return source if source.endswith(".py") else source.replace(".", os.sep) + ".py"
 
 
 def _file_states(folder: Path) -> dict[Path, _FileState]:

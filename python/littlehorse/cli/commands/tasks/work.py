@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import contextlib
 import logging
+import os
 import signal
 import sys
 import threading
@@ -25,11 +26,12 @@ from littlehorse.cli.commands.deploy import (
     task_function,
     workflows_in,
 )
-from littlehorse.cli.commands.tasks.reload import Reloader
+from littlehorse.cli.commands.tasks.reload import SUPERVISED, WAITING, Reloader
+from littlehorse.cli.commands.tasks.supervisor import SAME_SIGNAL_SECONDS, Supervisor, ignore_forwarded_interrupts
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.display.terminal import one_line
 from littlehorse.cli.errors import CliError, explain
-from littlehorse.cli.user_code import import_source, with_user_location
+from littlehorse.cli.user_code import import_source, with_user_location, without_exit
 from littlehorse.story.generated_names import queue_title
 
 if TYPE_CHECKING:
@@ -37,10 +39,7 @@ if TYPE_CHECKING:
 
 Functions = dict[str, Callable[..., Any]]
 
-_WAITING = "Waiting for a change. Press Ctrl-C to stop."
 _LOG_FORMAT = "%(asctime)s %(levelname)s %(message)s"
-# A program that starts `lh` may forward the Ctrl-C that the terminal has sent to both. That is no second signal.
-_SAME_SIGNAL_SECONDS = 1
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -93,12 +92,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Runs the workers until a signal ends them."""
+    if arguments.reload and SUPERVISED in os.environ:
+        ignore_forwarded_interrupts()
+    elif arguments.reload and sys.platform != "win32" and _exists(arguments.source):
+        sys.exit(Supervisor(arguments.source, sys.argv[1:], os.environ).run())  # the child has printed the result
     reloader = Reloader(arguments.source) if arguments.reload else None
     try:
-        module = _import_and_deploy(connection, arguments)
-        functions = _functions(module, arguments.source)
+        with without_exit(arguments.source) if arguments.reload else contextlib.nullcontext():
+            module = _import_and_deploy(connection, arguments)
+            functions = _functions(module, arguments.source)
         if not functions and arguments.deploy and reloader is not None:
-            print(f"{arguments.source} has no tasks, so it needs no workers. {_WAITING}", flush=True)
+            print(f"{arguments.source} has no tasks, so it needs no workers. {WAITING}", flush=True)
             must_restart = reloader.wait_for_change(threading.Event()) is not None
         else:
             workers, names = _create_workers(connection, arguments, module, functions)
@@ -107,7 +111,7 @@ def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     except CliError as error:
         if reloader is None or not _exists(arguments.source):
             raise
-        lines = [f"lh: {one_line(str(error))}", *error.details, _WAITING]
+        lines = [f"lh: {one_line(str(error))}", *error.details, WAITING]
         print(*lines, sep="\n", file=sys.stderr, flush=True)
         reloader.add_files_of(error)
         must_restart = reloader.wait_for_change(threading.Event()) is not None
@@ -226,7 +230,7 @@ def _handle_stop_signals() -> asyncio.Event:
 
     def on_signal() -> None:
         is_signalled.set()
-        loop.call_later(_SAME_SIGNAL_SECONDS, restore_defaults)
+        loop.call_later(SAME_SIGNAL_SECONDS, restore_defaults)
 
     def restore_defaults() -> None:
         for number in STOP_SIGNALS:
