@@ -55,7 +55,7 @@ def test_a_handler_shows_the_exception_that_it_has_raised(client: Client, served
     run.send_event("closed")
     run.wait(DEADLINE_SECONDS)
     diagram = diagram_of(served, "listening")
-    assert only(diagram, "the handler has failed")["status"] == "ERROR"
+    assert only(diagram, "exception")["status"] == "ERROR"
     assert [it["title"].partition(":")[0] for it in boxes(diagram, shape="pill") if "status" in it] == [
         "ZeroDivisionError"
     ]
@@ -109,7 +109,9 @@ def test_a_fan_out_in_a_loop_opens_at_its_latest_round(
     """A failed thread still comes first. The title does not claim that all threads ran at once."""
     run = client.start(outcomes.shrinking, first)
     run.wait(DEADLINE_SECONDS)
-    assert only(diagram_of(served, run.id), "reserve, 9 in 3 rounds")["pager"]["title"] == shown
+    frame = only(diagram_of(served, run.id), "reserve, 9 in 3 rounds")
+    assert frame["pager"]["title"] == shown
+    assert frame["width"] >= 7 * len(f"{shown}, failed, handled") + 80  # with two buttons
 
 
 def earlier_steps(diagram: Shape) -> set[str]:

@@ -251,7 +251,7 @@ class _Drawing:
         name = report_name(self._plan.name)
         started = self._threads_of(name, [it for step in self._trail.steps for it in threads_of(step)])
         place = replace(self._place.at(item.nodes[0], "reports"), is_handled=True)
-        return [self._lane(place, name, "the handler has failed", "handler", started)] if started else []
+        return [self._lane(place, name, "exception", "handler", started)] if started else []
 
     def _interrupts(self) -> list[Lane]:
         started: list[int] = []

@@ -21,8 +21,8 @@ _OPEN_DEPTH_MAX = 8
 _DEPTH_MAX = 24
 # The order in which the threads of one lane are shown.
 _URGENCY = ("ERROR", "EXCEPTION", "HALTING", "HALTED", "RUNNING", "STARTING", "COMPLETED", ENDED, QUEUED)
-# The room in a header for a status, for a status with two buttons, and for two counts.
-_STATUS_WIDTH, _BUTTONS_WIDTH, _COUNTS_WIDTH = 112, 170, 288
+# The room in a header for a status, for a status with two buttons, for two counts, and for a pager's other parts.
+_STATUS_WIDTH, _BUTTONS_WIDTH, _COUNTS_WIDTH, _PAGER_WIDTH = 112, 170, 288, 204
 
 DrawThread = Callable[[Place, str, ThreadRun | None], Block | None]
 """Draws a ThreadSpec by its name, with the steps of a thread if there is one."""
@@ -81,9 +81,8 @@ def draw_lane(place: Place, threads: Threads, draw: DrawThread) -> Lane:
             "next": order[(at + 1) % len(order)],
         }
         counts = _counts(order, statuses, threads.passed)
-        block = blocks.frame(
-            shape | {"counts": counts, "pager": pager}, content, 2 + (len(counts) + 1) // 2, _COUNTS_WIDTH
-        )
+        width = max(_COUNTS_WIDTH, _PAGER_WIDTH + blocks.text_width(max(labels.values(), key=len), 0))
+        block = blocks.frame(shape | {"counts": counts, "pager": pager}, content, 2 + (len(counts) + 1) // 2, width)
     elif threads.kind == "thread" and is_open_anyway and plan is not None and plan.is_only_step(threads.title):
         block = content
     else:

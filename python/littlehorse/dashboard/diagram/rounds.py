@@ -46,7 +46,7 @@ def _loops(items: Sequence[Item]) -> Iterator[Item]:
 
 def _is_way(plan: Plan, source: Item, target: Item, without: str | None) -> bool:
     """Returns whether a step can be the next one after another, on a way that does not pass the node `without`."""
-    pending, seen = [source], set()
+    pending, seen = [source], set[Item]()
     while pending:
         for item in {it for it, _ in plan.ways[pending.pop()] if without not in it.nodes} - seen:
             if item is target:
