@@ -1,7 +1,7 @@
 """Takes pictures of every page, to be viewed one by one: `python -m tests.dashboard.gallery FOLDER [PART OF A NAME]`.
 
 Each page is there wide and on a phone, in the light and in the dark theme: with the shop, long names and Arabic text;
-with an incident in a child workflow; with 500 workflows; and with an empty server.
+with an incident in a child workflow; with 500 workflows; with an empty server; and with a large cluster.
 """
 
 from __future__ import annotations
@@ -14,12 +14,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import grpc
 
 from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.admin.admin_pb2 import Limit
 from littlehorse.admin.client import AdminClient
+from littlehorse.dashboard.views import servers
 from littlehorse.durable import task, workflow
 from littlehorse.durable.deployment import Deployment
 from littlehorse.model import COMPLETED, ERROR, PutUserTaskDefRequest, UserTaskField, VariableType
@@ -29,6 +31,7 @@ from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard import report, shop
 from tests.dashboard.chromium import chromium
 from tests.dashboard.conftest import client_of, wait_until_loaded
+from tests.dashboard.pages.test_servers import large_cluster
 from tests.support.driver import Client, EventLoopThread, ServerProcess
 
 LONG = "onboarding-of-business-customers-with-a-check-of-their-identity-and-credit-history"
@@ -227,11 +230,17 @@ def fill_many(client: Client) -> None:
     client.start("billing-of-branch-007", id="branch-007")
 
 
+def fill_cluster(_client: Client) -> None:
+    """From now on, the dashboard sees a cluster of 40 servers with several problems instead of the real server."""
+    patch.object(servers, "fetch", return_value=large_cluster()).start()
+
+
 SCENES: dict[str, tuple[Callable[[Client], None], dict[str, str]]] = {
     "shop": (fill_shop, SHOP_PAGES),
     "incident": (fill_incident, INCIDENT_PAGES),
     "many": (fill_many, MANY_PAGES),
     "empty": (lambda _client: None, EMPTY_PAGES),
+    "cluster": (fill_cluster, {"now": "now", "servers": "servers"}),
 }
 
 

@@ -107,6 +107,10 @@ def _expression(value: VariableAssignment) -> str:
 
 
 def _format(value: VariableAssignment) -> str:
+    # The compiler of Python workflows writes its operations in this form. `same` returns its argument.
+    if operation := value.format_string.format.literal_value.bytes:
+        arguments = value.format_string.args
+        return text_of(arguments[0]) if operation == b"same" and arguments else "a computed value"
     text = text_of(value.format_string.format)
     for number, argument in enumerate(value.format_string.args):
         text = text.replace(f"{{{number}}}", f"{{{text_of(argument)}}}")

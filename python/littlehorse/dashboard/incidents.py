@@ -104,6 +104,8 @@ def _origin(parents: FailureCount, same_text: list[Incident], same_root: list[In
         [it for it in possible if is_below(it)]
         # The children's latest failure belongs to another parent, or to a run without one.
         or [it for it in possible if it.cause.last_ms >= parents.last_ms]
+        # A parent fails later than its child if it waits for its other branches first. Its step names the child.
+        or [it for it in possible if it.cause.wf_spec == parents.step]
         # A child that fails because of a thread for which it did not wait passes on no error text (03/E-430).
         or [
             it

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse
-from littlehorse.dashboard.incidents import EFFECT_MS, VersionShare, version_share
+from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, FailureCount
+from littlehorse.dashboard.incidents import EFFECT_MS, VersionShare, incidents_of, version_share
 from littlehorse.dashboard.views import overview
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, DeleteWfRunRequest, LHStatus
 from littlehorse.text.run_ids import run_id_of
@@ -47,6 +47,17 @@ def test_a_version_is_named_only_if_the_failures_are_its_own() -> None:
     assert share_of([*before, (2, DEPLOYED[0, 2] + EFFECT_MS, "main")]) is None
     assert share_of(new) is None
     assert share_of(before + new, first_day_ms=NEW + 1) is None
+
+
+def test_a_parent_that_fails_later_than_its_child_is_no_incident() -> None:
+    """It has waited for its other branches, so the latest child that failed belongs to another parent."""
+    text = "RuntimeError: broken"
+    children = FailureCount(wf_spec="part", runs=2, first_ms=1, last_ms=2, last_run="b_1", last_message=text)
+    parents = FailureCount(step="part", runs=2, first_ms=3, last_ms=4, last_run="a")
+    parents.last_message = f"Child WfRun failed: {text}"
+    assert [(it.cause, it.parents) for it in incidents_of([children, parents])] == [(children, [parents])]
+    parents.step = "another-child"
+    assert len(incidents_of([children, parents])) == 2
 
 
 def test_a_share_is_never_too_high() -> None:

@@ -47,7 +47,7 @@ def test_a_successful_trial_is_followed_by_the_others(open_page: Callable[..., A
     page.get_by_role("heading", name=f"Repair {RUNS} runs").wait_for()
     bank.declines.clear()
     page.get_by_role("button", name="Try it with one").click()
-    page.get_by_text("The trial run continues.").wait_for()
+    page.get_by_text("The trial has succeeded: its run got past the step.").wait_for()
     shop.wait(bank.runs[0], COMPLETED)
     assert [shop.stub.GetWfRun(run.id).status for run in bank.runs[1:]] == [ERROR] * (RUNS - 1)
     page.reload()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Any
 
 from littlehorse.dashboard.timeline.recording import EXCEPTED, FAILED, NodeKey, Recording
@@ -18,11 +18,15 @@ PASSING = ("entrypoint", "exit", "nop")
 
 @dataclass(slots=True)
 class StepTotals:
-    """The visits of a step: their number, their duration in ms (in total, or the median), and how many failed."""
+    """The visits of a step: their number, their duration in ms (in total, or the median), and how many failed.
+
+    `retries` is the number of attempts after the first of each visit.
+    """
 
     times: int = 0
     ms: int = 0
     failed: int = 0
+    retries: int = 0
 
 
 # Name of the ThreadSpec, purpose of the node, and its number among those with the same purpose.
@@ -41,6 +45,9 @@ def totals_of(recording: Recording) -> dict[StepName, StepTotals]:
                 totals.times += 1
                 totals.ms += max(0, ended - arrived) if ended else 0
                 totals.failed += state in (FAILED, EXCEPTED)
+    for (thread, position), attempts in recording.attempts.items():
+        if name := names.get(recording.threads[thread].nodes[position]):
+            found[name].retries += len(attempts) - 1
     return found
 
 
@@ -68,9 +75,7 @@ def compare_totals(one: dict[StepName, StepTotals], other: dict[StepName, StepTo
     def rows() -> Iterator[dict[str, Any]]:
         for name in dict.fromkeys([*one, *other]):
             sides = [side.get(name) for side in (one, other)]
-            fields = [
-                None if side is None else {"times": side.times, "ms": side.ms, "failed": side.failed} for side in sides
-            ]
+            fields = [None if side is None else asdict(side) for side in sides]
             yield {"thread": thread_title(None, name[0]), "title": name[1], "one": fields[0], "other": fields[1]}
 
     def difference(row: dict[str, Any]) -> int:

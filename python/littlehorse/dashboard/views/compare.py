@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections import deque
-from collections.abc import Iterator
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -58,11 +58,11 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     runs = {"one": _run(client, one.run), "other": _run(client, other.run)}
     if not (one.is_complete and other.is_complete):
         return runs | {"isComplete": False}
-    pair = _Pair.from_runs(one, other)
+    for_steps, for_results = itertools.tee(_with_children(client, _Pair.from_runs(one, other)))
     return runs | {
         "isComplete": True,
-        "parting": _first_parting(client, pair),
-        "result": _first_result(client, pair),
+        "parting": next((_parting(client, pair) for pair in for_steps if not pair.is_same), None),
+        "result": _first_result(client, for_results),
         "variables": _different_variables(client, one.run, other.run),
         "steps": compare_totals(totals_of(one), totals_of(other)),
     }
@@ -123,10 +123,9 @@ class _Pair:
         return itertools.islice(zip(*self.ways, strict=False), self.common)
 
 
-def _first_parting(client: ServerClient, pair: _Pair) -> dict[str, Any] | None:
-    """Returns where two runs part, or else two of their child runs; None if all of them took the same steps."""
-    if not pair.is_same:
-        return _parting(client, pair)
+def _with_children(client: ServerClient, pair: _Pair) -> Iterator[_Pair]:
+    """Yields two runs, then the child runs that both have started before they part, and so on."""
+    yield pair
     pending, skipped = deque(_child_runs(pair)), 0
     for _ in range(CHILD_RUNS_MAX):
         if not pending:
@@ -136,20 +135,27 @@ def _first_parting(client: ServerClient, pair: _Pair) -> dict[str, Any] | None:
             skipped += 1
             continue
         children = _Pair.from_runs(one, other)
-        if not children.is_same:
-            return _parting(client, children)
+        yield children
         pending += _child_runs(children)
     if left := skipped + len(pending):
         note_gap(f"The steps of {left:,} of the child runs were not compared: they are deleted, too long or too many.")
-    return None
 
 
 def _child_runs(pair: _Pair) -> Iterator[tuple[WfRunId, WfRunId]]:
-    """Yields the child runs that the same step has started in both runs."""
-    for visits in pair.common_visits():
-        one, other = (run.child_runs.get((it.thread, it.position)) for run, it in zip(pair.runs, visits, strict=True))
-        if one is not None and other is not None:
-            yield one, other
+    """Yields the child runs that both runs have started on their common way.
+
+    In a Python workflow, the step that starts a child is hidden. So they are paired by their order in each thread.
+    """
+    started: list[dict[int, list[tuple[int, WfRunId]]]] = [defaultdict(list), defaultdict(list)]
+    for recording, by_thread in zip(pair.runs, started, strict=True):
+        for thread, position in sorted(recording.child_runs):
+            by_thread[thread].append((position, recording.child_runs[thread, position]))
+    for last in {visits[0].thread: visits for visits in pair.common_visits()}.values():
+        one, other = (
+            [id for position, id in by_thread[visit.thread] if position <= visit.position]
+            for by_thread, visit in zip(started, last, strict=True)
+        )
+        yield from zip(one, other, strict=False)
 
 
 def _short_recording(client: ServerClient, id: WfRunId) -> Recording | None:
@@ -225,17 +231,17 @@ def _condition(spec: WfSpec, thread: str, source: str, sink: str) -> str:
     return next((condition_of(edge) for edge in edges if edge.sink_node_name == sink), "")
 
 
-def _first_result(client: ServerClient, pair: _Pair) -> dict[str, Any] | None:
+def _first_result(client: ServerClient, pairs: Iterable[_Pair]) -> dict[str, Any] | None:
     """Returns the first task with different results before the runs part, apart from ids and numbers."""
-    tasks = [visits for visits in pair.common_visits() if visits[0].kind == "task"]
-    for visits in tasks[:_RESULTS_MAX]:
+    tasks = ((pair, visits) for pair in pairs for visits in pair.common_visits() if visits[0].kind == "task")
+    for pair, visits in itertools.islice(tasks, _RESULTS_MAX):
         results = [_result(client, run.run, visit) for run, visit in zip(pair.runs, visits, strict=True)]
         texts = [_NUMBERS.sub("…", value_text(result)) for result in results if result is not None]
         if len(texts) == 2 and texts[0] != texts[1]:
             values = [to_json_value(result, LIST_TEXT_MAX) for result in results]
             return {"step": visits[0].title, "one": values[0], "other": values[1]}
-    if len(tasks) > _RESULTS_MAX:
-        note_gap(f"The results of only the first {_RESULTS_MAX} of {len(tasks):,} common tasks were compared.")
+    if next(tasks, None) is not None:
+        note_gap(f"The results of only the first {_RESULTS_MAX} common tasks were compared.")
     return None
 
 

@@ -52,8 +52,9 @@ def _numbers(runs: Counter[str]) -> dict[str, int]:
 
 
 def _times(client: ServerClient, workflow: str) -> dict[str, int | None]:
-    """Returns the median and the maximum duration of the newest completed runs."""
+    """Returns the median and the maximum duration of the newest completed runs that started in the last days."""
     search = SearchWfRunRequest(wf_spec_name=workflow, status=COMPLETED)
+    search.earliest_start.FromMilliseconds(first_day_ms(DAYS))
     rows = fetch_page(client, search, TIMED).rows if workflow else []
     durations = [row["ended"] - row["started"] for row in rows]
     return {

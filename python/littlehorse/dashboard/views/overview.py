@@ -24,12 +24,14 @@ from littlehorse.dashboard.views import repairs, servers
 from littlehorse.dashboard.views.limits import name_limits
 from littlehorse.dashboard.views.tasks import abandoned
 from littlehorse.model import ERROR, EXCEPTION, HALTED, RUNNING, LHStatus, SearchWfRunRequest, WfSpecId
+from littlehorse.text.run_ids import run_name
 
 DAYS = 7
 # Maximum number of causes in a list.
 CAUSES_MAX = 50
 _OLDEST = 5
 _RECENT = 8
+_RECENT_WITH_CHILDREN = 100
 
 
 def view(client: ServerClient, _query: Query) -> dict[str, Any]:
@@ -53,7 +55,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     queues = client.list_if_permitted(lambda: abandoned(client))
     if not queues:
         note_gap("You may not see task queues, so queues without a worker are not included.")
-    waiting, recent = _waiting(client), fetch_page(client, SearchWfRunRequest(), _RECENT).rows
+    waiting, recent = _waiting(client), _recent(client)
     name_limits(client, waiting + recent)
     return {
         "failed": sum(part.runs.get("ERROR", 0) for part in (*counted.counts, *counted.late_failures))
@@ -99,6 +101,16 @@ def _share(
         "runs": share.runs,
         "isExact": share.is_exact,
     }
+
+
+def _recent(client: ServerClient) -> list[dict[str, Any]]:
+    """Returns the latest runs. Child runs are folded into their parent's line, so they do not count."""
+    runs = fetch_page(client, SearchWfRunRequest(), _RECENT).runs
+    if any(run.found.wf_run.id.HasField("parent_wf_run_id") for run in runs):
+        runs = fetch_page(client, SearchWfRunRequest(), _RECENT_WITH_CHILDREN).runs
+    roots = [run_name(run.found.wf_run.id).partition("_")[0] for run in runs]
+    shown = list(dict.fromkeys(roots))[:_RECENT]
+    return [run.row() for run, root in zip(runs, roots, strict=True) if root in shown]
 
 
 def _waiting(client: ServerClient) -> list[dict[str, Any]]:

@@ -8,11 +8,19 @@ from typing import Any
 
 from littlehorse.dashboard.json_view import to_milliseconds
 from littlehorse.dashboard.query import Query
-from littlehorse.dashboard.run_pages import fetch_page, run_counts, version_named
+from littlehorse.dashboard.run_pages import (
+    DailyRunCounts,
+    StepCount,
+    fetch_page,
+    run_counts,
+    status_named,
+    version_named,
+)
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.model import (
     COMPLETED,
     GetLatestWfSpecRequest,
+    LHStatus,
     ListNodeRunsRequest,
     SearchWfRunRequest,
     WfSpec,
@@ -28,6 +36,8 @@ DAYS = 7
 TIMED = 20
 _STEPS_MAX = 1000
 _NOW = {"RUNNING": "here", "STARTING": "here", "HALTING": "stopped", "HALTED": "stopped"}
+_STOPPED = ("HALTING", "HALTED")
+_STOPPED_MAX = 200
 _FAILED = {"ERROR": "errors", "EXCEPTION": "exceptions"}
 # Steps that wait or fail because of other threads. The steps of those threads are counted instead.
 # An exit that raises an exception is not one of them.
@@ -40,7 +50,7 @@ StepKey = tuple[str, str]
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns for each step of the workflow `name` how many threads are or failed there, and its share of the duration.
 
-    `version` is the latest by default. `elsewhere` is the number of threads in other versions, `runs` the number of
+    `version` is the latest by default. `elsewhere` is the number of open runs of other versions, `runs` the number of
     runs from which durations were calculated.
     """
     name = query.required_text("name")
@@ -56,12 +66,12 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     recent = run_counts(client, DAYS, id.name, with_late_failures=True, with_origins=is_python(wf_spec))
     for parts, kinds in ((run_counts(client, 0, id.name), _NOW), (recent, _FAILED)):
         for part in parts:
-            is_other = part.version != (id.major_version, id.revision)
-            for step in part.step_counts:
+            if part.version != (id.major_version, id.revision):
+                other_versions += sum(part.runs.get(status, 0) for status in _NOW) if kinds is _NOW else 0
+                continue
+            for step in _of_open_runs(client, id, part) if kinds is _NOW else part.step_counts:
                 kind, key = kinds.get(step.status), (step.thread, step.node)
-                if kind is not None and is_other:
-                    other_versions += step.threads if kinds is _NOW else 0
-                elif kind is not None and own.get(key, False):
+                if kind is not None and own.get(key, False):
                     numbers[key][kind] += step.threads
     runs, durations = step_durations(client, id)
     total = (
@@ -84,6 +94,27 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     }
 
 
+def _of_open_runs(client: ServerClient, id: WfSpecId, part: DailyRunCounts) -> list[StepCount]:
+    """Returns the counts of a version without the threads that were halted only because their run failed.
+
+    The counts do not tell these from the threads of stopped runs, so those runs are read, unless there are too many.
+    """
+    stopped = sum(part.runs.get(status, 0) for status in _STOPPED)
+    if stopped > _STOPPED_MAX:
+        return part.step_counts
+    found = [step for step in part.step_counts if step.status not in _STOPPED]
+    for status in filter(part.runs.get, _STOPPED):
+        for run in fetch_page(client, _search(id, status_named(status)), _STOPPED_MAX).runs:
+            found += [StepCount(node.thread_spec_name, node.node_name, status, 1) for node in run.found.node_runs]
+    return found
+
+
+def _search(id: WfSpecId, status: LHStatus) -> SearchWfRunRequest:
+    return SearchWfRunRequest(
+        wf_spec_name=id.name, wf_spec_major_version=id.major_version, wf_spec_revision=id.revision, status=status
+    )
+
+
 def _latest(client: ServerClient, query: Query) -> WfSpecId:
     latest: WfSpec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=query.required_text("name")))
     return latest.id
@@ -92,13 +123,7 @@ def _latest(client: ServerClient, query: Query) -> WfSpecId:
 def step_durations(client: ServerClient, id: WfSpecId) -> tuple[int, dict[StepKey, list[int]]]:
     """Returns the number of examined runs of a version, and the durations of each of their steps in ms."""
     durations: dict[StepKey, list[int]] = {}
-    search = SearchWfRunRequest(
-        wf_spec_name=id.name,
-        wf_spec_major_version=id.major_version,
-        wf_spec_revision=id.revision,
-        status=COMPLETED,
-    )
-    rows = fetch_page(client, search, TIMED).rows
+    rows = fetch_page(client, _search(id, COMPLETED), TIMED).rows
     for row in rows:
         listed = ListNodeRunsRequest(wf_run_id=run_id_of(row["id"]))
         for node in client.results("ListNodeRuns", listed, _STEPS_MAX):

@@ -105,8 +105,9 @@ def _recent_results(metrics: TaskMetrics) -> dict[str, int | None]:
     worked = sum(sums[f"taskattempt_running_to_{end} ms"] for end in ("success", "error", "exception"))
     started = sums["taskattempt_scheduled_to_running"]
     return {
-        "done": ended[0],
-        "failed": ended[1] + ended[2],
+        # A business exception is a result, as it is for runs.
+        "done": ended[0] + ended[2],
+        "failed": ended[1],
         "waited": round(sums["taskattempt_scheduled_to_running ms"] / started) if started else None,
         "worked": round(worked / sum(ended)) if sum(ended) else None,
     }

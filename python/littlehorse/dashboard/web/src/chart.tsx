@@ -25,10 +25,10 @@ export function useHistory(workflow?: string): View<History> {
   return useView<History>("history", { workflow }, 60);
 }
 
-/** Returns the deployment of a workflow shortly before a moment, if there was one. */
+/** Returns the deployment of a workflow shortly before a moment, if there was one. The first version changes nothing. */
 export function deploymentBefore({ deployments }: History, workflow: string, at: number): Deployment | undefined {
   const latest = deployments.find((one) => one.workflow === workflow && one.at <= at);
-  return latest && at - latest.at < EFFECT_MS ? latest : undefined;
+  return latest && latest.version !== "0.0" && at - latest.at < EFFECT_MS ? latest : undefined;
 }
 
 export function HistoryChart({ of: { data: history, error }, workflow }: { of: View<History>; workflow?: string }) {
@@ -54,6 +54,7 @@ export function HistoryChart({ of: { data: history, error }, workflow }: { of: V
           return <Deployed key={mark.at} mark={mark} side={side} left={place(mark.at)} space={space} workflow={workflow} />;
         })}
       </div>
+      <small class="soft">One bar per {duration(bar, true)}.{failed.some(Boolean) && " Failures stay in the chart after a repair."}</small>
     </div>
   );
 }
@@ -95,7 +96,7 @@ function Bars({ name, numbers, history: { from, bar } }: { name: "failed" | "com
   }));
   return (
     <div class="bars">
-      <p><strong class={name === "failed" ? "bad" : ""}>{total.toLocaleString("en")}</strong> {name} <small>one bar per {duration(bar, true)}</small></p>
+      <p><strong class={name === "failed" ? "bad" : ""}>{total.toLocaleString("en")}</strong> {name}</p>
       <Plot columns={columns} label={label} />
     </div>
   );

@@ -115,7 +115,7 @@ export function Values({ of }: { of: Named[] }) {
 
 /** Returns the values that identify a run, or its id. */
 export function runTitle(id: string, about: Named[]): string {
-  return about.map(({ value }) => value.text).join(" · ") || id;
+  return about.map(({ value }) => value.text).filter(Boolean).join(" · ") || id;
 }
 
 const GENERATED_ID = /(^|_)[0-9a-f]{32}$/;

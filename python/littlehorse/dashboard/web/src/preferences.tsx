@@ -12,7 +12,7 @@ export function Preferences() {
   return (
     <>
       <label>Times <select value={shown} onChange={(event) => zone.set(event.currentTarget.value)}>
-        <option value="local">{shown === "local" ? zoneName() : "local"}</option>
+        <option value="local">{shown === "local" && zoneName() !== "UTC" ? zoneName() : "local"}</option>
         <option value="utc">UTC</option>
       </select></label>
       <label>Theme <select value={theme.use()} onChange={(event) => theme.set(event.currentTarget.value)}>

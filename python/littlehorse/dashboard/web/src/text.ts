@@ -34,9 +34,9 @@ export function showEverything(): void {
   };
 }
 
-/** Removes the words before the error of a child run. The name of the step already says where it comes from. */
+/** Removes the server's words before the error of a child. The name of the step already says where it comes from. */
 export function ownError(text: string): string {
-  return text.replace(/^(Child WfRun failed: )+(Task execution failed: )?/, "");
+  return text.replace(/^(Child WfRun failed: |Child thread \d+ failed with [A-Z_]+: )+(Task execution failed: )?/, "").replace(/^The WfRun /, "The run ");
 }
 
 /** Formats a duration in its two largest units, or only in the largest. */

@@ -90,7 +90,7 @@ export function FrameHeader({ box, isChosen, choose, set }: BoxProps) {
         <>
           <div class="tally" style={{ height: `${30 * Math.ceil(counts.length / 2)}px` }}>
             {counts.map((one) => (
-              <button type="button" key={one.status} tabIndex={-1} class={`status ${toneOf({ ...box, status: one.status })}`} title="Show the first of them"
+              <button type="button" key={one.status} tabIndex={-1} class={`status ${toneOf({ ...box, status: one.status, isHandled: one.isHandled })}`} title="Show the first of them"
                 onClick={() => set(pager.key, one.first)}>{one.count.toLocaleString("en")} {statusWord(one.status)}</button>
             ))}
           </div>

@@ -72,7 +72,9 @@ export function Diagram({ of, seconds, label, numbers, isChosen, isExplicit, cho
 function mostUrgent(boxes: Box[], chosen: Box | undefined): Box | undefined {
   const steps = boxes.filter((box) => box.place && box.shape !== "frame" && box.kind !== "wait_for_threads");
   const failed = steps.filter((box) => toneOf(box) === "bad");
-  return failed.find((box) => box === chosen) ?? failed[0] ?? (chosen?.status === "COMPLETED" ? undefined : chosen) ?? steps.find((box) => toneOf(box) === "busy");
+  // A TaskGroup fails in code of its own, after the task that caused it.
+  const causes = failed.filter((box) => box.kind !== "code");
+  return causes.find((box) => box === chosen) ?? causes[0] ?? failed[0] ?? (chosen?.status === "COMPLETED" ? undefined : chosen) ?? steps.find((box) => toneOf(box) === "busy");
 }
 
 /** Returns a line with rounded corners. It begins at its end, so that the dashes of lines that merge coincide. */

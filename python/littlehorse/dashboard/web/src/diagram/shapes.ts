@@ -23,7 +23,7 @@ export interface Box {
   headerHeight?: number;
   child?: { workflow: string; run: string | null };
   /** The threads that share a frame, by status, and the one that the frame shows. */
-  counts?: { status: string; count: number; first: number }[];
+  counts?: { status: string; count: number; first: number; isHandled: boolean }[];
   pager?: { key: string; title: string; previous: number; next: number };
 }
 

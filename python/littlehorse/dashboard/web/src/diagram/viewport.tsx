@@ -58,6 +58,7 @@ export function Viewport({ drawing, target, isExplicit, label, children }: {
   const wholeZoom = () => Math.min(1, (room - 1) / width, (parseFloat(getComputedStyle(pane.current!).maxHeight) - 4) / height);
   const zoomTo = (value: number, left = room / 2, top = pane.current!.clientHeight / 2) => {
     const { scrollLeft, scrollTop } = pane.current!;
+    pane.current!.style.height = "";
     const margin = Math.max(0, (room - width * zoom) / 2);
     anchor.current = { x: (scrollLeft + left - margin) / zoom, y: (scrollTop + top) / zoom, left, top };
     setZoom(Math.min(ZOOM_MAX, Math.max(value, Math.min(wholeZoom(), 0.5))));
@@ -116,6 +117,9 @@ function reveal(pane: HTMLElement, box: Pick<Box, "x" | "y" | "width" | "height"
   // The lower part of the window may be below the screen.
   const onScreen = innerHeight - pane.getBoundingClientRect().top;
   const height = Math.min(pane.clientHeight, Math.max(onScreen, VISIBLE_MIN));
+  // A box near the end of the diagram can be scrolled onto the screen only if the window ends there too.
+  const isOutOfReach = pane.clientHeight - pane.scrollHeight + (box.y + box.height) * zoom > height;
+  if (isOutOfReach && onScreen >= VISIBLE_MIN && !keepsTop) pane.style.height = `${height}px`;
   pane.scrollTo(centred(box.x, box.width, pane.scrollLeft, pane.clientWidth), keepsTop ? pane.scrollTop : centred(box.y, box.height, pane.scrollTop, height));
 }
 

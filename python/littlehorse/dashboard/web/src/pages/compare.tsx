@@ -10,7 +10,7 @@ import { clock, count, duration } from "../text";
 interface ComparedRun { id: string; workflow: string; version: string; status: string; about: Named[]; started: number; ended: number | null }
 /** `run` is a child run if the compared runs themselves took the same steps. */
 interface Side { run: string; does: string; step: string; thread: number; position: number | null; when: string }
-interface StepTotals { times: number; ms: number; failed: number }
+interface StepTotals { times: number; ms: number; failed: number; retries: number }
 interface ComparedStep { thread: string; title: string; one: StepTotals | null; other: StepTotals | null }
 interface Comparison {
   one: ComparedRun; other: ComparedRun | null; isComplete: boolean; gaps?: string[];
@@ -89,10 +89,13 @@ function Lines({ run, text, other }: { run: string; text: string; other: string 
   );
 }
 
-function headline({ one, parting, steps, gaps }: Comparison): string {
-  const slower = steps?.find((step) => pace(step) === "slower");
-  if (!parting && gaps) return "The same steps, as far as they were compared.";
-  if (!parting) return slower ? `Same steps, but ${slower.title} took ${duration(slower.one!.ms - slower.other!.ms)} longer in ${one.id}.` : "Both runs took the same steps.";
+function headline({ one, other, parting, result, steps, gaps }: Comparison): string {
+  if (!parting) {
+    if (gaps) return "The same steps, as far as they were compared.";
+    const slow = steps?.find(pace);
+    if (slow) return `Same steps, but ${slow.title} took ${duration(Math.abs(slow.one!.ms - slow.other!.ms))} longer in ${pace(slow) === "slower" ? one.id : other!.id}.`;
+    return result ? `Same steps, but ${result.step} returned different results.` : "Both runs took the same steps.";
+  }
   const step = parting.other.step === parting.one.step ? "it" : parting.other.step;
   return `${parting.one.run} ${parting.one.does}${parting.one.step && ` ${parting.one.step}`}, but the other ${parting.other.does}${step && ` ${step}`}.`;
 }
@@ -145,7 +148,7 @@ function CompareVersions({ fields }: { fields: URLSearchParams }) {
               <div>
                 <h3><a href={to("run", { id: cause.sample })} data-row><bdi>{cause.step}</bdi></a></h3>
                 <p class="error"><bdi>{cause.text || cause.failure}</bdi></p>
-                {data.leftOut === 0 && <p class="soft">since {clock(cause.first)}, {duration(cause.first - Math.max(data.one.created, data.other.created), true)} after the version; last <Ago at={cause.last} /></p>}
+                {data.leftOut === 0 && <p class="soft">since {clock(cause.first)}, {duration(cause.first - Math.max(data.one.created, data.other.created), true)} after the deployment; last <Ago at={cause.last} /></p>}
               </div>
             </li>
           ))}</ul>
@@ -185,6 +188,7 @@ function Steps({ steps, heads, isMedian }: { steps: ComparedStep[]; heads: [stri
         <>
           <span class="amount" aria-hidden="true"><span style={{ width: `${(100 * side.ms) / most}%` }} /></span>
           {side.times > 0 && duration(side.ms)}{!isMedian && side.times > 1 && <span class="soft"> in {count(side.times, "visit")}</span>}
+          {side.retries > 0 && <> <span class="soft one-line">{count(side.retries, "retry", "retries")}</span></>}
           {side.failed > 0 && <> <span class="bad one-line">{side.failed.toLocaleString("en")} failed</span></>}
         </>
       ) : <span class="soft">{side ? "none completed" : isMedian ? "not in this version" : "not reached"}</span>}

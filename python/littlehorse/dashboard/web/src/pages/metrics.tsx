@@ -41,7 +41,7 @@ export function MetricsPage() {
       </dl>
       <div class="pair">
         <div>
-          <Section title="By workflow"><ByWorkflow data={data} /></Section>
+          <Section title="By workflow" aside={<span class="soft">durations of the newest {data.timed} completed runs</span>}><ByWorkflow data={data} /></Section>
           {data.people.length > 0 && <Section title="Open user tasks" aside={<a href={to("inbox")}>Inbox</a>}><People rows={data.people} /></Section>}
         </div>
         <Section title="By day" aside={<span class="soft">days in UTC</span>}><Days days={data.days} /></Section>
@@ -61,8 +61,7 @@ function ByWorkflow({ data }: { data: Metrics }) {
       <thead>
         <tr>
           <th>Workflow</th><th class="end">Started</th><th class="end spare">Previous week</th><th class="end">Failed</th>
-          <th class="end spare" title={`Of the latest ${data.timed} completed runs`}>Median</th>
-          <th class="end" title={`Of the latest ${data.timed} completed runs`}>Slowest</th>
+          <th class="end spare">Median</th><th class="end">Slowest</th>
         </tr>
       </thead>
       <tbody>{[...data.workflows].sort((one, other) => other.started - one.started).map((one) => <Line key={one.name} of={one} />)}</tbody>

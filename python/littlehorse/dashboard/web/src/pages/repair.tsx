@@ -16,11 +16,11 @@ import { count, zoneName } from "../text";
 interface Words { act: string; done: string; trial: string; results: Record<RunResult["result"], [word: string, tone: string]> }
 const WORDS: Record<string, Words> = {
   rescue: {
-    act: "Repair", done: "repaired", trial: "The trial run continues.",
+    act: "Repair", done: "repaired", trial: "The trial has succeeded: its run got past the step.",
     results: { good: ["continues", "good"], same: ["same error", "bad"], other: ["other error", "bad"], refused: ["refused", "bad"] },
   },
   resume: {
-    act: "Resume", done: "resumed", trial: "The trial run continues.",
+    act: "Resume", done: "resumed", trial: "The trial run was resumed.",
     results: { good: ["continues", "good"], same: ["still stopped", "bad"], other: ["failed", "bad"], refused: ["refused", "bad"] },
   },
   stop: {

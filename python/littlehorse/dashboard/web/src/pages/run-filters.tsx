@@ -46,7 +46,7 @@ export function Filters({ parameters, isFiltered }: { parameters: Parameters; is
       </select></label>
       <label>Status <select value={status || (error && "ERROR")} onChange={(event) => setStatus(event.currentTarget.value)}>
         <option value="">any</option>
-        {STATUSES.map((one) => <option key={one} value={one}>{statusWord(one)}</option>)}
+        {STATUSES.map((one) => <option key={one} value={one}>{statusWord(one)}{one === "EXCEPTION" && " or cancelled"}</option>)}
       </select></label>
       <ByError text={error} search={(text) => filter({ error: text, status: !text || FAILED.includes(status) ? status : "ERROR" })} />
       <TimeRange parameters={parameters} />

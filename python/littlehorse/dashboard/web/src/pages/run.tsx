@@ -92,7 +92,7 @@ function canFilter({ type, text }: Value): boolean {
 function headline(run: Run, stands: WaitReason | undefined): string {
   if (run.status === "COMPLETED") return `Completed in ${duration(run.ended! - run.started)}`;
   if (!stands) return run.status === "RUNNING" ? "Running" : statusWord(run.status);
-  if (stands.kind === "failure") return `Failed at ${stands.subject}`;
+  if (stands.kind === "failure") return `${run.status === "EXCEPTION" ? "Ended with an exception" : "Failed"} at ${stands.subject}`;
   const text = sentence(stands);
   // The task may have been in its queue before the last worker left.
   const lead = stands.kind === "no worker" ? "; the task has waited since" : ", since";

@@ -44,10 +44,12 @@ export function RunsPage({ fields }: { fields: URLSearchParams }) {
     select: (rows: Row[], isOn: boolean) => select({ place, rows: [...chosen.filter((row) => !isIn(rows)(row)), ...(isOn ? rows : [])] }),
   };
   const isSearching = useFurtherSearch(data, new URLSearchParams({ ...parameters, before: "" }).toString());
+  const total = data?.total ?? (data && !before && !data.next ? data.rows.length : null);
+  const isReversed = Number(parameters.since) > Number(parameters.until);
   return (
     <>
       <header class={chosen.length ? "row selected" : "row"}>
-        <h1>Runs{data?.total != null && <span class="total"> {data.total.toLocaleString("en")}</span>}</h1>
+        <h1>Runs{total != null && <span class="total"> {total.toLocaleString("en")}</span>}</h1>
         <SelectionActions rows={chosen} clear={() => selection.select(chosen, false)} />
         {!chosen.length && act && data && data.rows.length > 1 && !parameters.error && (parameters.workflow
           ? <a class="button" href={to("repair", filters)}>{act} all that match</a>
@@ -65,7 +67,7 @@ export function RunsPage({ fields }: { fields: URLSearchParams }) {
       {isSearching && <p class="soft late">No match among the newest runs. Searching older ones…</p>}
       {data && data.rows.length === 0 && !isSearching && !(isScan && data.next) && (
         <p class="empty">
-          {data.next ? "No match among the runs searched so far." : isFiltered ? `No ${before ? "further " : ""}run matches these filters.` : "There are no runs yet."}
+          {isReversed ? "The time range ends before it begins." : data.next ? "No match among the runs searched so far." : isFiltered ? `No ${before ? "further " : ""}run matches these filters.` : "There are no runs yet."}
         </p>
       )}
       <p class="pager">

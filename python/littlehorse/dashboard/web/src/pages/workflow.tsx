@@ -146,7 +146,7 @@ function Bottlenecks({ workflow, many }: { workflow: Workflow; many: StepStatist
     failed && <>{count(failed.errors, "run")} failed at {runs(failed, "ERROR")} in {many.days} days.</>,
     waiting && <>{count(waiting.here, "run is", "runs are")} at {runs(waiting, "RUNNING")}.</>,
     slow && slow.median !== null && slow.median >= 1 && <>Slowest step: <bdi>{title(slow)}</bdi>, with {Math.round(100 * slow.share)} % of the time of all steps.</>,
-    many.elsewhere > 0 && <>{many.elsewhere.toLocaleString("en")} {many.elsewhere === 1 ? "run is" : "runs are"} at steps of other versions.</>,
+    many.elsewhere > 0 && <>{many.elsewhere.toLocaleString("en")} {many.elsewhere === 1 ? "open run has" : "open runs have"} another version.</>,
   ].filter(Boolean);
   if (!parts.length && !many.steps.length) return <span class="soft">Version {workflow.version} has no runs yet. The chart shows all versions.</span>;
   return <>{parts.map((part, index) => <span key={index}>{part}</span>)}</>;
@@ -194,7 +194,7 @@ function Plan({ workflow, node, numbers, days, close }: {
         {numbers && numbers.stopped > 0 && <Runs name="stopped" number={numbers.stopped} fields={{ workflow, status: "HALTED" }} />}
         {numbers && numbers.errors > 0 && <Runs name={`failed in ${days} days`} number={numbers.errors} fields={{ workflow, status: "ERROR", step: node.title }} />}
         {numbers && numbers.exceptions > 0 && <Runs name={`exceptions in ${days} days`} number={numbers.exceptions} fields={{ workflow, status: "EXCEPTION", step: node.title }} />}
-        {numbers?.median != null && <div><dt>takes</dt><dd>{duration(numbers.median)} in half of the cases, {Math.round(100 * numbers.share)} % of the time of all steps</dd></div>}
+        {numbers?.median != null && <div><dt>takes</dt><dd>{duration(numbers.median)} (median), {Math.round(100 * numbers.share)} % of the time of all steps</dd></div>}
         {node.handlers.map(({ thread, of }) => <div key={thread}><dt>if {of}</dt><dd><bdi>{thread}</bdi></dd></div>)}
       </dl>
       {node.kind === "task" && <p><a href={to("tasks", { name: node.title })}>Queue and workers</a></p>}
