@@ -21,7 +21,9 @@ from littlehorse.model import (
     PutExternalEventDefRequest,
     PutExternalEventRequest,
     PutUserTaskDefRequest,
+    RegisterTaskWorkerRequest,
     StopWfRunRequest,
+    TaskDefId,
     UserTaskField,
     VariableType,
     VariableValue,
@@ -61,6 +63,15 @@ def _call(client: Client) -> Callable[[str, Any], Any]:
 async def weigh(item: str) -> int:
     """A task."""
     return len(item)
+
+
+def test_a_worker_that_has_stopped_is_not_promised(client: Client) -> None:
+    """04/TW-28: the server lists it for 90 seconds after its last heartbeat."""
+    task = client.register("weigh", weigh)
+    client.stub.RegisterTaskWorker(RegisterTaskWorkerRequest(task_worker_id="gone", task_def_id=TaskDefId(name=task)))
+    run = client.start(client.deploy("weighs", lambda thread: thread.execute(task, "tea") and None))
+    words = "weigh waits for a worker; its workers are busy or have stopped, last heartbeat at TIME"
+    eventually(lambda: sentences_of(client, run) == [words], words)
 
 
 def test_no_worker_polls_a_task(client: Client) -> None:

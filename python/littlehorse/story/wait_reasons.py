@@ -150,8 +150,8 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
     if not task.workers:
         return "no worker", name, f"no worker polls {name}", None
     latest = max((worker.heard_of for worker in task.workers), key=lambda time: time.ToNanoseconds())
-    count = "its worker" if len(task.workers) == 1 else f"one of its {len(task.workers)} workers"
-    return "queue", name, f"{name} waits for {count}, last heard of at", latest
+    # The contract has no call with which a worker leaves, so one that has stopped is listed for up to 90 s (04/TW-28).
+    return "queue", name, f"{name} waits for a worker; its workers are busy or have stopped, last heartbeat at", latest
 
 
 def _turn(turn: Turn, noun: str) -> str:
