@@ -94,6 +94,25 @@ def test_the_tab_key_asks_the_server_for_names(shell: str, real_lh: Lh, tmp_path
     assert (done.stderr, done.stdout.split()) == ("", list(cases.values()))
 
 
+@pytest.mark.parametrize("shell", SHELLS)
+def test_the_tab_key_completes_after_an_equals_sign(shell: str, lh: Lh, tmp_path: Path) -> None:
+    """Bash passes `--status=fa` as three words, and zsh removes the prefix with `compset`."""
+    if shutil.which(shell) is None:
+        pytest.skip(f"{shell} is not installed")
+    compset = "compset() { words[CURRENT]=${words[CURRENT]#*=} }\n" if shell == "zsh" else ""
+    (tmp_path / "script").write_text(compset + lh(f"completion {shell}").out)
+    cases = {"lh runs list --status=fa": ["failed"], "lh runs list --output=": ["json", "table"]}
+    if shell != "zsh":
+        (tmp_path / "small.json").touch()
+        cases["lh runs start order --input=sm"] = ["small.json"]
+    lines = [line.replace("=", " = ").strip() if shell == "bash" else line for line in cases]
+    done = subprocess.run(
+        [*SHELLS[shell], "./script", *lines], cwd=tmp_path, capture_output=True, text=True, check=True
+    )
+    offered = [sorted(word.rpartition("=")[2] for word in line.split()) for line in done.stdout.splitlines()]
+    assert offered == list(cases.values())
+
+
 def test_an_unknown_shell(lh: Lh) -> None:
     """The error lists the supported shells."""
     result = lh("completion tcsh")

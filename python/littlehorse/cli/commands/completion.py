@@ -103,6 +103,9 @@ def _bash(contexts: list[CompletionContext]) -> str:
     lines = [
         "_lh() {",
         '    local current="${COMP_WORDS[COMP_CWORD]}" previous="${COMP_WORDS[COMP_CWORD-1]}" place=lh word found=',
+        # Bash splits `--flag=value` into three words.
+        "    if [[ $current == = ]]; then current=",
+        '    elif [[ $previous == = ]]; then previous="${COMP_WORDS[COMP_CWORD-2]}"; fi',
         '    for word in "${COMP_WORDS[@]:1:COMP_CWORD-1}"; do',
         '        case "$place $word" in',
         f'            {"|".join(_quoted(command) for command in _commands(contexts))}) place="$place $word" ;;',
@@ -127,14 +130,15 @@ def _bash(contexts: list[CompletionContext]) -> str:
 def _zsh(contexts: list[CompletionContext]) -> str:
     lines = [
         "_lh() {",
-        "    local place=lh word",
+        '    local place=lh word previous="${words[CURRENT-1]}"',
+        '    [[ ${words[CURRENT]} == --*=* ]] && previous="${words[CURRENT]%%=*}" && compset -P 1 "*="',
         "    local -a found",
         '    for word in "${(@)words[2,CURRENT-1]}"; do',
         '        case "$place $word" in',
         f'            ({"|".join(_quoted(command) for command in _commands(contexts))}) place="$place $word" ;;',
         "        esac",
         "    done",
-        '    case "$place ${words[CURRENT-1]}" in',
+        '    case "$place $previous" in',
     ]
     for values, flags_of_values in _values(contexts).items():
         action = "_files" if values is None else f"compadd -- {' '.join(map(_quoted, values))}"
