@@ -8,8 +8,9 @@ import sys
 from typing import Any, NoReturn
 
 from littlehorse.cli.display.terminal import Screen, visible
-from littlehorse.cli.grammar.suggestions import suggest
+from littlehorse.cli.grammar.suggestions import suggest, suggest_flag
 from littlehorse.cli.input.statuses import typed_status
+from littlehorse.text.typed_text import trimmed
 
 # Placeholders of subcommands. If one is missing, the help is printed, because it lists the possible values.
 CHOSEN_NAMES = ("COMMAND", "KIND", "ACTION", "SHELL")
@@ -17,10 +18,43 @@ _OF_STATUS = ("argument --status:", "argument STATUS:")
 _INVALID_CHOICE = re.compile(r"invalid choice: '(?P<given>.{0,200})' \(choose from ")
 
 
+class Assignments(argparse.Action):
+    """Collects the values of a flag for NAME=VALUE, and warns of a name that is given twice."""
+
+    def __call__(self, parser: Any, namespace: argparse.Namespace, text: Any, flag: str | None = None) -> None:
+        """Adds one."""
+        earlier = getattr(namespace, self.dest) or []
+        name = trimmed(text.partition("=")[0])
+        if any(trimmed(it.partition("=")[0]) == name for it in earlier):
+            _warn_of_repetition(parser, f"{flag} {name}")
+        setattr(namespace, self.dest, [*earlier, text])
+
+
+class _SingleValue(argparse.Action):
+    """Stores the value of an argument, and warns if it replaces another one."""
+
+    def __call__(self, parser: Any, namespace: argparse.Namespace, value: Any, flag: str | None = None) -> None:
+        if flag is not None:
+            if parser.given.get(self, value) != value:
+                _warn_of_repetition(parser, flag)
+            parser.given[self] = value
+        setattr(namespace, self.dest, value)
+
+
+def _warn_of_repetition(parser: Parser, what: str) -> None:
+    parser._print_message(f"lh: warning: {what} is given more than once; only the last value is used.\n")
+
+
 class Parser(argparse.ArgumentParser):
     """An ArgumentParser with exit code 2 for a wrong command line. Subcommands use the same class."""
 
     example = ""
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self.register("action", None, _SingleValue)
+        self.given: dict[argparse.Action, object] = {}
+        """The values of the flags on the present command line."""
 
     def error(self, message: str) -> NoReturn:
         """Prints the help or the error message, and exits."""
@@ -29,14 +63,16 @@ class Parser(argparse.ArgumentParser):
             self.print_help(sys.stderr)
             self.exit(2)
         is_misused = required != message or message.startswith("unrecognized arguments")
-        example = f"\nexample: {self.example}" if is_misused and self.example else ""
+        example = f"\nexample: {self.example}" if is_misused and self.example and not message.endswith("?") else ""
         super().error(self._with_suggestion(message) + example)
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """Rejects unknown arguments in the parser of the subcommand, so that the error message shows its usage."""
+        self.given = {}
         found, unknown = super().parse_known_args(args, namespace)
         if unknown:
-            self.error(f"unrecognized arguments: {' '.join(unknown)}")
+            meant = suggest_flag(unknown, self._option_string_actions)
+            self.error(f"unrecognized arguments: {' '.join(unknown)}" + (f". Did you mean {meant}?" if meant else ""))
         return found, unknown
 
     def describe(self, summary: str, example: str = "") -> None:

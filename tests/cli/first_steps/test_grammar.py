@@ -77,6 +77,9 @@ def test_each_help_has_a_description_and_an_example(lh: Lh) -> None:
         ("runs ls", "list"),
         ("schedules rm weekly", "delete"),
         ("runs list --status falied", "failed"),
+        ("rusn list", "runs"),
+        ("runs list --json", "-o json"),
+        ("runs list --staus=failed", "--status"),
         ("restage order-1", None),
     ],
 )

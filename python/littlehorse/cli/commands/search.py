@@ -26,7 +26,7 @@ from littlehorse.cli.input.durations import between, second_text
 from littlehorse.cli.input.statuses import task_status
 from littlehorse.cli.input.values import parse_value
 from littlehorse.cli.lookup import find
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import Parser, whole_number
 from littlehorse.model import (
     LHStatus,
     SearchTaskDefRequest,
@@ -53,10 +53,10 @@ CALLS_AT_ONCE = 16
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
     """Declares the kinds of searches."""
-    page = argparse.ArgumentParser(add_help=False)
+    page = Parser(add_help=False)
     page.add_argument("--limit", type=whole_number, metavar="N", default=100, help="results per page (default: 100)")
     page.add_argument("--bookmark", type=_bookmark, help="continue where the previous page ended", metavar="BASE64")
-    span = argparse.ArgumentParser(add_help=False)
+    span = Parser(add_help=False)
     add_span(span)
     kinds = parser.add_subparsers(required=True, metavar="KIND")
 

@@ -9,6 +9,7 @@ from littlehorse.cli.display import show_user_task
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_user_task_run_id, parse_value, time_text
+from littlehorse.cli.parser import Assignments
 from littlehorse.model import (
     CANCELLED,
     DONE,
@@ -49,7 +50,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         filling = action(name, text)
         filling.add_argument("--user", required=True, help="id of the user who answers")
         filling.add_argument(
-            "--result", action="append", default=[], metavar="FIELD=VALUE", help="a field of the form; repeatable"
+            "--result", action=Assignments, default=[], metavar="FIELD=VALUE", help="a field of the form; repeatable"
         )
         if name == "save":
             filling.add_argument("--override", action="store_true", help="even if it belongs to another user")

@@ -6,7 +6,7 @@ import difflib
 import re
 from collections.abc import Collection
 
-from littlehorse.cli.grammar import commands
+from littlehorse.cli.grammar import GROUPS, commands
 
 # Below this, words with other meanings match: `retry` and `restore`, `failed` and `halted`.
 _SIMILARITY_MIN = 0.75
@@ -43,6 +43,20 @@ def suggest(given: str, choices: Collection[str], *, is_first_word: bool) -> str
             return verb
     if is_first_word and (command := _command_with(word)):
         return command
+    listed = [first.name for group in GROUPS.values() for first in group] if is_first_word else []
+    # The spellings that the help lists come first: `rusn` is closer to `run` than to `runs`.
+    return _nearest(word, listed) or _nearest(word, choices)
+
+
+def suggest_flag(unknown: Collection[str], flags: Collection[str]) -> str | None:
+    """Returns what the first unknown flag may mean; None if nothing is close."""
+    given = next((word.partition("=")[0] for word in unknown if word.startswith("--")), "")
+    if "--output" in flags and given in ("--json", "--format"):
+        return "-o json"
+    return _nearest(_normalize(given), flags)
+
+
+def _nearest(word: str, choices: Collection[str]) -> str | None:
     written = {_normalize(choice): choice for choice in choices}
     near = difflib.get_close_matches(word, written, n=1, cutoff=_SIMILARITY_MIN)
     return written[near[0]] if near else None

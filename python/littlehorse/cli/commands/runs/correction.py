@@ -13,7 +13,7 @@ from littlehorse.cli.display.wait_reasons import obstacle
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import Assignments, whole_number
 from littlehorse.model import (
     ERROR,
     HALTED,
@@ -63,7 +63,7 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--var",
-        action="append",
+        action=Assignments,
         default=[],
         metavar="NAME=VALUE",
         help="a new value to use from that step on; repeatable",

@@ -9,7 +9,7 @@ from littlehorse.cli.commands import run
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.durations import parse_duration
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import Assignments, whole_number
 from littlehorse.model import TaskDef, TaskDefId
 from littlehorse.utils import extract_value
 
@@ -21,7 +21,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "rescue` work as for all runs."
     )
     parser.add_argument("task_def", metavar="TASK", help="name of the task")
-    parser.add_argument("--var", action="append", default=[], metavar="NAME=VALUE", help="an input; repeatable")
+    parser.add_argument("--var", action=Assignments, default=[], metavar="NAME=VALUE", help="an input; repeatable")
     parser.add_argument("--input", metavar="FILE", help=run.INPUT_HELP)
     parser.add_argument("--id", help="id of the run; the server refuses an id that is already in use")
     parser.add_argument(
