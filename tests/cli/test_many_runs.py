@@ -86,6 +86,15 @@ def test_one_run_is_rescued_then_the_others(real_lh: Lh, client: Client) -> None
     check_refused(real_lh(f"repair pause {id}"), "has already ended")
 
 
+def test_results_have_the_words_of_the_dashboard(real_lh: Lh, client: Client) -> None:
+    """An earlier spelling keeps its words."""
+    bank = Bank(client, 1)
+    bank.declines.clear()
+    output = done(real_lh(f"repairs rescue {bank.workflow}"))
+    assert re.search(r"^Rescued +1$.* rescued +(completed|running)$", output, re.MULTILINE | re.DOTALL), output
+    assert re.search(" continues +(COMPLETED|RUNNING)", done(real_lh(f"repair show {repair_id(output)}")))
+
+
 def test_filters_leave_out_other_runs(real_lh: Lh, client: Client) -> None:
     """By the value of a variable, the error, the node and the time."""
     bank = Bank(client, 3)

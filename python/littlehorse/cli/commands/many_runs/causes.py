@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CreateRepairRequest
+from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, CreateRepairRequest
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.model import ERROR
@@ -20,7 +20,8 @@ def present_causes(connection: Connection, repair: CreateRepairRequest) -> list[
     request = CountWfRunsRequest(wf_spec=repair.wf_spec, all_days=True, by_cause=True)
     status = repair.search.status if repair.search.HasField("status") else ERROR
     counts: Counter[str] = Counter()
-    for failure in if_permitted(lambda: connection.call_admin("CountWfRuns", request).failures, otherwise=[]):
+    reply = if_permitted(lambda: connection.call_admin("CountWfRuns", request), otherwise=CountWfRunsResponse())
+    for failure in reply.failures:
         if failure.status == status and failure.cause:
             counts[f"{failure.step}: {failure.cause}"] += failure.runs
     lines = [f"{runs:>7} {'run ' if runs == 1 else 'runs'}  {cause}" for cause, runs in counts.most_common(_CAUSES_MAX)]

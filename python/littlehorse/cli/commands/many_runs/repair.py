@@ -21,13 +21,13 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs.causes import present_causes
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
-from littlehorse.cli.display.spelling import word
+from littlehorse.cli.display.spelling import status_word, word
 from littlehorse.cli.input.durations import second_text
 from littlehorse.cli.input.statuses import run_status, status_words
 from littlehorse.cli.input.timestamps import earliest, latest
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import Assignments, whole_number
 from littlehorse.model import STARTING, SearchWfRunRequest, SearchWfSpecRequest, VariableMatch
 from littlehorse.story.error_causes import node_title
 
@@ -125,7 +125,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
         )
         parser.add_argument(
             "--set",
-            action="append",
+            action=Assignments,
             metavar="NAME=VALUE",
             help="a new value to use from that step on; repeatable (`--var` selects the runs)",
         )
@@ -269,6 +269,8 @@ def _state(repair: Repair) -> str:
 
 def _result(repair: Repair) -> CommandResult:
     words = RESULTS | RESULTS_OF.get(repair.does, {})
+    if repair.does == "rescue":
+        words["good"] = word("rescued", words["good"])
     filters = [f"{name} {text}" for name, text in (("failure", repair.failure), ("cause", repair.cause)) if text]
     counts = {result: getattr(repair, result) for result in RESULTS} | {"good": repair.good - repair.pending}
     facts = [
@@ -292,7 +294,9 @@ def _result(repair: Repair) -> CommandResult:
     ]
     blocks: list[Block] = [FieldList(facts)]
     if repair.results:
-        rows = [[run.run, PENDING if run.is_pending else words[run.result], run.text] for run in repair.results]
+        rows = [
+            [run.run, PENDING if run.is_pending else words[run.result], status_word(run.text)] for run in repair.results
+        ]
         blocks.append(Table(["WF RUN", "RESULT", "NOW"], rows, complete=["NOW"] if repair.does == "migrate" else []))
     notes = [_next_step_hint(repair)]
     if len(repair.results) < sum(counts.values()) + repair.pending:
