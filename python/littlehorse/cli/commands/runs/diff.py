@@ -14,19 +14,25 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.data_files.buckets import is_address
 from littlehorse.cli.data_files.moments import compare_moments
 from littlehorse.cli.display.output import CommandResult, Sentences, short_text
-from littlehorse.cli.display.spelling import status_word, word
+from littlehorse.cli.display.spelling import is_current, status_word, word
+from littlehorse.cli.display.value_pairs import value_pair
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.timestamps import latest
 from littlehorse.cli.input.values import parse_wf_run_id
+from littlehorse.cli.lookup import find
 from littlehorse.dashboard.address import ServerTarget
 from littlehorse.dashboard.gaps import with_gaps
+from littlehorse.dashboard.json_view import FORM_TEXT_MAX, to_json_value
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.response import RequestError
 from littlehorse.dashboard.server_channel import ServerChannel
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.views import compare
-from littlehorse.model import LittleHorseStub
+from littlehorse.model import LittleHorseStub, VariableId
+from littlehorse.story.python_values import readable
 from littlehorse.text.run_ids import run_name
+
+_SIDES = ("one", "other")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -98,7 +104,17 @@ def _of_runs(connection: Connection, one: str, other: str | None) -> CommandResu
         raise CliError(
             f"No other run of {found['one']['workflow']} has completed yet: name the run to compare it with."
         )
+    for variable in found["variables"] if is_current() else ():
+        variable |= {side: _whole_value(connection, found[side]["id"], variable, side) for side in _SIDES}
     return CommandResult(message, [Sentences(sentences(found))])
+
+
+def _whole_value(connection: Connection, run: str, variable: dict[str, Any], side: str) -> Any:
+    """Returns the value of a variable in one run. The dashboard's data may end before the difference."""
+    if variable[side] is None:
+        return variable[side]
+    found = find(connection, "GetVariable", VariableId(wf_run_id=parse_wf_run_id(run), name=variable["name"]))
+    return variable[side] if found is None else to_json_value(readable(found.value), FORM_TEXT_MAX)
 
 
 def sentences(found: dict[str, Any]) -> list[str]:
@@ -115,12 +131,18 @@ def sentences(found: dict[str, Any]) -> list[str]:
         after = f"After {found['parting']['after']}, " if found["parting"]["after"] else "From the start, "
         lines.append(after + ", and ".join(_side(found["parting"][key]) for key in ("one", "other")) + ".")
     if result := found["result"]:
-        values = [short_text(result[side]["text"]) for side in ("one", "other")]
+        values = _values(result)
         lines.append(f"{result['step']} returned {values[0]} for {one}, and {values[1]} for {other}.")
     for variable in found["variables"]:
-        values = ["nothing" if it is None else short_text(it["text"]) for it in (variable["one"], variable["other"])]
+        values = _values(variable)
         lines.append(f"{variable['name']} is {values[0]} in {one}, and {values[1]} in {other}.")
     return [*lines, *found.get("gaps", ())]
+
+
+def _values(pair: dict[str, Any]) -> list[str]:
+    if is_current():
+        return value_pair(pair["one"], pair["other"])
+    return ["nothing" if pair[side] is None else short_text(pair[side]["text"]) for side in _SIDES]
 
 
 def _side(side: dict[str, Any]) -> str:
