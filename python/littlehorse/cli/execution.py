@@ -13,6 +13,7 @@ from littlehorse.cli.access.connection import Connection, ConnectionSettings
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.display.terminal import Screen, one_line
 from littlehorse.cli.errors import CliError, explain
+from littlehorse.cli.unknown_workflow import raise_if_unknown
 from littlehorse.text.typed_text import quoted
 
 # Commands that need no server.
@@ -30,7 +31,7 @@ def execute(parsed: argparse.Namespace) -> int:
         else:
             settings = ConnectionSettings.of(parsed)
             with Connection(settings) as connection:
-                result = parsed.carry_out(connection, parsed)
+                result = _carry_out(connection, parsed)
         print_result(result, parsed.output)
     except CliError as error:
         _print_error(str(error), error.details)
@@ -46,6 +47,15 @@ def execute(parsed: argparse.Namespace) -> int:
     except KeyboardInterrupt:
         return 130
     return result.exit_code
+
+
+def _carry_out(connection: Connection, parsed: argparse.Namespace) -> CommandResult:
+    try:
+        result: CommandResult = parsed.carry_out(connection, parsed)
+    except grpc.RpcError as error:
+        raise_if_unknown(connection, parsed, error)
+        raise
+    return result
 
 
 def _print_error(message: str, details: Sequence[str] = ()) -> None:

@@ -1,0 +1,37 @@
+"""Explains that a workflow does not exist, and suggests one with a similar name."""
+
+from __future__ import annotations
+
+import argparse
+import difflib
+import re
+
+import grpc
+
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.display.spelling import is_current
+from littlehorse.cli.errors import CliError
+from littlehorse.model import SearchWfSpecRequest
+
+_MISSING = re.compile(r"Couldn't find (?:\w{1,20} )?[Ww]fSpec '(?P<name>[^']{1,300})'(?: in the version given)?\.")
+_VERSIONS_MAX = 1000
+"""Number of versions whose names are compared, which is the most that one search returns."""
+_ADVICE = "To see what exists: lh workflows list"
+
+
+def raise_if_unknown(connection: Connection, arguments: argparse.Namespace, error: grpc.RpcError) -> None:
+    """Raises CliError if the error is about a missing workflow, or a missing version of one."""
+    found = _MISSING.fullmatch(error.details() or "") if is_current() else None
+    if found is None:
+        return
+    name = found["name"]
+    searches = SearchWfSpecRequest(name=name, limit=1), SearchWfSpecRequest(limit=_VERSIONS_MAX)
+    try:
+        names = {it.name for search in searches for it in connection.call("SearchWfSpec", search).results}
+    except grpc.RpcError:  # for example, the caller may not search; the original error is reported
+        return
+    if name not in names:
+        near = [f"Did you mean {it}?" for it in difflib.get_close_matches(name, names, n=1, cutoff=0.75)]
+        raise CliError(f"There is no workflow {name!r}. {_ADVICE}", details=near) from error
+    if version := [str(it) for flag in ("major", "revision") if (it := getattr(arguments, flag, None)) is not None]:
+        raise CliError(f"Workflow {name} has no version {'.'.join(version)}. {_ADVICE}") from error
