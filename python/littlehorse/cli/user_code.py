@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import importlib
 import importlib.util
+import os
 import sys
 import traceback
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, redirect_stdout
 from pathlib import Path
 from types import ModuleType
 
@@ -81,6 +82,21 @@ def with_user_location(what: str, file: str | None = None) -> Iterator[None]:
     except Exception as error:
         kind, message = type(error).__name__, " ".join(str(error).split())
         raise CliError(f"{what} raised {kind}: {message}{_source_location(error, file)}") from error
+
+
+@contextmanager
+def output_to_stderr() -> Iterator[None]:
+    """Sends what the user's code prints to standard error, also from its libraries and child processes."""
+    sys.stdout.flush()
+    saved = os.dup(1)
+    os.dup2(2, 1)
+    try:
+        with redirect_stdout(sys.stderr):
+            yield
+    finally:
+        sys.stdout.flush()  # the code may have written to `sys.__stdout__`
+        os.dup2(saved, 1)
+        os.close(saved)
 
 
 @contextmanager

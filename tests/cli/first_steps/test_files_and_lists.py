@@ -217,7 +217,7 @@ def test_common_mistakes_get_advice(shop: Lh) -> None:
         "runs get none": "There is no run none. To see what exists: lh runs list",
         "get wf-run none": "Couldn't find WfRun none. (NOT_FOUND)",
         "runs start parcel --var item=tea": "Workflow parcel needs more inputs: add --var grams=INT",
-        "runs start parcel --var item=tea --var grams=1": "add --var tags='ARRAY<STR>'",
+        "runs start parcel --var item=tea --var grams=1": """add --var tags='["STR"]\'""",
         "run list": "Did you mean lh runs list?",
         "runs rescue a": "Thread 0 is completed: only a failed thread can be rescued.",
         "runs list --before x": "--before is not a position",

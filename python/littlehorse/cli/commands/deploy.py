@@ -11,20 +11,20 @@ import inspect
 import logging
 import os
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from google.protobuf import json_format
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.run import required_inputs
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.display.spelling import word
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input import json_file
+from littlehorse.cli.input.required import required_inputs
 from littlehorse.cli.lookup import find
-from littlehorse.cli.user_code import import_source, with_user_location
+from littlehorse.cli.user_code import import_source, output_to_stderr, with_user_location
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, TaskDefId, WfSpec, WfSpecIdList
 
 if TYPE_CHECKING:
@@ -51,7 +51,8 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         return _deploy_json(connection, source)
     drive, rest = os.path.splitdrive(source)  # a path on Windows may begin with `C:`
     location, _, name = rest.partition(":")
-    return deploy_module(connection, source, import_source(drive + location), name)
+    with output_to_stderr() if arguments.output == "json" else nullcontext():
+        return deploy_module(connection, source, import_source(drive + location), name)
 
 
 def _deploy_json(connection: Connection, path: str) -> CommandResult:
@@ -67,15 +68,17 @@ def _deploy_json(connection: Connection, path: str) -> CommandResult:
     except json_format.ParseError as error:
         raise CliError(f"{json_file.title(path)} is not a WfSpec: {str(error).splitlines()[0]}") from error
     spec = connection.call("PutWfSpec", request)
-    return CommandResult(WfSpecIdList(results=[spec.id]), [Table(_HEADINGS, [_row(spec)])], _next_step(spec))
+    return CommandResult(
+        WfSpecIdList(results=[spec.id]), [Table(_HEADINGS, [_row(spec)])], _next_step(connection, spec)
+    )
 
 
 def _row(spec: WfSpec) -> list[str]:
     return [word("workflow", "wf-spec"), spec.id.name, f"{spec.id.major_version}.{spec.id.revision}"]
 
 
-def _next_step(spec: WfSpec) -> str:
-    return f"Next: lh runs start {spec.id.name} {required_inputs(spec)}".rstrip()
+def _next_step(connection: Connection, spec: WfSpec) -> str:
+    return f"Next: lh runs start {spec.id.name} {required_inputs(connection, spec)}".rstrip()
 
 
 def deploy_module(
@@ -106,7 +109,7 @@ def deploy_module(
         spec: WfSpec = connection.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
         registered.results.append(spec.id)
         table.rows.append(_row(spec))
-        return _next_step(spec)
+        return _next_step(connection, spec)
 
     with _refusals(source, module):
         decorated.register(config)

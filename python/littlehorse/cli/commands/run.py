@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import argparse
-import shlex
 import sys
 import time
-from collections.abc import Collection
 
 import grpc
 
@@ -20,11 +18,12 @@ from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.display.wait_reasons import current_reasons
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input import json_file
-from littlehorse.cli.input.composites import StructDefs, type_text
-from littlehorse.cli.input.parameters import check_names, check_nulls, fetch_parameters
+from littlehorse.cli.input.composites import StructDefs
+from littlehorse.cli.input.parameters import fetch_parameters
+from littlehorse.cli.input.required import raise_if_inputs_are_missing, required_inputs
 from littlehorse.cli.input.values import find_variable, json_value, parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
-from littlehorse.cli.parser import whole_number
+from littlehorse.cli.parser import Assignments, whole_number
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -35,7 +34,6 @@ from littlehorse.model import (
     RunWfRequest,
     VariableValue,
     WfRun,
-    WfRunVariableAccessLevel,
     WfSpec,
     WfSpecId,
     WorkflowEvent,
@@ -125,7 +123,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def add_input_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments for the inputs, version and parent of a WfRun."""
     parser.add_argument(
-        "--var", action="append", default=[], metavar="NAME=VALUE", help="an input variable; repeatable"
+        "--var", action=Assignments, default=[], metavar="NAME=VALUE", help="an input variable; repeatable"
     )
     parser.add_argument("--input", metavar="FILE", help=INPUT_HELP)
     parser.add_argument("--major", type=whole_number, help="major version of the workflow (default: the latest)")
@@ -149,10 +147,10 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     try:
         wf_run: WfRun = connection.call("RunWf", request)
     except grpc.RpcError as error:
-        missing = required_inputs(wf_spec, request.variables)
-        if missing and is_current() and "Missing required variable" in (error.details() or ""):
-            raise CliError(f"Workflow {arguments.wf_spec} needs more inputs: add {missing}") from error
-        if error.code() is not grpc.StatusCode.INVALID_ARGUMENT or not missing:
+        raise_if_inputs_are_missing(connection, wf_spec, request.variables, error)
+        is_invalid = error.code() is grpc.StatusCode.INVALID_ARGUMENT
+        missing = required_inputs(connection, wf_spec, request.variables) if is_invalid else ""
+        if not missing:
             raise
         raise CliError(f"{explain(error, connection.settings.address)}: add {missing}") from error
     note = f"Next: lh runs describe {run_name(wf_run.id)}"
@@ -184,18 +182,6 @@ def _workflow_to_start(connection: Connection, arguments: argparse.Namespace) ->
         if error.code() is not grpc.StatusCode.NOT_FOUND or meant not in dict(grammar.commands()):
             raise
         raise CliError(f"{explain(error, connection.settings.address)}. Did you mean lh {meant}?") from error
-
-
-def required_inputs(wf_spec: WfSpec, given: Collection[str] = ()) -> str:
-    """Returns the flags for required inputs that are not in `given`, with their types in place of values."""
-    declared = wf_spec.thread_specs[wf_spec.entrypoint_thread_name].variable_defs if wf_spec.thread_specs else []
-    return " ".join(
-        f"--var {variable.var_def.name}={shlex.quote(type_text(variable.var_def.type_def))}"
-        for variable in declared
-        if variable.required
-        and variable.access_level != WfRunVariableAccessLevel.INHERITED_VAR
-        and variable.var_def.name not in given
-    )
 
 
 def get_wf_spec(connection: Connection, name: str, major: int | None, revision: int | None) -> WfSpec:
@@ -231,7 +217,7 @@ def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: 
     parameters = fetch_parameters(connection, wf_spec) if is_current() and (from_file or arguments.var) else None
     if parameters is not None:
         assigned = [trimmed(text.partition("=")[0]) for text in arguments.var if "=" in text]
-        check_names(wf_spec.id.name, parameters, [*from_file, *assigned])
+        parameters.check_names([*from_file, *assigned])
     inputs = {}
     for name, content in from_file.items():
         declared = find_variable(wf_spec, name).var_def.type_def
@@ -242,7 +228,7 @@ def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: 
             raise CliError(f"{source} has a wrong value for variable {name!r}: {error}.") from error
     inputs |= dict(parse_assignment(text, wf_spec, connection.struct_def) for text in arguments.var)
     if parameters is not None:
-        check_nulls(wf_spec.id.name, parameters, inputs)
+        parameters.check_values(inputs)
     return inputs
 
 

@@ -16,6 +16,7 @@ from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.cron import EXAMPLE, read_cron
 from littlehorse.cli.input.durations import second_text
+from littlehorse.cli.input.required import raise_if_inputs_are_missing
 from littlehorse.cli.input.timestamps import time_text
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.model import (
@@ -66,6 +67,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     except grpc.RpcError as error:
         if error.code() is grpc.StatusCode.INVALID_ARGUMENT and "cron" in (error.details() or "").lower():
             raise CliError(f"{error.details()} A valid expression is {EXAMPLE}.") from error
+        raise_if_inputs_are_missing(connection, wf_spec, request.variables, error)
         raise
     blocks = show.scheduled_wf_run(reply, _next_start(connection, reply))
     return CommandResult(reply, blocks, f"To stop it: lh schedules delete {reply.id.id}")

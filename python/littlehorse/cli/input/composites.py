@@ -28,6 +28,8 @@ StructDefs = Callable[[StructDefId], StructDef]
 Primitive = Callable[[str, VariableType], VariableValue]
 """Parses text as a primitive type; raises ValueError with the reason."""
 
+_ROOT = "$"
+
 # Python types that represent a primitive type in JSON, in addition to strings.
 _JSON_TYPES: dict[VariableType, tuple[type, ...]] = {
     VariableType.INT: (int,),
@@ -43,7 +45,7 @@ def typed_value(
     content: Any, declared: TypeDefinition, primitive: Primitive, struct_defs: StructDefs | None
 ) -> VariableValue:
     """Converts JSON content to a value of the declared type. Raises ValueError that names the path of a mismatch."""
-    return _Reader(primitive, struct_defs).value(content, declared, "$")
+    return _Reader(primitive, struct_defs).value(content, declared, _ROOT)
 
 
 def type_text(declared: TypeDefinition) -> str:
@@ -93,14 +95,14 @@ class _Reader:
     def _map(self, content: Any, declared: TypeDefinition, path: str) -> Map:
         types = declared.inline_map_def
         pairs = _expect(content, dict, path, 'an object, e.g. {"a": 1}')
-        entries = []
+        entries, owner = [], "" if path == _ROOT else f" of {path}"
         written: dict[bytes, str] = {}
         for key, item in pairs.items():
             item_path = f"{path}.{key}"
             # JSON keys are always strings, so a key is parsed like text from the command line.
-            name = self._read(key, types.key_type.primitive_type, f"the key {key!r} of {path}")
+            name = self._read(key, types.key_type.primitive_type, f"the key {key!r}{owner}")
             if (earlier := written.setdefault(name.SerializeToString(), key)) != key:
-                raise ValueError(f"{path} has the same key twice: {quoted(earlier)} and {quoted(key)}")
+                raise ValueError(f"{_subject(path)} has the same key twice: {quoted(earlier)} and {quoted(key)}")
             entries.append(Map.Entry(key=name, value=self.value(item, types.value_type, item_path)))
         return Map(entries=entries, map_type=types)
 
@@ -115,7 +117,9 @@ class _Reader:
         fields = {}
         for name, item in given.items():
             if name not in declared:
-                raise ValueError(f"{path} has no field {name!r}; it has: {', '.join(sorted(declared)) or 'none'}")
+                raise ValueError(
+                    f"{_subject(path)} has no field {name!r}; it has: {', '.join(sorted(declared)) or 'none'}"
+                )
             fields[name] = StructField(value=self.value(item, declared[name].field_type, f"{path}.{name}"))
         return InlineStruct(fields=fields)
 
@@ -124,14 +128,14 @@ class _Reader:
         if isinstance(content, str):
             return self._read(content, kind, path)
         if kind == VariableType.STR:
-            raise ValueError(f'{path} is not text: put it between "')
+            raise ValueError(f"{_subject(path)} is not text: write it in double quotes")
         if kind == VariableType.INT and isinstance(content, WrittenFloat) and content.exact == int(content.exact):
             content = int(content.exact)
         elif kind == VariableType.INT and type(content) is float and content.is_integer() and abs(content) < 2**53:
             content = int(content)  # parsed by another library, which may have rounded a larger one
         text = str(content.exact) if isinstance(content, WrittenFloat) else json.dumps(content, ensure_ascii=False)
         if type(content) not in _JSON_TYPES.get(kind, ()):
-            raise ValueError(f"{path} is {quoted(text)}, not a value of type {VariableType.Name(kind)}")
+            raise ValueError(f"{_subject(path)} is {quoted(text)}, not a value of type {VariableType.Name(kind)}")
         return self._read(text, kind, path)
 
     def _read(self, text: str, kind: VariableType, path: str) -> VariableValue:
@@ -139,10 +143,15 @@ class _Reader:
             return self._primitive(text, kind)
         except ValueError as error:
             expected = VariableType.Name(kind)
-            raise ValueError(f"{path} is {quoted(text)}, not a value of type {expected}: {error}") from error
+            raise ValueError(f"{_subject(path)} is {quoted(text)}, not a value of type {expected}: {error}") from error
+
+
+def _subject(path: str) -> str:
+    """Returns how a sentence names a position. The caller has already named the whole value."""
+    return "it" if path == _ROOT else path
 
 
 def _expect(content: Any, kind: type, path: str, expected: str) -> Any:
     if not isinstance(content, kind):
-        raise ValueError(f"{path} is not {expected}")
+        raise ValueError(f"{_subject(path)} is not {expected}")
     return content

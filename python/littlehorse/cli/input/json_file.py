@@ -32,7 +32,7 @@ def read_object(path: str) -> dict[str, Any]:
     if len(data) > FILE_BYTES_MAX:
         raise CliError(f"{title(path)} is larger than {FILE_BYTES_MAX >> 20} MiB.")
     try:
-        content = read_json(data.decode(json.detect_encoding(data)))
+        content = read_json(data.decode(json.detect_encoding(data)), is_file=True)
     except UnicodeDecodeError as error:
         raise CliError(f"{title(path)} contains bytes that are not UTF-8: save it as UTF-8.") from error
     except ValueError as error:

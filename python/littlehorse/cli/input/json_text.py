@@ -21,14 +21,17 @@ class WrittenFloat(float):
     exact: Decimal
 
 
-def read_json(text: str) -> Any:
-    """Parses JSON text; its floats are WrittenFloats. Raises ValueError that names the cause."""
+def read_json(text: str, *, is_file: bool = False) -> Any:
+    """Parses JSON text; its floats are WrittenFloats. Raises ValueError that names the cause.
+
+    `is_file` says that no shell can have changed the text.
+    """
     written = trimmed(text)
     try:
         return _content(written)
     except json.JSONDecodeError as error:
         error.lineno += text[: text.find(written)].count("\n")  # empty lines at the start
-        raise ValueError(_cause(written, error)) from error
+        raise ValueError(_cause(written, error, is_file)) from error
     except RecursionError as error:
         raise ValueError("its brackets are nested too deeply") from error
 
@@ -74,7 +77,7 @@ def _no_number(name: str) -> Any:
 _DECODER = json.JSONDecoder(object_pairs_hook=_object, parse_float=_float, parse_constant=_no_number)
 
 
-def _cause(text: str, error: json.JSONDecodeError) -> str:
+def _cause(text: str, error: json.JSONDecodeError, is_file: bool) -> str:
     """Explains why the text is not JSON: the one change that would correct it, or else the position of the error."""
     if not text:
         return "it is empty"
@@ -85,7 +88,7 @@ def _cause(text: str, error: json.JSONDecodeError) -> str:
     ):
         if changed != text and _is_json(changed):
             return cause
-    if '"' not in text and text[0] in "{[":
+    if not is_file and '"' not in text and text[0] in "{[" and text[-1] in "]}":
         return "it has no quotes, perhaps because the shell removed them: put '…' around the whole value"
     place = f"at line {error.lineno}, column {error.colno}" if "\n" in text else f"from character {error.pos + 1} on"
     return f"it is not valid JSON {place} ({error.msg})"

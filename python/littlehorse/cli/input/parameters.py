@@ -6,7 +6,9 @@ The contract accepts null for every type, and a value for every variable of the 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 from littlehorse.cli.access.connection import Connection
@@ -15,8 +17,58 @@ from littlehorse.model import VariableValue, WfSpec
 from littlehorse.story.generated_names import is_python
 from littlehorse.story.run_data import fetch_source
 
-Parameters = Mapping[str, Mapping[str, Any]]
-"""The JSON Schemas of the parameters, by name."""
+_TIME_WITHOUT_ZONE = re.compile(r'("[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{8,18})"')
+
+
+@dataclass(frozen=True, slots=True)
+class Parameters:
+    """The parameters of a workflow, from the signature that `durable/values/signature.py` describes."""
+
+    workflow: str
+    schemas: Mapping[str, Mapping[str, Any]]
+    definitions: Mapping[str, Any]
+    wrapped: frozenset[str]
+
+    def check_names(self, names: Iterable[str]) -> None:
+        """Raises CliError for a name that is no parameter."""
+        for name in names:
+            if name not in self.schemas:
+                known = ", ".join(self.schemas) or "none"
+                raise CliError(f"Workflow {self.workflow} has no input {name!r}; it has: {known}.")
+
+    def check_values(self, inputs: Mapping[str, VariableValue]) -> None:
+        """Raises CliError for an input that does not fit its annotation."""
+        for name, value in inputs.items():
+            subject = f"Input {name!r} of workflow {self.workflow}"
+            if not _has_only_allowed_nulls(value, self.schemas[name]):
+                verb = "contain" if value.HasField("array") else "be"
+                raise CliError(f"{subject} cannot {verb} null: its annotation excludes None.")
+            if mismatch := self._mismatch(name, value):
+                raise CliError(f"{subject} is wrong: {mismatch}.")
+
+    def _mismatch(self, name: str, value: VariableValue) -> str:
+        """Returns why the HTTP API would refuse a value, or an empty text. Unlike there, a time needs no zone."""
+        schema = self.schemas[name]
+        if value.WhichOneof("value") is None or schema.keys() == {"type"} or schema.get("type") == "integer":
+            return ""  # the type of the variable says everything
+        from littlehorse.catalog.schemas import to_json  # these are slow to import
+        from littlehorse.converter import ValueMismatch
+        from littlehorse.converter.unions import WRAPPER
+        from littlehorse.http_api.readers import reader_of
+
+        content = to_json(value)
+        if name in self.wrapped:
+            if not isinstance(content, dict) or content.keys() != {WRAPPER}:
+                return f'it must have the form {{"{WRAPPER}": ...}}'
+            content = content[WRAPPER]
+        read, reason = reader_of({**schema, "$defs": self.definitions}), ""
+        for form in (content, json.loads(_TIME_WITHOUT_ZONE.sub(r'\1Z"', json.dumps(content)))):
+            try:
+                read(form)
+                return ""
+            except ValueMismatch as mismatch:
+                reason = f"{'.'.join([name, *mismatch.path]) if mismatch.path else 'it'} {mismatch.reason}"
+        return reason
 
 
 def fetch_parameters(connection: Connection, wf_spec: WfSpec) -> Parameters | None:
@@ -24,23 +76,9 @@ def fetch_parameters(connection: Connection, wf_spec: WfSpec) -> Parameters | No
     source = fetch_source(connection.call, wf_spec.id) if is_python(wf_spec) else None
     if source is None or not source.signature:
         return None
-    parameters: Parameters = json.loads(source.signature)["inputs"]["properties"]
-    return parameters
-
-
-def check_names(workflow: str, parameters: Parameters, names: Iterable[str]) -> None:
-    """Raises CliError for a name that is no parameter."""
-    for name in names:
-        if name not in parameters:
-            raise CliError(f"Workflow {workflow} has no input {name!r}; it has: {', '.join(parameters) or 'none'}.")
-
-
-def check_nulls(workflow: str, parameters: Parameters, inputs: Mapping[str, VariableValue]) -> None:
-    """Raises CliError for null as an input, or as an item of an array, whose annotation excludes None."""
-    for name, value in inputs.items():
-        if not _has_only_allowed_nulls(value, parameters[name]):
-            verb = "contain" if value.HasField("array") else "be"
-            raise CliError(f"Input {name!r} of workflow {workflow} cannot {verb} null: its annotation excludes None.")
+    signature = json.loads(source.signature)
+    inputs, wrapped = signature["inputs"], frozenset(signature.get("wrapped", ()))
+    return Parameters(wf_spec.id.name, inputs["properties"], inputs.get("$defs", {}), wrapped)
 
 
 def _has_only_allowed_nulls(value: VariableValue, schema: Mapping[str, Any]) -> bool:

@@ -10,7 +10,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
@@ -31,7 +31,7 @@ from littlehorse.cli.commands.tasks.supervisor import SAME_SIGNAL_SECONDS, Super
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.display.terminal import one_line
 from littlehorse.cli.errors import CliError, explain
-from littlehorse.cli.user_code import import_source, with_user_location, without_exit
+from littlehorse.cli.user_code import import_source, output_to_stderr, with_user_location, without_exit
 from littlehorse.story.generated_names import queue_title
 
 if TYPE_CHECKING:
@@ -96,7 +96,16 @@ def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult
         ignore_forwarded_interrupts()
     elif arguments.reload and sys.platform != "win32" and _exists(arguments.source):
         sys.exit(Supervisor(arguments.source, sys.argv[1:], os.environ).run())  # the child has printed the result
-    reloader = Reloader(arguments.source) if arguments.reload else None
+    with output_to_stderr() if arguments.output == "json" else contextlib.nullcontext():
+        reloader = Reloader(arguments.source) if arguments.reload else None
+        must_restart = _work_once(connection, arguments, reloader)
+    if reloader is not None and must_restart:
+        reloader.restart()
+    return CommandResult({}, [], "The workers have ended.")
+
+
+def _work_once(connection: Connection, arguments: argparse.Namespace, reloader: Reloader | None) -> bool:
+    """Runs the present code; returns whether a changed file has ended it."""
     try:
         with without_exit(arguments.source) if arguments.reload else contextlib.nullcontext():
             module = _import_and_deploy(connection, arguments)
@@ -115,9 +124,7 @@ def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult
         print(*lines, sep="\n", file=sys.stderr, flush=True)
         reloader.add_files_of(error)
         must_restart = reloader.wait_for_change(threading.Event()) is not None
-    if reloader is not None and must_restart:
-        reloader.restart()
-    return CommandResult({}, [], "The workers have ended.")
+    return must_restart
 
 
 def _exists(source: str) -> bool:
@@ -152,7 +159,7 @@ def _create_workers(
     if unknown := sorted(set(arguments.only) - functions.keys()):
         raise CliError(f"{arguments.source} has no task {', '.join(unknown)}; it has {', '.join(sorted(functions))}.")
     chosen = {name: function for name, function in functions.items() if not arguments.only or name in arguments.only}
-    names = ", ".join(map(queue_title, sorted(chosen, key=lambda name: (queue_title(name) != name, name))))
+    names = _titles(chosen)
     limits: dict[str, int] = {}
     for name, limit in sorted(arguments.concurrency):  # a limit for all comes first
         if name and name not in chosen:
@@ -172,6 +179,15 @@ def _create_workers(
         )
     _complete_logging()
     return workers, names
+
+
+def _titles(task_defs: Collection[str]) -> str:
+    """Names the tasks, then the workflows whose code the workers run, e.g. "pay, ship and the workflow order"."""
+    tasks = [name for name in sorted(task_defs) if queue_title(name) == name]
+    titles = sorted(queue_title(name) for name in task_defs if name not in tasks)
+    workflows = [title.removeprefix("workflow ") for title in titles if title.startswith("workflow ")]
+    others = f"the workflow{'s' * (len(workflows) > 1)} {', '.join(workflows)}" if workflows else ", ".join(titles)
+    return " and ".join(filter(None, [", ".join(tasks), others]))
 
 
 def _reset_logging() -> None:
