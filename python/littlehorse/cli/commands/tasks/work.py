@@ -92,9 +92,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Runs the workers until a signal ends them."""
+    # Another program that calls `main` may have other arguments, or a set-up that the child would lack.
+    is_own_program = Path(sys.argv[0]).name == "lh"
     if arguments.reload and SUPERVISED in os.environ:
         ignore_forwarded_interrupts()
-    elif arguments.reload and sys.platform != "win32" and _exists(arguments.source):
+    elif arguments.reload and is_own_program and sys.platform != "win32" and _exists(arguments.source):
         sys.exit(Supervisor(arguments.source, sys.argv[1:], os.environ).run())  # the child has printed the result
     with output_to_stderr() if arguments.output == "json" else contextlib.nullcontext():
         reloader = Reloader(arguments.source) if arguments.reload else None
