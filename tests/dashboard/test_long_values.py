@@ -6,6 +6,9 @@ import json
 from collections.abc import Callable
 from typing import Any
 
+from littlehorse.cli.input.values import read_value
+from littlehorse.dashboard.json_view import value_text
+from littlehorse.model import Array, TypeDefinition, VariableType, VariableValue
 from tests.support.driver import Client
 
 
@@ -26,3 +29,17 @@ def test_long_json_is_folded_and_searched(open_page: Callable[..., Any], shop: C
     page.get_by_role("button", name="Copied").wait_for()
     copied = json.loads(page.evaluate("navigator.clipboard.readText()"))
     assert copied == {"customer": "ada", "orders": orders}
+
+
+def test_records_in_a_list_are_shown_as_json_and_can_be_entered_again() -> None:
+    """One stays a string if a parser would round its number or drop a repeated name."""
+    texts = ['{"what": "tea", "tins": [1, 2.5]}', '{"amount": 0.12345678901234567890123}', '{"a": 1, "a": 2}']
+    values = [VariableValue(json_obj=text) for text in texts]
+    plain, *others = json.loads(value_text(VariableValue(array=Array(items=values))))
+    assert plain == {"what": "tea", "tins": [1, 2.5]}
+    assert [" ".join(it.split()) for it in others] == ['{ "amount": 0.12345678901234567890123 }', '{ "a": 1, "a": 2 }']
+    declared = TypeDefinition()
+    declared.inline_array_def.array_type.primitive_type = VariableType.JSON_OBJ
+    first, second = read_value(value_text(VariableValue(array=Array(items=values[:2]))), declared).array.items
+    assert json.loads(first.json_obj) == plain
+    assert "0.12345678901234567890123" in second.json_obj

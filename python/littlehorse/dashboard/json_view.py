@@ -84,12 +84,25 @@ def _content(value: VariableValue) -> Any:
     if case == "utc_timestamp":
         return content.ToJsonString()
     if case == "struct":
-        return {name: _content(field.value) for name, field in sorted(content.struct.fields.items())}
+        return {name: _part(field.value) for name, field in sorted(content.struct.fields.items())}
     if case == "array":
-        return [_content(item) for item in content.items]
+        return [_part(item) for item in content.items]
     if case == "map":
-        return {str(_content(entry.key)): _content(entry.value) for entry in content.entries}
+        return {str(_content(entry.key)): _part(entry.value) for entry in content.entries}
     return content
+
+
+def _part(value: VariableValue) -> Any:
+    """Returns a part of a container. JSON stays a string only if parsing would change it, as with very long numbers."""
+    content = _content(value)
+    if value.WhichOneof("value") not in ("json_obj", "json_arr"):
+        return content
+    try:
+        parsed = json.loads(content)
+        is_unchanged = json.dumps(parsed, ensure_ascii=False, indent=2, allow_nan=False) == content
+    except (ValueError, RecursionError):
+        return content
+    return parsed if is_unchanged else content
 
 
 def _indented(text: str) -> str:

@@ -13,8 +13,6 @@ LENGTH_MAX = 160
 _CONTEXT_LENGTH = 40
 """Number of characters that precede the first difference, if the beginning of the values is left out."""
 _COMPOSITES = ("json_obj", "json_arr", "array", "map", "struct")
-# A string of JSON, whose end may have been cut, or the indentation of a line.
-_PARTS = re.compile(r'"(?P<string>(?:[^"\\]|\\.)*+)"?|(?P<comma>,?)\n *')
 
 
 def value_pair(one: Mapping[str, Any] | None, other: Mapping[str, Any] | None) -> list[str]:
@@ -36,13 +34,5 @@ def _text(value: Mapping[str, Any] | None) -> str:
 
 
 def _compact(text: str) -> str:
-    """Puts indented JSON on one line. In a typed container, each JSON value is a string with indented JSON."""
-
-    def shorten(part: re.Match[str]) -> str:
-        if part["string"] is None:
-            return ", " if part["comma"] else ""
-        if not part["string"].startswith(("{\\n  ", "[\\n  ")):
-            return part[0]
-        return _compact(re.sub(r"\\(.)", lambda escape: "\n" if escape[1] == "n" else escape[1], part["string"]))
-
-    return _PARTS.sub(shorten, text)
+    """Puts indented JSON on one line. Its strings contain no line breaks, because those are escaped."""
+    return re.sub(r"\n *", "", text.replace(",\n", ", \n"))
