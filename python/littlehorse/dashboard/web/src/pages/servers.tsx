@@ -106,7 +106,7 @@ function Moves({ of }: { of: Move[] }) {
   const ends = useEnds(of);
   return (
     <Section title="Shards that move" aside={<span class="soft">they stay available</span>}>
-      <table aria-label="Shards that move">
+      <table aria-label="Shards that move" class="moves">
         <thead><tr><th>Shard</th><th>From</th><th>To</th><th>Progress</th><th class="end spare">Since</th></tr></thead>
         <tbody>
           {of.map((move) => (
