@@ -20,6 +20,7 @@ from littlehorse.cli.input.timestamps import local_zone
 from littlehorse.cli.input.values import read_value
 from littlehorse.dashboard.graph import inputs_of
 from littlehorse.dashboard.response import RequestError
+from littlehorse.dashboard.run_inputs import inputs_of_run
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.typed_value import type_of
 from littlehorse.model import (
@@ -29,7 +30,6 @@ from littlehorse.model import (
     UNASSIGNED,
     ExternalEventDef,
     GetLatestWfSpecRequest,
-    ListVariablesRequest,
     StructDef,
     StructDefId,
     TypeDefinition,
@@ -37,15 +37,12 @@ from littlehorse.model import (
     VariableDef,
     VariableType,
     VariableValue,
-    WfRun,
-    WfRunId,
     WfSpec,
     WfSpecId,
 )
 from littlehorse.story.declared_variables import declared_variables
 from littlehorse.text.run_ids import is_run_name, run_id_of
 
-_VARIABLES_MAX = 1000
 # The field that contains the content of an event.
 CONTENT = "content"
 
@@ -129,32 +126,6 @@ def require_all(fields: Mapping[str, FormField], given: Iterable[str]) -> None:
         raise RequestError(400, "INVALID_ARGUMENT", f"{' and '.join(missing)} {verb} needed.")
 
 
-def inputs_of_run(client: ServerClient, id: WfRunId) -> dict[str, VariableValue]:
-    """Returns the complete inputs with which a run was started, except masked ones, and those that a step may have
-    changed."""
-    run: WfRun = client.call("GetWfRun", id)
-    spec = client.wf_spec(run.wf_spec_id)
-    changed = {
-        mutation.lhs_name
-        for thread in spec.thread_specs.values()
-        for node in thread.nodes.values()
-        for edge in node.outgoing_edges
-        for mutation in edge.variable_mutations
-    }
-    names = {
-        declared.var_def.name
-        for declared in inputs_of(spec)
-        if not (declared.var_def.masked_value or declared.var_def.type_def.masked)
-    }
-    return {
-        variable.id.name: variable.value
-        for variable in client.results("ListVariables", ListVariablesRequest(wf_run_id=id), _VARIABLES_MAX)
-        if variable.id.thread_run_number == 0
-        and variable.id.name in names - changed
-        and variable.value.WhichOneof("value") is not None
-    }
-
-
 def _start(client: ServerClient, rpc: str, request: Any, form: FormInput) -> Any:
     """Starts a run, or creates a schedule."""
     if request.HasField("major_version"):
@@ -168,7 +139,7 @@ def _start(client: ServerClient, rpc: str, request: Any, form: FormInput) -> Any
     }
     if form.like and not is_run_name(form.like):
         raise RequestError(400, "no id", f"{form.like[:100]!r} is not an id of a run.")
-    earlier = inputs_of_run(client, run_id_of(form.like)) if form.like else {}
+    earlier = inputs_of_run(client, run_id_of(form.like)).values if form.like else {}
     values = form.apply(client, fields, {name: value for name, value in earlier.items() if name in fields})
     require_all(fields, values)
     for name, value in values.items():

@@ -8,13 +8,14 @@ from typing import Any
 
 import pytest
 
+from littlehorse import create_workflow_spec
 from littlehorse.cli.main import main
 from littlehorse.dashboard.views import compare
 from littlehorse.exceptions import LHTaskException
-from littlehorse.model import ERROR
-from littlehorse.workflow import WorkflowThread
+from littlehorse.model import ERROR, PutExternalEventRequest
+from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard.conftest import Browser
-from tests.support.driver import Client, ServerProcess
+from tests.support.driver import Client, ServerProcess, eventually
 
 
 def test_two_runs_part_where_a_condition_differs(browser: Browser, open_page: Callable[..., Any]) -> None:
@@ -76,7 +77,7 @@ def basket(shop: Client) -> str:
     ("items", "expected"),
     [
         (["tea", "pot"], None),
-        (["mug", "grinder"], [("ended with an exception at", "reserve", 2), ("passed", "reserve", 2)]),
+        (["mug", "grinder"], [("had an exception at", "reserve", 2), ("passed", "reserve", 2)]),
         (["gift", "mug"], [("went to", "backorder", 1), ("had no further step in thread 1", "", 1)]),
         (["mug", "tea", "pot"], [("started a further thread with", "reserve", 3), ("went to", "threads", 0)]),
     ],
@@ -114,7 +115,7 @@ def test_the_steps_of_child_runs_are_compared(
     monkeypatch.setenv("LHC_API_HOST", host)
     monkeypatch.setenv("LHC_API_PORT", port)
     assert main(["diff", one, other]) == 0
-    assert re.search(rf"{one}_\S+\s+ended\s+with\s+an\s+exception", capsys.readouterr().out)
+    assert re.search(rf"{one}_\S+\s+had\s+an\s+exception", capsys.readouterr().out)
     monkeypatch.setattr(compare, "CHILD_RUNS_MAX", 0)
     assert main(["diff", one, other]) == 0
     output = capsys.readouterr().out
@@ -149,3 +150,29 @@ def test_a_version_shows_what_began_with_it(open_page: Callable[..., Any], shop:
     page.get_by_text(f"{second} fails more often: in 100 % of the runs, against 0 %.").wait_for()
     row.get_by_text("not in this version").wait_for()
     row.get_by_text("1 failed").wait_for()
+
+
+def test_a_failure_of_an_old_run_is_not_blamed_on_a_new_version(shop: Client, browser: Browser) -> None:
+    """The run fails after the deployment, as one does that is rescued in vain."""
+
+    async def fail() -> None:
+        raise ValueError("only in the old version")
+
+    step = shop.work("old-step", fail)
+
+    def old(thread: WorkflowThread) -> None:
+        thread.wait_for_event("parcel-arrived")
+        thread.execute(step, retries=0)
+
+    name = shop.deploy("aging", old)
+    run = shop.start(name)
+    create_workflow_spec(Workflow(name, lambda thread: thread.sleep(1)), shop.config)
+    event = PutExternalEventRequest(wf_run_id=run.id, external_event_def_id={"name": "parcel-arrived"})
+    shop.stub.PutExternalEvent(event)
+    shop.wait(run, ERROR)
+
+    def versions() -> list[list[str]]:
+        return [it["versions"] for it in browser.view("now")["failures"] if it["workflow"] == name]
+
+    eventually(lambda: versions() == [["0.0"]], "the start page knows the version of the failure")
+    assert browser.view("compare-versions", workflow=name, one="0.1", other="0.0")["causes"] == []

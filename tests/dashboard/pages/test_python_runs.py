@@ -51,6 +51,9 @@ async def screen(is_declined: bool) -> None:
         raise LHTaskException("declined", "the customer is on a list")
 
 
+screen_again = task(name="screen-again")(screen.function)
+
+
 @workflow
 async def quote(currency: str) -> None:
     """A child workflow, with a further step for pounds."""
@@ -90,6 +93,24 @@ async def late_failure() -> None:
     await transfer(9)
 
 
+@workflow(masked=["pin"])
+async def stay(nights: int = 2, pin: str = "0000", guests: int = 1) -> int:
+    """Changes an input before its first step, and one after it."""
+    guests += 1
+    await rate("EUR")
+    nights += 1
+    return nights * guests
+
+
+@workflow
+async def tolerant(is_declined: bool) -> None:
+    """Completes in spite of an exception."""
+    try:
+        await screen_again(is_declined)
+    except LHTaskException:
+        await rate("EUR")
+
+
 @workflow
 async def quotes() -> None:
     """Has more children than the start page has lines."""
@@ -99,10 +120,14 @@ async def quotes() -> None:
 @pytest.fixture(scope="module")
 def served(server: Server) -> Iterator[Dashboard]:
     """The dashboard of a server with the runs."""
-    loop, workers = EventLoopThread(), server.workers(exchange, screened, consenting, late_failure, quotes)
+    loop = EventLoopThread()
+    workers = server.workers(exchange, screened, consenting, late_failure, quotes, stay, tolerant)
     loop.run(workers.__aenter__())
     with Client() as client:
         client.start(consenting)
+        early = [client.start(tolerant, is_declined, key=f"tolerant-{is_declined:d}") for is_declined in (False, True)]
+        for run in (*early, client.start(stay, 10, "4711", key="stay")):
+            run.wait(DEADLINE_SECONDS)
         stopped = client.start(screened, False)
         client.start(exchange, "USD", 0, key="dollars").wait(DEADLINE_SECONDS)
         for run in (
@@ -210,3 +235,17 @@ def test_a_complete_list_has_its_total(page: Any, served: Dashboard) -> None:
     page.get_by_role("heading", name="Runs 4").wait_for()
     show(page, served, "runs?since=120000&until=60000")
     page.get_by_text("The time range ends before it begins.").wait_for()
+
+
+def test_a_completed_run_has_not_ended_with_an_exception(served: Dashboard) -> None:
+    """It has caught it."""
+    parting = Browser(served.url).view("compare", one="tolerant-1", other="tolerant-0")["parting"]
+    assert (parting["one"]["does"], parting["other"]["does"]) == ("had an exception at", "passed")
+
+
+def test_the_same_input_is_that_of_the_start(page: Any, served: Dashboard) -> None:
+    """Although the workflow has changed it since. The form names the inputs that it cannot copy."""
+    show(page, served, "workflow?name=stay&like=stay")
+    page.get_by_text("so they were not copied: pin, guests.").wait_for()
+    assert page.get_by_label("nights").input_value() == "10"
+    assert "4711" not in page.content()

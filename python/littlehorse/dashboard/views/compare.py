@@ -20,6 +20,8 @@ from littlehorse.dashboard.timeline.step_totals import compare_totals, totals_of
 from littlehorse.dashboard.timeline.ways import END, Visit, way_of
 from littlehorse.model import (
     COMPLETED,
+    ERROR,
+    EXCEPTION,
     LHStatus,
     ListVariablesRequest,
     NodeRunId,
@@ -200,6 +202,10 @@ def _verb(run: WfRun, visit: Visit, opposite: Visit, *, is_same_step: bool) -> s
     """Returns what a run did at the visit in which it differs from the `opposite` one of the other run."""
     if visit.depth > opposite.depth and visit.is_first:
         return "started a further thread with"
+    if visit.state == FAILED and run.status != ERROR:
+        return "had a failure at"
+    if visit.state == EXCEPTED and run.status != EXCEPTION:
+        return "had an exception at"
     if visit.state != END:
         return "passed" if is_same_step and visit.state == DONE else _VERBS[visit.state]
     if visit.thread:

@@ -15,7 +15,7 @@ from littlehorse.dashboard.run_pages import run_counts, version_named
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.timeline.step_totals import StepName, StepTotals, compare_totals, step_names
 from littlehorse.dashboard.versions import changes
-from littlehorse.dashboard.views.overview import cause_row
+from littlehorse.dashboard.views.overview import cause_row, failing_versions
 from littlehorse.dashboard.views.steps import step_durations
 from littlehorse.model import WfSpecId
 from littlehorse.story.generated_names import is_python
@@ -32,7 +32,10 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         raise RequestError(404, "NOT_FOUND", f"Workflow {name[:100]} has no such version.")
     created = [to_milliseconds(spec.created_at) for spec in specs]
     found: CountWfRunsResponse = client.call_admin("CountWfRuns", CountWfRunsRequest(wf_spec=name, by_cause=True))
-    causes = [cause_row(failure) for failure in found.failures if failure.first_ms >= max(created)]
+    # A run of an older version that fails again after a rescue also has a recent failure.
+    newer, versions = version(ids[created.index(max(created))]), failing_versions(found)
+    recent = (it for it in found.failures if it.first_ms >= max(created))
+    causes = [cause_row(it) for it in recent if newer in versions.get((name, it.step), ())]
     note_unexamined(found.failures_left_out)
     steps = [_version_steps(client, id) for id in ids]
     return {

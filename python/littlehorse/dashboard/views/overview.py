@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from typing import Any
 
 from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, FailureCount
@@ -24,6 +25,7 @@ from littlehorse.dashboard.views import repairs, servers
 from littlehorse.dashboard.views.limits import name_limits
 from littlehorse.dashboard.views.tasks import abandoned
 from littlehorse.model import ERROR, EXCEPTION, HALTED, RUNNING, LHStatus, SearchWfRunRequest, WfSpecId
+from littlehorse.story.error_causes import node_title
 from littlehorse.text.run_ids import run_name
 
 DAYS = 7
@@ -57,14 +59,24 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         note_gap("You may not see task queues, so queues without a worker are not included.")
     waiting, recent = _waiting(client), _recent(client)
     name_limits(client, waiting + recent)
+    versions = failing_versions(counted)
+
+    def row(incident: Incident) -> dict[str, Any]:
+        cause = incident.cause
+        return cause_row(cause) | {
+            "isCurrent": is_current(cause, now),
+            "parents": [cause_row(parent) for parent in incident.parents],
+            "versions": sorted(versions.get((cause.wf_spec, cause.step), ())),
+        }
+
     return {
         "failed": sum(part.runs.get("ERROR", 0) for part in (*counted.counts, *counted.late_failures))
         - sum(it.cause.runs for it in known)
         - sum(parent.runs for it in errors for parent in it.parents),
-        "failures": [_incident_row(it, now) for it in first_of(failures, CAUSES_MAX, "causes of failures")],
+        "failures": [row(it) for it in first_of(failures, CAUSES_MAX, "causes of failures")],
         "share": _share(client, failures[0].cause, counted, first_day) if failures else None,
-        "known": [_incident_row(it, now) for it in known],
-        "exceptions": [_incident_row(it, now) for it in first_of(exceptions, CAUSES_MAX, "causes of exceptions")],
+        "known": [row(it) for it in known],
+        "exceptions": [row(it) for it in first_of(exceptions, CAUSES_MAX, "causes of exceptions")],
         "leftOut": counted.failures_left_out,
         "days": DAYS,
         "servers": servers.urgent(client),
@@ -76,9 +88,14 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     }
 
 
-def _incident_row(incident: Incident, now_ms: int) -> dict[str, Any]:
-    parents = [cause_row(parent) for parent in incident.parents]
-    return cause_row(incident.cause) | {"isCurrent": is_current(incident.cause, now_ms), "parents": parents}
+def failing_versions(counted: CountWfRunsResponse) -> dict[tuple[str, str], set[str]]:
+    """Returns the versions whose runs have failed at each step, by workflow and title of the step."""
+    found = defaultdict(set)
+    for part in (*counted.counts, *counted.late_failures):
+        for at in part.standing:
+            if at.status in (ERROR, EXCEPTION):
+                found[part.wf_spec, node_title(at.node)].add(f"{part.major_version}.{part.revision}")
+    return found
 
 
 def _share(

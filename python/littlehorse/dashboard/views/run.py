@@ -7,7 +7,6 @@ from typing import Any
 
 from littlehorse.cli.display.run_tree import RunTree
 from littlehorse.cli.display.spelling import spelled
-from littlehorse.dashboard.forms import inputs_of_run
 from littlehorse.dashboard.gaps import first_results
 from littlehorse.dashboard.graph import type_name, workflow
 from littlehorse.dashboard.json_view import (
@@ -19,6 +18,7 @@ from littlehorse.dashboard.json_view import (
 )
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.rows import key_values, wait_reason_rows
+from littlehorse.dashboard.run_inputs import inputs_of_run
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.source_graph import lines_of
 from littlehorse.dashboard.views.run_history import run_history
@@ -106,7 +106,8 @@ def view_text(client: ServerClient, query: Query) -> dict[str, str]:
 def view_inputs(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the inputs of the run `id` for the form that starts another one like it."""
     found = inputs_of_run(client, query.run_id())
-    return {"values": [{"name": name, "value": to_json_value(value, FORM_TEXT_MAX)} for name, value in found.items()]}
+    values = [{"name": name, "value": to_json_value(value, FORM_TEXT_MAX)} for name, value in found.values.items()]
+    return {"values": values, "unknown": found.unknown}
 
 
 def view_step(client: ServerClient, query: Query) -> dict[str, Any]:

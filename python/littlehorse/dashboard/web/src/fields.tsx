@@ -9,8 +9,8 @@ import { inputTime, zone, zoneName } from "./text";
 export interface FieldSpec { name: string; title: string; help: string; type: string; isRequired: boolean; value?: Value | null }
 
 const HINTS: Record<string, string> = {
-  JSON_OBJ: '{"key": "value"}', JSON_ARR: "[1, 2, 3]", BYTES: "base64", WF_RUN_ID: "id of a run", TIMESTAMP: "2026-12-24 14:30",
-  STRUCT: '{"field": "value"}', MAP: '{"key": "value"}', ARRAY: "[1, 2, 3]",
+  JSON_OBJ: '{"key": "value"}', JSON_ARR: "[…]", BYTES: "base64", WF_RUN_ID: "id of a run", TIMESTAMP: "2026-12-24 14:30",
+  STRUCT: '{"field": "value"}', MAP: '{"key": "value"}', ARRAY: "[…]",
 };
 // Text on one line. All other types have a text area, which grows with its content.
 const ONE_LINE = ["ID", "INT", "DOUBLE", "WF_RUN_ID"];

@@ -56,7 +56,7 @@ function Cause({ of: cause, isLarge, history, isPartial }: Context & { of: Incid
   const total = <a class="number plain" href={to("runs", filterOf(cause))} aria-label={`${number} ${cause.count === 1 ? "run" : "runs"}`}>{number}</a>;
   const name = <a href={to("run", { id: cause.sample })} data-row>{cause.step !== cause.workflow && <><bdi>{cause.step || "A step"}</bdi> in </>}<bdi>{cause.workflow}</bdi></a>;
   const error = ownError(cause.text) || cause.failure;
-  const began = isPartial ? <>seen <Ago at={cause.last} /></> : <Began at={cause.first} workflow={cause.workflow} history={history} isBrief={!isLarge} />;
+  const began = isPartial ? <>seen <Ago at={cause.last} /></> : <Began of={cause} history={history} isBrief={!isLarge} />;
   const last = cause.count > 1 && !isPartial && <>last <Ago at={cause.last} /></>;
   if (!isLarge) {
     const { acknowledged } = cause;
@@ -85,10 +85,10 @@ function Cause({ of: cause, isLarge, history, isPartial }: Context & { of: Incid
 }
 
 /** Says when something began, and the deployment shortly before it: "began 23:16, 3 min after version 0.14 was deployed". */
-function Began({ at, workflow, history, isBrief }: { at: number; workflow: string; history: History | undefined; isBrief: boolean }) {
+function Began({ of: { first: at, workflow, versions }, history, isBrief }: { of: Incident; history: History | undefined; isBrief: boolean }) {
   zone.use();
   const since = history && deploymentBefore(history, workflow, at);
-  if (!since) return <>began {clock(at)}</>;
+  if (!since || !versions.includes(since.version)) return <>began {clock(at)}</>;
   const version = <a href={to("compare", { workflow, one: since.version })}>version {since.version}</a>;
   const delay = at - since.at < 1000 ? "right" : duration(at - since.at, true);
   return <>began {clock(at)}, {isBrief ? <>after {version}</> : <>{delay} after {version} was deployed</>}</>;

@@ -134,9 +134,11 @@ export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
 function Bottlenecks({ workflow, many }: { workflow: Workflow; many: StepStatistics }) {
   const most = (amount: (one: StepNumbers) => number) =>
     many.steps.reduce<StepNumbers | undefined>((best, one) => (amount(one) > (best ? amount(best) : 0) ? one : best), undefined);
-  const title = (one: StepNumbers) =>
-    workflow.threads.find(({ name }) => name === one.thread)?.nodes.find(({ name }) => name === one.node)?.title ?? one.title;
-  const failed = most(({ errors }) => errors);
+  const nodeOf = (one: StepNumbers) => workflow.threads.find(({ name }) => name === one.thread)?.nodes.find(({ name }) => name === one.node);
+  const title = (one: StepNumbers) => nodeOf(one)?.title ?? one.title;
+  // The diagram has no card on which these could be counted.
+  const inCode = many.steps.filter((one) => one.errors > 0 && (!nodeOf(one) || isPoint(nodeOf(one)!)));
+  const failed = most((one) => (inCode.includes(one) ? 0 : one.errors));
   const waiting = most(({ here }) => here);
   const slow = most(({ share }) => share);
   const runs = (one: StepNumbers, status: string) => (
@@ -144,6 +146,7 @@ function Bottlenecks({ workflow, many }: { workflow: Workflow; many: StepStatist
   );
   const parts = [
     failed && <>{count(failed.errors, "run")} failed at {runs(failed, "ERROR")} in {many.days} days.</>,
+    ...inCode.map((one) => <>{count(one.errors, "run")} failed in the code of {runs(one, "ERROR")}{workflow.isPython && " or in a TaskGroup"}.</>),
     waiting && <>{count(waiting.here, "run is", "runs are")} at {runs(waiting, "RUNNING")}.</>,
     slow && slow.median !== null && slow.median >= 1 && <>Slowest step: <bdi>{title(slow)}</bdi>, with {Math.round(100 * slow.share)} % of the time of all steps.</>,
     many.elsewhere > 0 && <>{many.elsewhere.toLocaleString("en")} {many.elsewhere === 1 ? "open run has" : "open runs have"} another version.</>,
@@ -214,7 +217,7 @@ const SCHEDULE: FieldSpec = {
 /** The start form, with a field for each input that the workflow declares. Those of the run `like` are filled in. */
 function Start({ workflow, isLatest, given }: { workflow: Workflow; isLatest: boolean; given: URLSearchParams }) {
   const like = given.get("like") ?? "";
-  const { data: earlier, error } = useView<{ values: Named[] }>(like && "inputs", { id: like }, 60);
+  const { data: earlier, error } = useView<{ values: Named[]; unknown: string[] }>(like && "inputs", { id: like }, 60);
   const declared = workflow.threads[0]!.variables.filter(({ isInherited, isLocal }) => !isInherited && !isLocal);
   const hidden = declared.filter(({ isMasked }) => isMasked).map(({ name }) => name);
   const inputs = useDraft(`start ${workflow.name} ${like}`, hidden);
@@ -241,10 +244,12 @@ function Start({ workflow, isLatest, given }: { workflow: Workflow; isLatest: bo
     options.discard();
     if (!cron) go("run", { id: run.id!.id });
   };
-  const hasMore = others.some(({ name, value }) => value || name in inputs.texts) || Object.keys(options.texts).length > 0;
+  const uncopied = fields.map(({ name }) => name).filter((name) => earlier?.unknown.includes(name));
+  const hasMore = others.some(({ name, value }) => value || name in inputs.texts || uncopied.includes(name)) || Object.keys(options.texts).length > 0;
   return (
     <form class="start" onSubmit={(event) => event.preventDefault()}>
       <h2>Start a run</h2>
+      {uncopied.length > 0 && <p class="gaps" role="note">These inputs are masked or no longer known, so they were not copied: <bdi>{uncopied.join(", ")}</bdi>.</p>}
       <Fields fields={needed} draft={inputs} />
       <details open={hasMore}>
         <summary>More: {others.length > 0 && `${count(others.length, "value")}, `}a schedule, an id of your own</summary>
