@@ -2,7 +2,8 @@
 
 `flow`, `python_flow` and `labels` reduce a ThreadSpec to the items that people see, and `structure` finds its loops and
 its parallel work. `progress` reads a run, and `trail` follows one of its threads through the items, with
-`failures` and `rounds`. `drawing` turns all that into `blocks`, which `layers` arranges.
+`failures`, `rounds` and `counterparts`. `drawing`, `started` and `lanes` turn all that into `blocks`, which `layers`
+arranges.
 """
 
 from __future__ import annotations

@@ -2,29 +2,24 @@
 
 from __future__ import annotations
 
+from bisect import bisect
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import groupby
 
 from littlehorse.dashboard.diagram import blocks
 from littlehorse.dashboard.diagram.blocks import Block, Lane, Shape
+from littlehorse.dashboard.diagram.counterparts import start_of
 from littlehorse.dashboard.diagram.flow import STARTS, Item
-from littlehorse.dashboard.diagram.lanes import Threads, draw_child, draw_lane
+from littlehorse.dashboard.diagram.lanes import draw_child
 from littlehorse.dashboard.diagram.layers import Arrow, layered
-from littlehorse.dashboard.diagram.python_flow import report_name
 from littlehorse.dashboard.diagram.scene import Place, Plan
+from littlehorse.dashboard.diagram.started import StartedThreads
 from littlehorse.dashboard.diagram.trail import Trail
 from littlehorse.dashboard.diagram.words import failure_words, step_words
-from littlehorse.dashboard.graph import caught_failures
 from littlehorse.dashboard.json_view import version
 from littlehorse.model import NodeRun, ThreadRun
-from littlehorse.story.build import threads_of
 from littlehorse.story.error_causes import node_title
-from littlehorse.story.program import thread_title
-
-# More threads of one step share one lane, which shows one of them at a time.
-_SIDE_BY_SIDE_MAX = 3
-# This many of the latest handlers of a step, or interrupts of a thread, are found. Each may cost a call.
-_HANDLERS_MAX = 100
 
 
 def draw_workflow(place: Place) -> Block | None:
@@ -55,6 +50,7 @@ class _Drawing:
         if place.progress is not None and thread is not None:
             self._trail = Trail(place.scene.client, place.progress, thread, plan, place.is_handled)
         self._is_plan = place.progress is None
+        self._threads = StartedThreads(place, plan, self._trail, _draw_thread)
 
     def draw(self, has_ends: bool) -> Block:
         """Draws the thread. Without `has_ends`, a start and an end that only continue the line are left out."""
@@ -70,7 +66,7 @@ class _Drawing:
             shown.remove(end)
             end = arriving[0]
         block = blocks.stacked([*before, self._graph(shown, end)], is_taken=True)
-        return blocks.with_margin(block, self._interrupts())
+        return blocks.with_margin(block, self._threads.draw_interrupts())
 
     def _is_plain(self, item: Item) -> bool:
         """Returns whether an item has not failed, and nothing is drawn beside it."""
@@ -142,7 +138,7 @@ class _Drawing:
             return self._with_sides(item, draw_child(place, self._step(item), node, visits, _draw_thread), [])
         # The wait for these threads is not on all ways from here, or is after the loop around this step.
         is_start = self._nodes[item.nodes[0]].WhichOneof("node") in STARTS
-        lanes = [(lane, "flow") for lane in self._started(item)] if is_start else []
+        lanes = [(lane, "flow") for lane in self._threads.draw_started(item)] if is_start else []
         return self._with_sides(item, blocks.card(self._step(item)), lanes)
 
     def _mark(self, item: Item) -> Block:
@@ -169,7 +165,7 @@ class _Drawing:
 
     def _with_sides(self, item: Item, block: Block, lanes: list[tuple[Lane, str]]) -> Block:
         """Adds the handlers of an item, and the code after it at which the thread stands or has failed."""
-        lanes = [*lanes, *((lane, "failure") for lane in self._handlers(item))]
+        lanes = [*lanes, *((lane, "failure") for lane in self._threads.draw_handlers(item))]
         hidden = self._hidden_step(item)
         if hidden is not None and self._trail is not None:
             frames = self._plan.program.frames_of(self._plan.name, hidden.node_name) if self._plan.program else ()
@@ -196,7 +192,7 @@ class _Drawing:
                 is_left = self._has_left(item.join or start)
                 lanes.append(Lane(self._item(start), self._has_reached(start), is_left))
             else:
-                lanes += self._started(start)
+                lanes += self._threads.draw_started(start)
         if item.body:
             is_left = self._has_reached(item.body[-1])
             entry, *rest = item.body
@@ -208,98 +204,28 @@ class _Drawing:
         join = self._with_sides(item.join, blocks.card(self._step(item.join)), [])
         return blocks.stacked([block, join], self._has_reached(item.join))
 
-    def _started(self, item: Item) -> list[Lane]:
-        """Draws the threads that a step starts."""
-        node, visits = self._nodes[item.nodes[0]], self._visits(item)
-        is_multiple = node.HasField("start_multiple_threads")
-        name = (node.start_multiple_threads if is_multiple else node.start_thread).thread_spec_name
-        title, place = thread_title(self._plan.program, name), self._place.at(item.nodes[0], "threads")
-        if not is_multiple:
-            numbers = [it.start_thread.child_thread_id for it in visits if it.start_thread.HasField("child_thread_id")]
-            return [self._lane(place, name, title, "thread", {it: f"round {at:,}" for at, it in enumerate(numbers, 1)})]
-        # A start that has failed and was repeated by a rescue is no round.
-        started = [it.start_multiple_threads.child_thread_ids for it in visits if not it.failures or it is visits[-1]]
-        rounds = {number: at for at, numbers in enumerate(started, 1) for number in numbers}
-        names = {number: f"item {at:,}" for numbers in started for at, number in enumerate(numbers, 1)}
-        if len(started) > 1:
-            names = {number: f"round {rounds[number]:,}, {it}" for number, it in names.items()}
-            title = f"{title}, {len(names):,} in {len(started):,} rounds"
-        elif 0 < len(names) <= _SIDE_BY_SIDE_MAX:
-            return [self._lane(place.at(it), name, f"{title}, {names[it]}", "thread", {it: ""}) for it in names]
-        else:
-            title = f"{title} × {len(names):,}" if visits else f"{title}, for each item"
-        return [self._lane(place, name, title, "threads", names, rounds)]
-
-    def _handlers(self, item: Item) -> list[Lane]:
-        lanes = []
-        for node in item.nodes:
-            for at, (handler, is_of_thread) in enumerate(self._plan.handlers(node)):
-                name = handler.handler_spec_name
-                started = self._threads_of(name, [it for visit in self._visits(item) for it in threads_of(visit)])
-                title = f"on {caught_failures(handler)}" + (" of a thread" if is_of_thread else "")
-                lanes.append(self._lane(self._place.at(node, at), name, title, "handler", started))
-        return [*lanes, *self._reports(item)]
-
-    def _reports(self, item: Item) -> list[Lane]:
-        """Draws the exceptions that an `@on` handler has raised, beside its event."""
-        if (
-            self._trail is None
-            or not self._plan.is_listener
-            or not self._nodes[item.nodes[0]].HasField("external_event")
-        ):
-            return []
-        name = report_name(self._plan.name)
-        started = self._threads_of(name, [it for step in self._trail.steps for it in threads_of(step)])
-        place = replace(self._place.at(item.nodes[0], "reports"), is_handled=True)
-        return [self._lane(place, name, "exception", "handler", started)] if started else []
-
-    def _interrupts(self) -> list[Lane]:
-        started: list[int] = []
-        if self._trail is not None and self._plan.spec.interrupt_defs:
-            others = {number for step in self._trail.steps for number in threads_of(step)}
-            started = [it for it in self._trail.thread.child_thread_ids if it not in others]
-        return [
-            self._lane(
-                self._place.at("interrupt", at),
-                it.handler_spec_name,
-                f"on event {it.external_event_def_id.name}",
-                "interrupt",
-                self._threads_of(it.handler_spec_name, started),
-            )
-            for at, it in enumerate(self._plan.spec.interrupt_defs)
-        ]
-
-    def _threads_of(self, name: str, numbers: Sequence[int]) -> dict[int, str]:
-        """Returns those of the latest threads that have this ThreadSpec, with their names."""
-        progress = self._place.progress
-        found = (progress.thread(it) for it in sorted(set(numbers))[-_HANDLERS_MAX:]) if progress else ()
-        return {it.number: f"thread {it.number}" for it in found if it is not None and it.thread_spec_name == name}
-
-    def _lane(
-        self,
-        place: Place,
-        name: str,
-        title: str,
-        kind: str,
-        labels: dict[int, str],
-        rounds: dict[int, int] | None = None,
-    ) -> Lane:
-        passed = set() if self._trail is None else self._trail.failures.passed_threads
-        handled = set(labels) if place.is_handled else passed.intersection(labels)
-        return draw_lane(place, Threads(name, title, kind, labels, handled, rounds or {}), _draw_thread)
-
     def _removed_steps(self) -> list[Block]:
         """Draws the steps that the thread has executed before a migration, and that its present version lacks."""
-        if self._trail is None or not self._trail.removed:
+        if (trail := self._trail) is None or not trail.removed:
             return []
-        cards = [
-            blocks.card(
-                {"shape": "card", "key": self._place.at(*key).key, "title": node_title(key[1])}
-                | {"kind": visits[0].WhichOneof("node_type")}
-                | self._trail.state(visits)
-            )
-            for key, visits in self._trail.removed.items()
-        ]
+        waits = [it.id.position for it in trail.steps if it.HasField("wait_for_threads")]
+        drawn: list[Block] = []
+        # Threads that were started without a wait between them have run in parallel.
+        for (is_start, _), group in groupby(
+            trail.removed.values(), lambda it: (start_of(it[0]) is not None, bisect(waits, it[0].id.position))
+        ):
+            if is_start:
+                drawn.append(
+                    blocks.side_by_side([lane for visits in group for lane in self._threads.draw_removed(visits)])
+                )
+            else:
+                drawn += [self._removed_step(trail, visits) for visits in group]
         title = f"before the migration to {version(self._plan.wf_spec.id)}"
         shape = {"kind": "migration", "title": title, "isTaken": True}
-        return [blocks.frame(shape, blocks.stacked(cards, is_taken=True))]
+        return [blocks.frame(shape, blocks.stacked(drawn, is_taken=True))]
+
+    def _removed_step(self, trail: Trail, visits: Sequence[NodeRun]) -> Block:
+        key = version(visits[0].wf_spec_id), visits[0].node_name
+        shape = {"shape": "card", "key": self._place.at(*key).key, "title": node_title(key[1])}
+        card = blocks.card(shape | {"kind": visits[0].WhichOneof("node_type")} | trail.state(visits))
+        return blocks.beside(card, [(it, "failure") for it in self._threads.draw_handlers_of(key, [], visits)])

@@ -40,16 +40,19 @@ class Threads:
     """Those after which the run has continued. Their failures are handled."""
     rounds: Mapping[int, int]
     """The round of a loop that has started each item of a fan-out. Any other thread is a round of its own."""
+    may_hide_failure: bool
+    """Whether one of them may have completed with its exception as its output."""
 
 
 def draw_lane(place: Place, threads: Threads, draw: DrawThread) -> Lane:
     """Draws a ThreadSpec in a frame, with the most urgent of its threads, or the one that the viewer has picked."""
-    progress, plan, labels = place.progress, place.scene.plan(place.wf_spec, threads.name), threads.labels
-    statuses = {} if progress is None else progress.statuses(list(labels), plan is not None and plan.may_hide_failure)
+    progress, labels = place.progress, threads.labels
+    statuses = {} if progress is None else progress.statuses(list(labels), threads.may_hide_failure)
     order = sorted(labels, key=lambda it: _rank(threads, it, statuses[it]))
     picker = place.at("picked").key
     number = next((it for it in (*place.selected, place.scene.choices.get(picker), *order[:1]) if it in labels), None)
     thread = None if progress is None or number is None else progress.thread(number)
+    plan = place.scene.plan_of(thread) if thread else place.scene.plan(place.wf_spec, threads.name)
     is_entered = progress is None or bool(labels)
     shape: Shape = {"key": place.key, "kind": threads.kind, "title": threads.title, "isTaken": is_entered}
     if progress is not None:

@@ -13,7 +13,7 @@ from littlehorse.dashboard.diagram.structure import structured
 from littlehorse.dashboard.json_view import version
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.definitions.spec_extensions import EXCEPTION_TAG
-from littlehorse.model import FailureHandlerDef, WfSpec
+from littlehorse.model import FailureHandlerDef, NodeRun, ThreadRun, WfSpec
 from littlehorse.story.generated_names import is_generated, is_python
 from littlehorse.story.program import Program
 
@@ -70,6 +70,10 @@ class Scene:
         program = self.client.program(wf_spec.id)
         key = (wf_spec.id.name, version(wf_spec.id), wf_spec.created_at.ToNanoseconds(), thread, program is None)
         return self.client.diagram_plans.get(key, lambda: Plan(wf_spec, thread, program))
+
+    def plan_of(self, part: ThreadRun | NodeRun) -> Plan | None:
+        """Returns the ThreadSpec of a thread or step, in its own version; None if that was deleted."""
+        return self.plan(self.client.wf_spec(part.wf_spec_id), part.thread_spec_name)
 
 
 @dataclass(frozen=True, slots=True)

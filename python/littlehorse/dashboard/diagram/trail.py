@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from littlehorse.dashboard.diagram.counterparts import Counterparts, is_drawn
 from littlehorse.dashboard.diagram.failures import Failures
 from littlehorse.dashboard.diagram.flow import Item
 from littlehorse.dashboard.diagram.progress import Progress
@@ -13,10 +14,8 @@ from littlehorse.dashboard.diagram.rounds import of_earlier_rounds
 from littlehorse.dashboard.diagram.scene import Plan
 from littlehorse.dashboard.json_view import to_milliseconds, version
 from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.model import HALTED, LHStatus, NodeRun, ThreadRun, WfSpec
-from littlehorse.story.error_causes import node_title
+from littlehorse.model import HALTED, LHStatus, NodeRun, ThreadRun
 from littlehorse.story.generated_names import is_python
-from littlehorse.story.step_order import steps_of
 from littlehorse.text.run_ids import run_name
 
 # A step has this many of its latest visits to choose from.
@@ -41,45 +40,32 @@ class Trail:
         """The latest item that the thread has reached."""
         self._visits: dict[str, list[NodeRun]] = defaultdict(list)
         self._moves: dict[str, set[str]] = defaultdict(set)
-        self._counterparts: dict[tuple[str, str], dict[str, str | None]] = {}
+        counterparts = Counterparts(client, plan)
         item_of = {node: item for item in plan.flow for node in item.nodes}
-        # Each pair of consecutive items, and whether the first has failed.
-        moves: set[tuple[Item, Item, bool]] = set()
-        has_failed = False
+        # Each pair of consecutive items, whether the first has failed, and whether the way between them is unknown.
+        moves: set[tuple[Item, Item, bool, bool]] = set()
+        has_failed = is_inferred = False
         in_order: list[tuple[Item, NodeRun]] = []
         for step in self.steps:
-            name = step.node_name if step.wf_spec_id == thread.wf_spec_id else self._counterpart(client, step)
+            name, is_earlier = counterparts.node_of(step), step.wf_spec_id != thread.wf_spec_id
             if name in item_of:
                 self._visits[name].append(step)
                 in_order.append((item_of[name], step))
                 if self.last is not None and (self.last is not item_of[name] or name == self.last.nodes[0]):
-                    moves.add((self.last, item_of[name], has_failed))
+                    moves.add((self.last, item_of[name], has_failed, is_inferred))
                 self.last, has_failed = item_of[name], bool(step.failures)
+                is_inferred = is_earlier or is_python(plan.wf_spec)
+            elif is_earlier and is_drawn(step):
+                self.removed[version(step.wf_spec_id), step.node_name].append(step)
         self._reached = set(self._visits)
-        for source, target, has_failed in moves:
-            links = _certain_links(plan, source, target, has_failed) if is_python(plan.wf_spec) else []
+        for source, target, has_failed, is_inferred in moves:
+            links = _certain_links(plan, source, target, has_failed) if is_inferred else []
             for one, other in links or [(source, target)]:
                 self._reached.update(one.nodes[:1], other.nodes[:1])
                 for node in one.nodes:
                     self._moves[node].update(other.nodes)
         self._earlier = of_earlier_rounds(plan, [it for it in in_order if it[0].kind == "step"])
         self.failures = Failures(progress, thread, self.steps)
-
-    def _counterpart(self, client: ServerClient, step: NodeRun) -> str | None:
-        """Returns the node of the present version for a step of an earlier one."""
-        key = version(step.wf_spec_id), step.thread_spec_name
-        if key not in self._counterparts:
-            old = _alike(client.wf_spec(step.wf_spec_id), step.thread_spec_name)
-            new = _alike(client.wf_spec(self.thread.wf_spec_id), self.thread.thread_spec_name)
-            self._counterparts[key] = {
-                name: new[alike][at] if len(new[alike]) == len(names) else None
-                for alike, names in old.items()
-                for at, name in enumerate(names)
-            }
-        found = self._counterparts[key]
-        if step.node_name in found and found[step.node_name] is None:
-            self.removed[key[0], step.node_name].append(step)
-        return found.get(step.node_name)
 
     def visits(self, nodes: Iterable[str]) -> list[NodeRun]:
         """Returns the steps at these nodes, in order."""
@@ -115,9 +101,10 @@ class Trail:
         status = "HALTED" if is_open and self.thread.status == HALTED else LHStatus.Name(shown.status)
         failures = sum(bool(it.failures) for it in visits)
         notes = [f"{failures:,} failed"] if failures and not shown.failures else []
-        if shown.wf_spec_id != self.thread.wf_spec_id:
+        # A thread that has ended before a migration keeps its version.
+        if not shown.wf_spec_id == self.thread.wf_spec_id == self.progress.run.wf_spec_id:
             notes.append(f"in {version(shown.wf_spec_id)}")
-        elif shown.node_name in self._earlier:
+        if shown.wf_spec_id == self.thread.wf_spec_id and shown.node_name in self._earlier:
             notes.append("earlier round")
         if self.thread.status == HALTED and status != "HALTED" and not shown.failures and shown is self.steps[-1]:
             notes.append("then stopped")
@@ -132,20 +119,10 @@ class Trail:
         }
 
 
-def _alike(spec: WfSpec, thread: str) -> dict[tuple[str, str], list[str]]:
-    """Returns the steps and the entrypoint of a thread by title and kind, in order."""
-    found: dict[tuple[str, str], list[str]] = defaultdict(list)
-    if thread in spec.thread_specs:
-        nodes = spec.thread_specs[thread].nodes
-        for name in (*(it for it in nodes if nodes[it].HasField("entrypoint")), *steps_of(spec.thread_specs[thread])):
-            found[node_title(name), nodes[name].WhichOneof("node") or ""].append(name)
-    return found
-
-
 def _certain_links(plan: Plan, source: Item, target: Item, has_failed: bool) -> list[tuple[Item, Item]]:
-    """Returns the links that are on every way from one step of a Python workflow to the next.
+    """Returns the links that are on every way from one step to the next.
 
-    Such a run does not record its decisions (03/E-1004).
+    A Python workflow does not record its decisions (03/E-1004), and those before a migration have no counterparts.
     """
     first = [it for it, is_failure in plan.ways[source] if is_failure == has_failed]
 
