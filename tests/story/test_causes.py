@@ -7,6 +7,7 @@ import json
 import pytest
 
 from littlehorse.story.error_causes import cause_of, has_cause, has_pasted_cause, pasted_cause
+from littlehorse.story.tracebacks import reason_of
 
 
 @pytest.mark.parametrize(
@@ -68,3 +69,40 @@ def test_a_pasted_error_has_the_cause_of_its_run(pasted: str) -> None:
 def test_a_part_or_another_step_is_another_cause(pasted: str) -> None:
     """Only the steps of the run may precede its error."""
     assert not has_pasted_cause(ERROR, ["pay"], pasted_cause(pasted))
+
+
+PARENTS = "Child WfRun failed: Child thread 1 failed with CHILD_FAILURE: Child WfRun failed: Task execution failed: "
+LONG = f"ConnectionError: order 7 {'is late and ' * 20}got HTTP 503."
+
+
+@pytest.mark.parametrize("error", [PARENTS + ERROR, PARENTS * 3 + ERROR, LONG, PARENTS + LONG * 4])
+@pytest.mark.parametrize("form", ["{}", "pay: {}", "it failed at pay, line 3: {}"])
+def test_a_repair_compares_the_whole_error(error: str, form: str) -> None:
+    """Neither the words about parent runs nor a long text hide a code at the end."""
+    cause = pasted_cause(form.format(error))
+    assert has_pasted_cause(error.replace("order 7", "order 4711"), ["pay"], cause)
+    assert not has_pasted_cause("402".join(error.rsplit("503", 1)), ["pay"], cause)
+
+
+@pytest.mark.parametrize("error", [LONG * 3, f"{LONG} in '{'a body ' * 90}'", LONG * 20, f"{LONG} {'遅' * 400}"])
+@pytest.mark.parametrize("length", [300, 500, 3000])
+def test_a_shortened_error_is_compared_as_far_as_it_is_shown(error: str, length: int) -> None:
+    """The end of the text depends on the length of its ids."""
+    cause = pasted_cause(f"pay: {error[:length]}…" if len(error) > length else error)
+    assert has_pasted_cause(error.replace("order 7", "order 4711"), ["pay"], cause)
+    assert not has_pasted_cause(error.replace("503", "402"), ["pay"], cause)
+
+
+@pytest.mark.parametrize("error", [PARENTS + ERROR, LONG])
+def test_cut_causes_still_match(error: str) -> None:
+    """Stored repairs have them, and the dashboard repairs the runs that it has counted under one."""
+    general = error.replace("thread 1", "thread …").replace('"a"', "…").replace("order 7", "order …")
+    for cause in (general[:160], f"pay: {general}"[:160], pasted_cause(cause_of(error))):
+        assert has_pasted_cause(error, ["pay"], cause)
+
+
+@pytest.mark.parametrize("error", ["ValueError: bad card\nsecond line", "ValueError: zu spät\t7", r"OSError: C:\new"])
+def test_escapes_of_json_are_decoded(error: str) -> None:
+    """An error with backslashes of its own matches as well."""
+    for pasted in (error, json.dumps(error), json.dumps(error)[1:-1]):
+        assert has_pasted_cause(reason_of(error), [], pasted_cause(pasted))

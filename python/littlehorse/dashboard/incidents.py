@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from littlehorse.admin.admin_pb2 import CountWfRunsResponse, FailureCount
 from littlehorse.model import ERROR
-from littlehorse.story.error_causes import cause_of
+from littlehorse.story.error_causes import cause_of, own_error
 
 # Causes with a failure within this time come first, so that large old incidents do not hide a new one.
 CURRENT_MS = 60 * 60 * 1000
@@ -19,8 +18,6 @@ EFFECT_MS = 60 * 60 * 1000
 _ATTRIBUTED_SHARE_MIN = 0.9
 # How the server begins the failure of a run whose child run has failed (03/E-491).
 _OF_CHILD = "Child WfRun failed: "
-# What precedes the error of a task: those words for each parent, and similar ones for each thread (03/E-454).
-_PREFIX = re.compile(rf"{_OF_CHILD}|Child thread \d{{1,10}} failed with [A-Z_]{{1,40}}: |Task execution failed: ")
 _CHILD_FAILURE = "CHILD_FAILURE"
 
 Version = tuple[int, int]
@@ -83,10 +80,7 @@ def _is_passed_on(cause: FailureCount) -> bool:
 
 def _key(cause: FailureCount) -> tuple[int, str]:
     """Returns the status, and the cause without the words that the server adds for each parent."""
-    text = cause.last_message
-    while prefix := _PREFIX.match(text):
-        text = text[prefix.end() :]
-    return cause.status, cause_of(text)
+    return cause.status, cause_of(own_error(cause.last_message))
 
 
 def _root(cause: FailureCount) -> str:

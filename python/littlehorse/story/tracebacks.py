@@ -27,6 +27,12 @@ _REASON_LENGTH_MAX = 500
 
 
 def reason_of(message: str) -> str:
+    """Returns the reason of an error text as one line of limited length."""
+    text = whole_reason_of(message)
+    return text if len(text) <= _REASON_LENGTH_MAX else f"{text[:_REASON_LENGTH_MAX]}…"
+
+
+def whole_reason_of(message: str) -> str:
     """Returns the reason of an error text as one line. Of a traceback, it is the last exception with all its lines."""
     lines = message.strip().splitlines()
     frames = [at for at, line in enumerate(lines) if _FRAME.match(line) or line.endswith(_BEGIN)]
@@ -34,8 +40,7 @@ def reason_of(message: str) -> str:
         lines = list(dropwhile(lambda line: line.startswith(" "), lines[frames[-1] + 1 :])) or lines[-1:]
     words = (line.strip() for line in lines)
     text = " ".join(each for each in words if each and not each.startswith(_LINK)).removeprefix(_SERVERS_PREFIX)
-    text = with_titles(text)
-    return text if len(text) <= _REASON_LENGTH_MAX else f"{text[:_REASON_LENGTH_MAX]}…"
+    return with_titles(text)
 
 
 def with_frames(name: str, message: str, frames: Iterable[Frame], task_frames: str = "") -> str:

@@ -18,7 +18,7 @@ Lh = Callable[[str], Result]
 SOURCE = """
 import asyncio
 
-from littlehorse.durable import task, workflow
+from littlehorse.durable import each, task, workflow
 from littlehorse.workflow import SpawnedThreads, Workflow
 
 @task(retries=0)
@@ -51,6 +51,30 @@ async def cleaning(code: int) -> int:
 @workflow
 async def computing(code: int) -> int:
     return 1 // (code - 503) + [1][code]
+
+@workflow
+async def middle(code: int) -> list[int]:
+    return await each((payout(it) for it in [code]), at_once=2)
+
+@workflow
+async def upper(code: int) -> list[list[int]]:
+    return await each((middle(it) for it in [code]), at_once=2)
+
+@workflow
+async def nested(code: int) -> list[list[list[int]]]:
+    return await each((upper(it) for it in [code]), at_once=2)
+
+@task(retries=0, timeout=1)
+async def hang() -> None:
+    await asyncio.Event().wait()
+
+@workflow
+async def slow() -> None:
+    await hang()
+
+@workflow
+async def outer() -> None:
+    await slow()
 
 def threads(thread):
     code = thread.declare_int("code")
@@ -98,3 +122,22 @@ def test_a_shown_error_selects_its_runs_only(bank: Lh, workflow: str) -> None:
     assert sorted(run for cause in causes for run in matched(bank, workflow, cause)) == [
         f"{workflow}-{code}" for code in (401, 503)
     ], output
+
+
+def test_nested_child_runs_do_not_hide_the_error(bank: Lh) -> None:
+    """The words about the parents are longer than the cause by which failures are counted."""
+    for code in (401, 503):
+        assert bank(f"runs start nested --id nested-{code} --var code={code} --wait").exit_code == 1
+    listed = re.findall(r"^ +≤?\d runs? +(.*503.*)", bank("repairs rescue nested --cause other").out, re.MULTILINE)
+    assert len(listed) == 1
+    for error in (*shown_errors(bank, "nested", "nested-503"), *listed):
+        assert matched(bank, "nested", error) == ["nested-503"], error
+
+
+@pytest.mark.parametrize("workflow", ["slow", pytest.param("outer", marks=pytest.mark.slow)])
+def test_the_last_line_of_a_traceback_selects_its_runs(bank: Lh, workflow: str) -> None:
+    """It begins with the name of the failure."""
+    run = f"late-{workflow}"
+    assert bank(f"runs start {workflow} --id {run} --wait").exit_code == 1
+    [line] = re.findall(r"^TIMEOUT: .*", bank(f"runs describe {run}").out, re.MULTILINE)
+    assert matched(bank, workflow, line) == [run]

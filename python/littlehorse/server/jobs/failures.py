@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from littlehorse.model import ERROR, EXCEPTION, NodeRun, ThreadRun, WfRun, WfRunId
+from littlehorse.model import ERROR, EXCEPTION, LHErrorType, NodeRun, ThreadRun, WfRun, WfRunId
 from littlehorse.story import RunData, describe_run
 from littlehorse.story.error_causes import has_pasted_cause, node_title
 from littlehorse.story.root_failure import root_failure
-from littlehorse.story.tracebacks import reason_of
+from littlehorse.story.tracebacks import reason_of, whole_reason_of
 from littlehorse.text.run_ids import run_name
 
 # A WfRun and the NodeRuns of its row. The last one of each thread is its current one.
@@ -74,11 +74,20 @@ def failed_step(wf_run: WfRun, nodes: list[NodeRun]) -> str:
 def has_failed_with(cause: str, failure: FailurePoint, row: RunWithNodes) -> bool:
     """Returns whether a run has a cause. That of a failed handler, which lists show, counts too."""
     wf_run, nodes = row
-    steps = {node_title(node.node_name) for node in nodes if node.failures}
-    if has_pasted_cause(failure.text, steps, cause):
+    failures = [it for node in nodes for it in node.failures]
+    labels = {node_title(node.node_name) for node in nodes if node.failures} | {it.failure_name for it in failures}
+    if failure.failure == "CHILD_FAILURE":
+        # The traceback ends with the name of the child's failure, which its parent does not know.
+        labels.update(LHErrorType.keys())
+
+    def matches(reason: str) -> bool:
+        wholes = (whole_reason_of(it.message) for it in failures if reason_of(it.message) == reason)
+        return any(has_pasted_cause(text, labels, cause) for text in {reason, *wholes})
+
+    if matches(failure.text):
         return True
     root = root_failure(describe_run(RunData(wf_run, nodes=nodes)))
-    return root is not None and has_pasted_cause(root.text, steps, cause)
+    return root is not None and matches(root.text)
 
 
 def rescue_target(
