@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
@@ -19,6 +20,7 @@ from littlehorse.model import (
     NodeRun,
     SearchWfRunRequest,
     WfRun,
+    WfRunId,
     WfSpecId,
 )
 from littlehorse.server.definitions import StoredDefinition
@@ -217,8 +219,13 @@ class RepairJob:
         return self.node in (node, node_title(node))
 
 
-def result_of(repair: RepairJob, before: FailurePoint, row: RunWithNodes | None) -> tuple[str, str] | None:
-    """Returns the result with the run's present state; None while the result is open."""
+def result_of(
+    repair: RepairJob, before: FailurePoint, row: RunWithNodes | None, is_retrying: Callable[[WfRunId], bool]
+) -> tuple[str, str] | None:
+    """Returns the result with the run's present state; None while the result is open.
+
+    `is_retrying` returns whether the step that a rescue of a run has retried has not succeeded yet.
+    """
     if row is not None and row[0].start_time.ToMilliseconds() > repair.created_ms:
         # The run was deleted, and a new one has its id.
         row = None
@@ -247,7 +254,7 @@ def result_of(repair: RepairJob, before: FailurePoint, row: RunWithNodes | None)
     if wf_run.status == COMPLETED or repair.does == RESUME:
         return "good", status
     is_unchanged = any(node.node_name == before.node and node.id.thread_run_number == before.thread for node in nodes)
-    return None if is_unchanged else ("good", status)
+    return None if is_unchanged or (not repair.skips and is_retrying(wf_run.id)) else ("good", status)
 
 
 def _is_stopped(wf_run: WfRun) -> bool:

@@ -54,9 +54,10 @@ from littlehorse.server.jobs.repair_job import (
     shorten,
 )
 from littlehorse.server.jobs.reruns import is_repetition, new_run_id, relatives_of, rerun_command, result_of_rerun
+from littlehorse.server.jobs.retried_steps import RetriedSteps
 from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.run_index import Index, RunIndex, decode, open_index
-from littlehorse.server.search.store_views import refuse_if_stopped
+from littlehorse.server.search.store_views import open_stores, refuse_if_stopped
 from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
 from littlehorse.server.search.wf_run_search import WfRunSearch
 from littlehorse.server.services import Services
@@ -112,8 +113,9 @@ class RepairRunner:
         return STEP_SECONDS if found else None
 
     def _run_step(self, tenant: str, stored: StoredDefinition, repair: RepairJob) -> None:
-        with open_index(self._services, tenant, is_exact=False) as index:
-            self._check_in_progress(index, repair)
+        with open_stores(self._services, is_exact=False) as views:
+            index = RunIndex(self._services, tenant, views)
+            self._check_in_progress(index, RetriedSteps(self._services, tenant, views.values()), repair)
             planned = self._plan_next(index, repair)
             if repair.state == AWAITING_DECISION and not self._is_any_left(index, repair):
                 repair.state = DONE
@@ -136,7 +138,7 @@ class RepairRunner:
                 if repair.watched or repair.state in (TRIAL, ACTIVE):
                     yield tenant.name, stored, repair
 
-    def _check_in_progress(self, index: RunIndex, repair: RepairJob) -> None:
+    def _check_in_progress(self, index: RunIndex, retried: RetriedSteps, repair: RepairJob) -> None:
         """Checks the results of the runs in progress. Their earlier state is no longer in the store."""
         watched, repair.watched = repair.watched, []
         for before in watched:
@@ -144,7 +146,7 @@ class RepairRunner:
                 new_id = new_run_id(self._services.keys, index.tenant, repair.id, before.run)
                 result = result_of_rerun(before, repair.step, new_id, self._row(index, run_id_of(new_id)))
             else:
-                result = result_of(repair, before, self._row(index, run_id_of(before.run)))
+                result = result_of(repair, before, self._row(index, run_id_of(before.run)), retried.is_open)
             if result is None:
                 repair.watched.append(before)
             else:
