@@ -1,7 +1,7 @@
 """Finds out whether a rescued run has got past the step that the rescue retries.
 
 The row of a run cannot say that. A Python workflow fails at an EXIT node that raises the error of an earlier step again
-(03/E-1003), so it leaves the failed node at once, and it may execute a `finally` clause after the step has failed anew.
+(03/E-1003), so it leaves the failed node at once, and it may execute a `finally` clause if the step fails again.
 """
 
 from __future__ import annotations

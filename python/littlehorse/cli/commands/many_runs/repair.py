@@ -35,6 +35,9 @@ from littlehorse.story.error_causes import node_title
 TRIAL_SECONDS = 30.0
 POLL_SECONDS = 0.3
 NOTHING = "No run matched."
+# Words in the error of a run whose child run has failed (03/E-491), and of one whose TaskGroup has.
+_OF_CHILD = "Child WfRun failed: "
+_OF_TASK_GROUP = "unhandled errors in a TaskGroup"
 ENDED = ("COMPLETED", "HALTED", "ERROR", "EXCEPTION")
 CANCELLABLE = ("STARTING", "RUNNING", "HALTED", "ERROR")
 # Action -> help text, which says to which runs it applies.
@@ -233,7 +236,8 @@ def change_repair(connection: Connection, arguments: argparse.Namespace) -> Comm
         while reply.state == "works":
             time.sleep(POLL_SECONDS)
             reply = connection.call_admin("GetRepair", GetRepairRequest(id=reply.id))
-        return show(connection, arguments)
+        result = show(connection, arguments)
+        return replace(result, exit_code=1) if reply.state == "stopped" else result
     return _after_trial(connection, reply) if arguments.state == "tries" else _result(reply)
 
 
@@ -320,8 +324,26 @@ def _next_step_hint(repair: Repair) -> str:
     if state in ("tried", "paused"):
         return f"Next: lh repairs continue {id}"
     if state == "stopped":
-        return f"Fix the cause, then: lh repairs try {id}"
+        return _advice_after_stop(repair)
     return f"The repair continues in the background. To see its progress: lh repairs show {id}"
+
+
+def _advice_after_stop(repair: Repair) -> str:
+    """Returns how to continue a stopped repair. Some runs fail again although their cause has been fixed."""
+    advice = [f"Fix the cause, then: lh repairs try {repair.id}"]
+    is_retry = repair.does == "rescue" and not repair.skips
+    errors = [run.text for run in repair.results if is_retry and run.result == "same"]
+    if any(error.startswith(_OF_CHILD) for error in errors):
+        advice.append(
+            "If it is fixed already, several child runs may have failed. A rescue retries only one of them, so repeat "
+            "that command, or repair the workflow of the child runs."
+        )
+    if any(_OF_TASK_GROUP in error for error in errors):
+        advice.append(
+            "A rescue does not retry the tasks of a failed TaskGroup. Rerun such runs from the group instead: "
+            f"lh repairs rerun {repair.wf_spec or 'WORKFLOW'} --status failed --from STEP, with the same filters"
+        )
+    return "\n".join(advice)
 
 
 def _time(repair: Repair) -> str:
