@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 
+from littlehorse import model
+from littlehorse.server.search.acknowledgements import Acknowledgement, acknowledgement_of
+from littlehorse.server.search.failure_counts import Cause
 from littlehorse.story.error_causes import cause_of, has_cause, has_pasted_cause, pasted_cause
 from littlehorse.story.tracebacks import reason_of
 
@@ -106,3 +110,13 @@ def test_escapes_of_json_are_decoded(error: str) -> None:
     """An error with backslashes of its own matches as well."""
     for pasted in (error, json.dumps(error), json.dumps(error)[1:-1]):
         assert has_pasted_cause(reason_of(error), [], pasted_cause(pasted))
+
+
+def test_the_words_about_parents_do_not_shorten_a_cause() -> None:
+    """An acknowledgement of an earlier release, which counted them, still covers both errors."""
+    causes = [
+        Cause("top", model.ERROR, "mid", "", cause_of(PARENTS + ERROR.replace("503", code))) for code in ("503", "402")
+    ]
+    assert causes[0] != causes[1]
+    known = {replace(causes[0], cause=causes[0].cause[:160]): Acknowledgement(1, "ann")}
+    assert all(acknowledgement_of(cause, known) for cause in causes)

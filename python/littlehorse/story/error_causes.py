@@ -26,6 +26,8 @@ _ADDRESS = r"(?<![\w.+%/-])[\w.+%-]{1,64}@[\w-]{1,63}(?:\.[\w-]{1,63})+"
 _PARTS = re.compile(rf"(?P<code>['\"]?(?i:{_CODES})['\"]?)|{_ADDRESS}|{_VARIABLE_PARTS}")
 # Maximum number of characters of a cause by which failures are counted and acknowledged.
 _CAUSE_LENGTH_MAX = 160
+# The same for the words about parent runs before it. An acknowledgement takes 1,000 characters.
+_PARENTS_LENGTH_MAX = 800
 # The same for the cause of a repair, which is stored with each of its steps.
 _PASTED_LENGTH_MAX = 2000
 # Ends a cause that is only the beginning of an error.
@@ -54,7 +56,14 @@ def node_title(name: str) -> str:
 
 def cause_of(text: str) -> str:
     """Returns the beginning of an error without the parts that differ between runs with the same cause."""
-    return _general(text)[:_CAUSE_LENGTH_MAX]
+    whole = _general(text)
+    # The words about parent runs do not count, as far as the cause can still be acknowledged.
+    return whole[: min(len(whole) - len(own_error(whole)), _PARENTS_LENGTH_MAX) + _CAUSE_LENGTH_MAX]
+
+
+def earlier_cause(cause: str) -> str:
+    """Returns a cause as earlier releases cut it, which counted the words about parent runs."""
+    return cause[:_CAUSE_LENGTH_MAX]
 
 
 def is_cause_cut(text: str) -> bool:

@@ -28,7 +28,7 @@ from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
 from littlehorse.server.search import wf_run_search
-from littlehorse.server.search.acknowledgements import acknowledged
+from littlehorse.server.search.acknowledgements import acknowledged, acknowledgement_of
 from littlehorse.server.search.metric_windows import task_sums
 from littlehorse.server.search.run_counts import counts_of
 from littlehorse.server.search.task_run_search import find_task_runs
@@ -109,7 +109,7 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
     totals = services.failure_counts.by_cause(services, tenant, None, first_day, missing)
     known = acknowledged(services, tenant)
     for cause, count in totals.causes.items():
-        if cause.status != ERROR or cause in known:
+        if cause.status != ERROR or acknowledgement_of(cause, known):
             continue
         fields = {"workflow": cause.wf_spec, "status": "ERROR", "step": cause.step, "cause": cause.cause}
         runs = "" if count.runs == 1 else f" ({count.runs:,} runs)"

@@ -10,6 +10,7 @@ from littlehorse.admin.admin_pb2 import AcknowledgeCauseRequest, AcknowledgeCaus
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import invalid
+from littlehorse.server.search.acknowledgements import forms_of
 from littlehorse.server.search.failure_counts import Cause
 from littlehorse.server.services import Services
 
@@ -30,15 +31,20 @@ def acknowledge(services: Services, call: Call, request: AcknowledgeCauseRequest
         for stored in services.definitions.all(Kind.ACKNOWLEDGEMENT, call.tenant):
             if json.loads(stored.value)["at_ms"] < now - AGE_MAX_MS:
                 change.delete(stored)
-        name = hashlib.blake2b(json.dumps(asdict(cause)).encode(), digest_size=12).hexdigest()
-        present = services.definitions.get(Kind.ACKNOWLEDGEMENT, call.tenant, name)
         if request.withdraw:
-            if present is not None:
-                change.delete(present)
+            for form in forms_of(cause):
+                if (present := services.definitions.get(Kind.ACKNOWLEDGEMENT, call.tenant, _name(form))) is not None:
+                    change.delete(present)
         else:
+            name = _name(cause)
+            present = services.definitions.get(Kind.ACKNOWLEDGEMENT, call.tenant, name)
             value = asdict(cause) | {"at_ms": now, "principal": call.principal}
             key = services.definitions.key(Kind.ACKNOWLEDGEMENT, call.tenant, name)
             change.put(key, json.dumps(value).encode(), present)
         return change
 
     return services.definitions.change_unread(evaluate)
+
+
+def _name(cause: Cause) -> str:
+    return hashlib.blake2b(json.dumps(asdict(cause)).encode(), digest_size=12).hexdigest()

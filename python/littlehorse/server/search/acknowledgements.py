@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.search.failure_counts import Cause
+from littlehorse.story.error_causes import earlier_cause
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,6 +17,16 @@ class Acknowledgement:
 
     at_ms: int
     principal: str
+
+
+def forms_of(cause: Cause) -> list[Cause]:
+    """Returns the forms in which a cause may have been acknowledged, the present one first."""
+    return list(dict.fromkeys([cause, replace(cause, cause=earlier_cause(cause.cause))]))
+
+
+def acknowledgement_of(cause: Cause, known: dict[Cause, Acknowledgement]) -> Acknowledgement | None:
+    """Returns the acknowledgement of a cause among those that `acknowledged` has returned."""
+    return next((known[form] for form in forms_of(cause) if form in known), None)
 
 
 def acknowledged(services: DataServices, tenant: str) -> dict[Cause, Acknowledgement]:

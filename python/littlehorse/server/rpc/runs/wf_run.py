@@ -19,7 +19,7 @@ from littlehorse.admin.admin_pb2 import (
 )
 from littlehorse.model import LHStatus, SearchWfRunRequest
 from littlehorse.server.data_services import Call
-from littlehorse.server.search.acknowledgements import Acknowledgement, acknowledged
+from littlehorse.server.search.acknowledgements import Acknowledgement, acknowledged, acknowledgement_of
 from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals
 from littlehorse.server.search.run_counts import counts_of
 from littlehorse.server.search.wf_run_rows import rows_of
@@ -62,7 +62,8 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
             services, call.tenant, request.wf_spec or None, first_day, only_late=request.only_late
         )
         known = acknowledged(services, call.tenant)
-        response.failures.extend(_to_failure(cause, it, known.get(cause)) for cause, it in failures.causes.items())
+        for cause, count in failures.causes.items():
+            response.failures.append(_to_failure(cause, count, acknowledgement_of(cause, known)))
         response.failures_left_out = failures.left_out
         response.late_failures.extend(_late_counts(failures))
         for started, failure in failures.raised_again:
