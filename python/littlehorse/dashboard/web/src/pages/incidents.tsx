@@ -54,7 +54,7 @@ function filterOf({ workflow, status, step, cause }: Failures) {
 function Cause({ of: cause, isLarge, history, isPartial }: Context & { of: Incident; isLarge: boolean }) {
   const number = cause.count.toLocaleString("en") + (isPartial ? "+" : "");
   const total = <a class="number plain" href={to("runs", filterOf(cause))} aria-label={`${number} ${cause.count === 1 ? "run" : "runs"}`}>{number}</a>;
-  const name = <a href={to("run", { id: cause.sample })} data-row>{cause.step !== cause.workflow && <><bdi>{cause.step || "A step"}</bdi> in </>}<bdi>{cause.workflow}</bdi></a>;
+  const name = <a href={to("run", { id: cause.sample })} data-row><bdi>{cause.step || "A step"}</bdi> in <bdi>{cause.workflow}</bdi></a>;
   const error = ownError(cause.text) || cause.failure;
   const began = isPartial ? <>seen <Ago at={cause.last} /></> : <Began of={cause} history={history} isBrief={!isLarge} />;
   const last = cause.count > 1 && !isPartial && <>last <Ago at={cause.last} /></>;
