@@ -13,6 +13,7 @@ def test_a_channel_is_set_up_on_the_page(open_page: Callable[..., Any]) -> None:
     """From the start page in one click. The page shows the secret once, and whether the first message was accepted."""
     page = open_page("now")
     page.get_by_role("link", name="Notify me").click()
+    page.get_by_role("heading", name="Add a recipient").wait_for()
     with endpoint() as chat:
         page.get_by_label("Name").fill("on-call")
         page.get_by_label("E-mail addresses or a URL").fill(chat.url)

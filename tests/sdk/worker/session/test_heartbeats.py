@@ -127,6 +127,11 @@ def test_a_worker_that_is_cut_off_cancels_first() -> None:
     asyncio.run(scenario())
 
 
+def own_sessions() -> list[worker_session.WorkerSession]:
+    """Returns the sessions of this event loop. Fixtures of other tests may have workers in this process."""
+    return [it for (loop, *_), it in list(worker_session._sessions.items()) if loop is asyncio.get_running_loop()]
+
+
 @pytest.mark.usefixtures("lh_server", "transport")
 def test_a_connection_that_goes_silent_is_replaced_in_time() -> None:
     """04/TW-54d: the running job needs no second attempt, and the worker takes the next one."""
@@ -141,7 +146,7 @@ def test_a_connection_that_goes_silent_is_replaced_in_time() -> None:
             await workers.ready()
             first = await start(client)
             await until(lambda: job.events, "it has begun")
-            [session] = worker_session._sessions.values()
+            [session] = own_sessions()
             silent = session._pipe
             passes.clear()
             await until(lambda: session._pipe is not silent, "the session is abandoned")
@@ -201,10 +206,6 @@ def test_a_function_in_a_thread_keeps_its_overall_timeout() -> None:
         begun.set()
         return str(may_end.wait(SECONDS))
 
-    def own_sessions() -> int:
-        """Workers of other tests' fixtures may run in other loops of this process."""
-        return sum(loop is asyncio.get_running_loop() for loop, *_ in list(worker_session._sessions))
-
     async def scenario() -> None:
         other = Job()
         async with (
@@ -217,14 +218,14 @@ def test_a_function_in_a_thread_keeps_its_overall_timeout() -> None:
             await until(begun.is_set, "it has begun")
             witness = await client.run_task("other", "")
             await until(lambda: other.events, "the other has begun")
-            assert own_sessions() == 1, "both share one session"
+            assert len(own_sessions()) == 1, "both share one session"
             passes.clear()
             await until(lambda: attempts(witness)[-1].status == TaskStatus.TASK_TIMEOUT, "the other times out")
             passes.set()
             may_end.set()
             assert await run.result(timeout=SECONDS) == "True"
             assert len(attempts(run)) == 1
-        assert own_sessions() == 0
+        assert not own_sessions()
 
     asyncio.run(scenario())
 
