@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import logging
 import shlex
 import socket
 import subprocess
@@ -117,10 +118,16 @@ def lh(capsys: pytest.CaptureFixture[str]) -> Callable[[str], Result]:
     """Returns a function that runs a command line, split as in a shell."""
 
     def run(command: str) -> Result:
+        root = logging.getLogger()
+        handlers, level = list(root.handlers), root.level
         try:
             exit_code = main(shlex.split(command))
         except SystemExit as ended:
             exit_code = int(ended.code or 0)
+        finally:
+            # A handler of a command would write to this test's stream in later tests, when that is closed.
+            root.handlers[:] = handlers
+            root.setLevel(level)
         captured = capsys.readouterr()
         return Result(exit_code, captured.out, captured.err)
 
