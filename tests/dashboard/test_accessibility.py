@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from littlehorse.model import PutTenantRequest
+from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import wait_until_loaded
 from tests.support.driver import Client
 
@@ -49,7 +50,7 @@ PAGES = [
 BROKEN_WORDS = """() => [...document.querySelectorAll("td")].flatMap((cell) => {
   const [texts, range, broken] = [document.createTreeWalker(cell, NodeFilter.SHOW_TEXT), new Range(), []];
   for (let text; (text = texts.nextNode()); ) {
-    for (const { 0: word, index } of text.data.matchAll(/\\b[a-z]{2,9}\\b/gi)) {
+    for (const { 0: word, index } of text.data.matchAll(/\\b[a-z]{2,10}\\b/gi)) {
       range.setStart(text, index);
       range.setEnd(text, index + word.length);
       if (new Set([...range.getClientRects()].map(({ top }) => top)).size > 1) broken.push(word);
@@ -64,7 +65,7 @@ BROKEN_WORDS = """() => [...document.querySelectorAll("td")].flatMap((cell) => {
 @pytest.mark.parametrize("width", [1280, 390])
 @pytest.mark.parametrize("theme", ["light", "dark"])
 def test_axe_finds_nothing(open_page: Callable[..., Any], shop: Client, theme: str, width: int) -> None:
-    """No page has violations, is wider than the screen or breaks words. In dark pages, axe checks only the colours."""
+    """No page has violations or is wider than the screen. Dark pages differ in colour only, so only that is checked."""
     axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="needs the package axe-playwright-python")
     shop.stub.PutTenant(PutTenantRequest(id=EMPTY))
     options: dict[str, Any] = {"resultTypes": ["violations"]}
@@ -81,9 +82,29 @@ def test_axe_finds_nothing(open_page: Callable[..., Any], shop: Client, theme: s
             findings[address] = result.generate_report()
         if page.evaluate("document.documentElement.scrollWidth > innerWidth"):
             findings[address] = findings.get(address, "") + f"{address} is wider than the screen"
-        if words := page.evaluate(BROKEN_WORDS):
-            findings[address] = findings.get(address, "") + f"{address} breaks the words {words}"
     assert not findings, "\n".join(findings.values())
+
+
+def test_tables_keep_words_whole_on_a_phone(open_page: Callable[..., Any], shop: Client) -> None:
+    """Also beside generated ids. The pages show only this test's data: other tests have texts that must be broken."""
+    task = shop.work("reserve-stock", nothing)
+
+    def entrypoint(thread: WorkflowThread) -> None:
+        thread.declare_str("name-of-the-business-customer-as-registered", "").searchable()
+        thread.execute(task)
+
+    name = shop.deploy("narrow", entrypoint)
+    one, other = (shop.run(name).id.id for _ in range(2))
+    versions = f"compare?workflow={name}&one=0.0&other=0.0"
+    for address in (f"compare?one={one}&other={other}", versions, f"workflow?name={name}"):
+        page = open_page(address, viewport={"width": 390, "height": 800})
+        page.locator("td").first.wait_for()
+        assert page.evaluate(BROKEN_WORDS) == [], address
+        assert not page.evaluate("document.documentElement.scrollWidth > innerWidth"), address
+
+
+async def nothing() -> None:
+    """A task."""
 
 
 def test_the_menu_leads_to_all_pages_on_a_phone(open_page: Callable[..., Any]) -> None:

@@ -51,7 +51,7 @@ export function EventsPage({ fields }: { fields: URLSearchParams }) {
 function Waits({ rows }: { rows: WaitingRun[] }) {
   const hasKeys = rows.some(({ key }) => key);
   return (
-    <table aria-label="Runs waiting for an event">
+    <table aria-label="Runs waiting for an event" class="events">
       <thead><tr><th>Event</th><th>Run</th>{hasKeys && <th>Key</th>}<th class="end">Waiting for</th></tr></thead>
       <tbody>
         {rows.map((row) => (
@@ -69,7 +69,7 @@ function Waits({ rows }: { rows: WaitingRun[] }) {
 
 function UnclaimedEvents({ rows }: { rows: UnclaimedEvent[] }) {
   return (
-    <table aria-label="Events without a matching run">
+    <table aria-label="Events without a matching run" class="events">
       <thead><tr><th>Event</th><th>For</th><th class="spare">Content</th><th class="end">Received</th><td /></tr></thead>
       <tbody>
         {rows.map((row) => (

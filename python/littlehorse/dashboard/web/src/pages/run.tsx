@@ -317,7 +317,7 @@ function Relatives({ run }: { run: Run }) {
         <Section title="Child runs" aside={<a href={to("runs", { parent: run.id })}>As a list</a>}>
           <ul class="waits children">
             {run.children.map((child) => (
-              <li key={child.id}><a href={to("run", { id: child.id })} data-row><bdi>{child.id}</bdi></a><bdi class="short">{child.workflow}</bdi><Status of={child.status} /></li>
+              <li key={child.id}><a href={to("run", { id: child.id })} data-row><bdi>{child.id}</bdi></a><bdi>{child.workflow}</bdi><Status of={child.status} /></li>
             ))}
           </ul>
         </Section>
