@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import logging
 import shlex
 import socket
 import subprocess
@@ -118,16 +117,10 @@ def lh(capsys: pytest.CaptureFixture[str]) -> Callable[[str], Result]:
     """Returns a function that runs a command line, split as in a shell."""
 
     def run(command: str) -> Result:
-        root = logging.getLogger()
-        handlers, level = list(root.handlers), root.level
         try:
             exit_code = main(shlex.split(command))
         except SystemExit as ended:
             exit_code = int(ended.code or 0)
-        finally:
-            # A handler of a command would write to this test's stream in later tests, when that is closed.
-            root.handlers[:] = handlers
-            root.setLevel(level)
         captured = capsys.readouterr()
         return Result(exit_code, captured.out, captured.err)
 
@@ -157,8 +150,11 @@ def real_lh(address: str, lh: Callable[[str], Result], monkeypatch: pytest.Monke
 
 
 @pytest.fixture(autouse=True)
-def restored_log_level() -> Iterator[None]:
-    """`lh` configures the logging of its process, which would hide warnings from later tests."""
-    level = logging.getLogger().level
+def restored_logging() -> Iterator[None]:
+    """`lh` configures the logging of its process. In later tests, it would hide warnings and use a closed stream."""
+    root = logging.getLogger()
+    level, handlers = root.level, list(root.handlers)
     yield
-    logging.getLogger().setLevel(level)
+    root.setLevel(level)
+    for handler in [it for it in root.handlers if it not in handlers and type(it) is logging.StreamHandler]:
+        root.removeHandler(handler)
