@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from littlehorse.admin.admin_pb2 import CountWfRunsResponse, FailureCount
 from littlehorse.model import ERROR
-from littlehorse.story.error_causes import cause_of, own_error
+from littlehorse.story.error_causes import OF_CHILD, cause_of, own_error
 
 # Causes with a failure within this time come first, so that large old incidents do not hide a new one.
 CURRENT_MS = 60 * 60 * 1000
@@ -16,8 +16,6 @@ CURRENT_MS = 60 * 60 * 1000
 EFFECT_MS = 60 * 60 * 1000
 # And only if at least this share of its failures are certain to be runs of that version or a later one.
 _ATTRIBUTED_SHARE_MIN = 0.9
-# How the server begins the failure of a run whose child run has failed (03/E-491).
-_OF_CHILD = "Child WfRun failed: "
 _CHILD_FAILURE = "CHILD_FAILURE"
 
 Version = tuple[int, int]
@@ -75,7 +73,7 @@ def incidents_of(causes: Sequence[FailureCount]) -> list[Incident]:
 
 
 def _is_passed_on(cause: FailureCount) -> bool:
-    return cause.failure_name == _CHILD_FAILURE or cause.last_message.startswith(_OF_CHILD)
+    return cause.failure_name == _CHILD_FAILURE or cause.last_message.startswith(OF_CHILD)
 
 
 def _key(cause: FailureCount) -> tuple[int, str]:

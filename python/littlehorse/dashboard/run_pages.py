@@ -112,6 +112,13 @@ def fetch_page(
     return RunPage(runs, base64.urlsafe_b64encode(found.bookmark).decode(), found.looked_at, found.until_ms)
 
 
+def search_of_version(id: WfSpecId, status: LHStatus) -> SearchWfRunRequest:
+    """Returns the search for the runs of one workflow version that have a status."""
+    return SearchWfRunRequest(
+        wf_spec_name=id.name, wf_spec_major_version=id.major_version, wf_spec_revision=id.revision, status=status
+    )
+
+
 def run_counts(
     client: ServerClient, days: int, workflow: str = "", *, with_late_failures: bool = False, with_origins: bool = False
 ) -> Iterator[DailyRunCounts]:

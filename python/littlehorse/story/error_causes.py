@@ -11,6 +11,11 @@ from http import HTTPStatus
 from littlehorse.story.generated_names import without_edges
 from littlehorse.story.tracebacks import whole_reason_of
 
+OF_CHILD = "Child WfRun failed: "
+"""How the server begins the error of a run whose child run has failed (03/E-491)."""
+OF_TASK_GROUP = "unhandled errors in a TaskGroup"
+"""Part of the error of a run whose TaskGroup has failed."""
+
 # Status and error codes, which name a cause: `HTTP 503`, `status code 404`, `[Errno 111]`, `503 Service Unavailable`.
 _PHRASES = "|".join(f"{status.value} {re.escape(status.phrase)}" for status in HTTPStatus if status >= 400)
 _CODES = (
@@ -44,7 +49,7 @@ _PLACE = re.compile(r"(?:Reason {1,20})?it failed at (?P<step>[\w.-]{1,300})(?:,
 _OF_THREAD = re.compile(r"Child thread \d{1,10} failed with [\w.-]{1,300}: ")
 # What precedes the error of a task in a parent run (03/E-491). In a cause, the number of a thread is an ellipsis.
 _PASSED_ON = re.compile(
-    r"Child WfRun failed: |Child thread (?:\d{1,10}|…) failed with [\w.…-]{1,300}: |Task execution failed: "
+    rf"{OF_CHILD}|Child thread (?:\d{{1,10}}|…) failed with [\w.…-]{{1,300}}: |Task execution failed: "
 )
 
 
@@ -154,5 +159,5 @@ def _without_json_escapes(text: str) -> str:
     if is_quoted or "\\" in text:
         with contextlib.suppress(ValueError):  # it is no JSON
             decoded = str(json.loads(text if is_quoted else f'"{text}"'))
-            return decoded.encode().decode()  # half of a surrogate pair is no text
+            return decoded.encode().decode()  # half of a surrogate pair is not valid text
     return text

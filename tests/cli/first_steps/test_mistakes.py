@@ -92,7 +92,7 @@ def test_json_output_has_nothing_that_the_code_prints(office: Lh) -> None:
 
 
 def test_the_greeting_names_tasks_and_workflows(office: Lh, tmp_path: Path) -> None:
-    """The queue that all Python workflows share is no third kind of work."""
+    """The queue that all Python workflows share is not listed as a third kind of work."""
     with lh_work(tmp_path, "claims.py") as work:
         assert "Working on pay and the workflow book for the server" in work.log.read_text()
 

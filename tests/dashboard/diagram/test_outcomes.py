@@ -48,7 +48,7 @@ def served(server: Server) -> Iterator[Dashboard]:
 
 
 def test_a_handler_shows_the_exception_that_it_has_raised(client: Client, served: Dashboard) -> None:
-    """The end of the run stops its wait, which is no failure."""
+    """The end of the run stops its wait. That is not a failure."""
     run = client.start(listening, key="listening")
     run.send_event("parts", 0)
     eventually(lambda: any(it.status == "ERROR" for it in run.story().threads), "the handler has failed")

@@ -127,7 +127,7 @@ async def listening() -> None:
 
 
 def test_a_handler_has_only_its_own_steps() -> None:
-    """The thread that reports its exception is no part of the source, and an exception does not end its loop."""
+    """The thread that reports its exception is not part of the source, and an exception does not end its loop."""
     assert [it["title"] for it in boxes(drawn_python(listening)) if it["title"]] == [
         "3 in parallel",
         *("on parts", "def divide(parts: int) -> None", "parts"),

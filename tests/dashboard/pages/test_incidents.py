@@ -49,7 +49,7 @@ def test_a_version_is_named_only_if_the_failures_are_its_own() -> None:
     assert share_of(before + new, first_day_ms=NEW + 1) is None
 
 
-def test_a_parent_that_fails_later_than_its_child_is_no_incident() -> None:
+def test_a_parent_that_fails_later_than_its_child_is_not_an_incident() -> None:
     """It has waited for its other branches, so the latest child that failed belongs to another parent."""
     text = "RuntimeError: broken"
     children = FailureCount(wf_spec="part", runs=2, first_ms=1, last_ms=2, last_run="b_1", last_message=text)

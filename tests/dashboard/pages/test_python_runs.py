@@ -203,7 +203,7 @@ def test_the_branch_of_an_ended_run_is_not_stopped(served: Dashboard) -> None:
     eventually(lambda: counts() == {"screen": (0, 1), "cleared": (1, 0)}, "one run is stopped")
 
 
-def test_a_business_exception_is_no_failure(page: Any, served: Dashboard) -> None:
+def test_a_business_exception_is_not_a_failure(page: Any, served: Dashboard) -> None:
     """Neither of its run nor of its task."""
     show(page, served, "run?id=declined")
     assert page.locator("h1").inner_text() == "Ended with an exception at screen"

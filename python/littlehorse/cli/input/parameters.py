@@ -30,7 +30,7 @@ class Parameters:
     wrapped: frozenset[str]
 
     def check_names(self, names: Iterable[str]) -> None:
-        """Raises CliError for a name that is no parameter."""
+        """Raises CliError for a name that is not a parameter."""
         for name in names:
             if name not in self.schemas:
                 known = ", ".join(self.schemas) or "none"

@@ -7,12 +7,10 @@ from functools import cached_property
 
 from littlehorse.dashboard.diagram.progress import ENDED, Progress, shown_status
 from littlehorse.model import ERROR, EXCEPTION, NodeRun, ThreadRun
-from littlehorse.story.error_causes import node_title
+from littlehorse.story.error_causes import OF_TASK_GROUP, node_title
+from littlehorse.story.final_failure import FAILED
 from littlehorse.story.generated_names import is_internal
 from littlehorse.story.python_values import raised_in
-
-FAILED = ("ERROR", "EXCEPTION")
-_GROUP_MESSAGE = "unhandled errors in a TaskGroup"
 
 
 class Failures:
@@ -67,8 +65,8 @@ class Failures:
         for wait in (it for it in reversed(waits) if node_title(it.node_name) == "TaskGroup"):
             statuses = self._progress.statuses(_awaited(wait), may_hide_failure=True)
             if not {*FAILED, ENDED}.isdisjoint(statuses.values()):
-                # A failure that is no exception of Python leaves the group as it is, and no code runs after it.
-                return wait if _GROUP_MESSAGE in self._message or wait is last else None
+                # A failure that is not a Python exception leaves the group unchanged, and no code runs after it.
+                return wait if OF_TASK_GROUP in self._message or wait is last else None
         return None
 
 

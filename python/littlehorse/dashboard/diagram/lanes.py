@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 
 from littlehorse.dashboard.diagram import blocks
 from littlehorse.dashboard.diagram.blocks import Block, Lane, Shape
-from littlehorse.dashboard.diagram.failures import FAILED
 from littlehorse.dashboard.diagram.progress import ENDED, QUEUED, Progress, shown_status
 from littlehorse.dashboard.diagram.scene import Place
 from littlehorse.model import GetLatestWfSpecRequest, LHStatus, NodeRun, RunChildWfNode, ThreadRun, WfRun, WfSpec
+from littlehorse.story.final_failure import FAILED
 from littlehorse.text.run_ids import run_name
 
 # Beyond these limits, threads and child runs stay closed until the viewer opens them.

@@ -48,7 +48,7 @@ class StartedThreads:
             numbers = [it.start_thread.child_thread_id for it in visits if it.start_thread.HasField("child_thread_id")]
             names = {it: f"round {at:,}" for at, it in enumerate(numbers, 1)}
             return [self._lane(place, name, title, "thread", names, visits)]
-        # A start that has failed and was repeated by a rescue is no round.
+        # A start that has failed and was repeated by a rescue does not count as a round.
         started = [it.start_multiple_threads.child_thread_ids for it in visits if not it.failures or it is visits[-1]]
         rounds = {number: at for at, numbers in enumerate(started, 1) for number in numbers}
         names = {number: f"item {at:,}" for numbers in started for at, number in enumerate(numbers, 1)}

@@ -95,14 +95,14 @@ class Trail:
             return {"status": ""}
         shown = next((it for it in visits if it is self.failures.cause), visits[-1])
         if self._plan.is_listener and any(it.failure_name == "cancelled" for it in shown.failures):
-            # The end of the workflow cancels the wait of an `@on` handler, which is no failure.
+            # The end of the workflow cancels the wait of an `@on` handler. That is not a failure.
             return {"status": "HALTED", "visits": len(visits), "place": self.place(visits)}
         is_open = not shown.HasField("end_time")
         status = "HALTED" if is_open and self.thread.status == HALTED else LHStatus.Name(shown.status)
         failures = sum(bool(it.failures) for it in visits)
         notes = [f"{failures:,} failed"] if failures and not shown.failures else []
         # A thread that has ended before a migration keeps its version.
-        if not shown.wf_spec_id == self.thread.wf_spec_id == self.progress.run.wf_spec_id:
+        if shown.wf_spec_id != self.thread.wf_spec_id or shown.wf_spec_id != self.progress.run.wf_spec_id:
             notes.append(f"in {version(shown.wf_spec_id)}")
         if shown.wf_spec_id == self.thread.wf_spec_id and shown.node_name in self._earlier:
             notes.append("earlier round")

@@ -14,6 +14,7 @@ from littlehorse.dashboard.gaps import note_gap
 from littlehorse.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds, value_text, version
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.rows import key_values
+from littlehorse.dashboard.run_pages import search_of_version
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.timeline.recording import DONE, EXCEPTED, FAILED, OPEN, STOPPED, Recording, fetch_recording
 from littlehorse.dashboard.timeline.step_totals import compare_totals, totals_of
@@ -73,14 +74,8 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
 def _latest_good(client: ServerClient, run: WfRun) -> WfRunId | None:
     """Returns the id of the latest completed run of the same workflow, if possible of the same version."""
     id = run.wf_spec_id
-    same_version = SearchWfRunRequest(
-        wf_spec_name=id.name,
-        wf_spec_major_version=id.major_version,
-        wf_spec_revision=id.revision,
-        status=COMPLETED,
-        limit=2,
-    )
-    for search in (same_version, SearchWfRunRequest(wf_spec_name=id.name, status=COMPLETED, limit=2)):
+    for search in (search_of_version(id, COMPLETED), SearchWfRunRequest(wf_spec_name=id.name, status=COMPLETED)):
+        search.limit = 2
         for row in client.call_admin("ListWfRuns", search).rows:
             if row.wf_run.id != run.id:
                 id_of_good: WfRunId = row.wf_run.id

@@ -6,19 +6,18 @@ import statistics
 from collections import Counter
 from typing import Any
 
-from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse
+from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, WfRunCount
 from littlehorse.dashboard.gaps import first_of, note_unexamined
 from littlehorse.dashboard.json_view import to_milliseconds, version
 from littlehorse.dashboard.query import Query
 from littlehorse.dashboard.response import RequestError
-from littlehorse.dashboard.run_pages import run_counts, version_named
+from littlehorse.dashboard.run_pages import version_named
 from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.dashboard.timeline.step_totals import StepName, StepTotals, compare_totals, step_names
 from littlehorse.dashboard.versions import changes
 from littlehorse.dashboard.views.overview import cause_row, failing_versions
 from littlehorse.dashboard.views.steps import step_durations
-from littlehorse.model import WfSpecId
-from littlehorse.story.generated_names import is_python
+from littlehorse.model import ERROR, WfSpecId
 
 _NEW_CAUSES_MAX = 20
 
@@ -37,10 +36,13 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     recent = (it for it in found.failures if it.first_ms >= max(created))
     causes = [cause_row(it) for it in recent if newer in versions.get((name, it.step), ())]
     note_unexamined(found.failures_left_out)
-    steps = [_version_steps(client, id) for id in ids]
+    counts = [
+        [it for it in found.counts if (it.major_version, it.revision) == (id.major_version, id.revision)] for id in ids
+    ]
+    steps = [_version_steps(client, id, days) for id, days in zip(ids, counts, strict=True)]
     return {
-        "one": _version(client, ids[0], created[0]),
-        "other": _version(client, ids[1], created[1]),
+        "one": _version(ids[0], created[0], counts[0]),
+        "other": _version(ids[1], created[1], counts[1]),
         "changes": changes(client, ids[1], ids[0]),
         "causes": first_of(sorted(causes, key=lambda cause: int(cause["first"])), _NEW_CAUSES_MAX, "new causes"),
         "leftOut": found.failures_left_out,
@@ -48,13 +50,12 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     }
 
 
-def _version_steps(client: ServerClient, id: WfSpecId) -> dict[StepName, StepTotals]:
+def _version_steps(client: ServerClient, id: WfSpecId, days: list[WfRunCount]) -> dict[StepName, StepTotals]:
     """Returns the steps of a version with their median duration, and how many runs failed there."""
     _, durations = step_durations(client, id)
     failed: Counter[tuple[str, str]] = Counter()
-    for part in run_counts(client, 0, id.name, with_origins=is_python(client.wf_spec(id))):
-        if part.version == (id.major_version, id.revision):
-            failed.update({(at.thread, at.node): at.threads for at in part.step_counts if at.status == "ERROR"})
+    for day in days:
+        failed.update({(at.thread, at.node): at.threads for at in day.standing if at.status == ERROR})
     keys = [
         (thread, name, node.WhichOneof("node") or "nop")
         for thread, spec in client.wf_spec(id).thread_specs.items()
@@ -70,9 +71,8 @@ def _version_steps(client: ServerClient, id: WfSpecId) -> dict[StepName, StepTot
     }
 
 
-def _version(client: ServerClient, id: WfSpecId, created: int) -> dict[str, Any]:
+def _version(id: WfSpecId, created: int, days: list[WfRunCount]) -> dict[str, Any]:
     runs: Counter[str] = Counter()
-    for part in run_counts(client, 0, id.name):
-        if part.version == (id.major_version, id.revision):
-            runs.update(part.runs)
+    for day in days:
+        runs.update(day.runs)
     return {"version": version(id), "created": created, "runs": runs.total(), "failed": runs["ERROR"]}

@@ -33,6 +33,7 @@ DAYS = 7
 CAUSES_MAX = 50
 _OLDEST = 5
 _RECENT = 8
+# If child runs are among the latest runs, this many are read to find their parents.
 _RECENT_WITH_CHILDREN = 100
 
 

@@ -137,7 +137,7 @@ def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
     failures = tuple(replace(it, problem=_with_titles(it.problem)) for it in step.failures)
     step = replace(step, failures=failures, error=step.error and _with_titles(step.error))
     details: dict[str, Any] = to_json_value(step, DETAIL_TEXT_MAX)
-    # The task of an internal step is no part of the source.
+    # The task of an internal step is not part of the source.
     details |= {"kind": "nop", "detail": None} if is_internal(step.node) else {}
     attempts = step.detail.attempts if isinstance(step.detail, Task) else ()
     return details | {"title": step.name, "series": [len(it) for it in equal_attempts(attempts)]}

@@ -13,6 +13,7 @@ from littlehorse.dashboard.run_pages import (
     StepCount,
     fetch_page,
     run_counts,
+    search_of_version,
     status_named,
     version_named,
 )
@@ -20,9 +21,7 @@ from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.model import (
     COMPLETED,
     GetLatestWfSpecRequest,
-    LHStatus,
     ListNodeRunsRequest,
-    SearchWfRunRequest,
     WfSpec,
     WfSpecId,
 )
@@ -37,6 +36,7 @@ TIMED = 20
 _STEPS_MAX = 1000
 _NOW = {"RUNNING": "here", "STARTING": "here", "HALTING": "stopped", "HALTED": "stopped"}
 _STOPPED = ("HALTING", "HALTED")
+# Up to this many stopped runs are read to find their steps.
 _STOPPED_MAX = 200
 _FAILED = {"ERROR": "errors", "EXCEPTION": "exceptions"}
 # Steps that wait or fail because of other threads. The steps of those threads are counted instead.
@@ -104,15 +104,9 @@ def _of_open_runs(client: ServerClient, id: WfSpecId, part: DailyRunCounts) -> l
         return part.step_counts
     found = [step for step in part.step_counts if step.status not in _STOPPED]
     for status in filter(part.runs.get, _STOPPED):
-        for run in fetch_page(client, _search(id, status_named(status)), _STOPPED_MAX).runs:
+        for run in fetch_page(client, search_of_version(id, status_named(status)), _STOPPED_MAX).runs:
             found += [StepCount(node.thread_spec_name, node.node_name, status, 1) for node in run.found.node_runs]
     return found
-
-
-def _search(id: WfSpecId, status: LHStatus) -> SearchWfRunRequest:
-    return SearchWfRunRequest(
-        wf_spec_name=id.name, wf_spec_major_version=id.major_version, wf_spec_revision=id.revision, status=status
-    )
 
 
 def _latest(client: ServerClient, query: Query) -> WfSpecId:
@@ -123,7 +117,7 @@ def _latest(client: ServerClient, query: Query) -> WfSpecId:
 def step_durations(client: ServerClient, id: WfSpecId) -> tuple[int, dict[StepKey, list[int]]]:
     """Returns the number of examined runs of a version, and the durations of each of their steps in ms."""
     durations: dict[StepKey, list[int]] = {}
-    rows = fetch_page(client, _search(id, COMPLETED), TIMED).rows
+    rows = fetch_page(client, search_of_version(id, COMPLETED), TIMED).rows
     for row in rows:
         listed = ListNodeRunsRequest(wf_run_id=run_id_of(row["id"]))
         for node in client.results("ListNodeRuns", listed, _STEPS_MAX):

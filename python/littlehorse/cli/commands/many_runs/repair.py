@@ -29,15 +29,12 @@ from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, whole_number
 from littlehorse.model import STARTING, SearchWfRunRequest, SearchWfSpecRequest, VariableMatch
-from littlehorse.story.error_causes import node_title
+from littlehorse.story.error_causes import OF_CHILD, OF_TASK_GROUP, node_title
 
 # Maximum time that a command waits for the trial. A task may take longer.
 TRIAL_SECONDS = 30.0
 POLL_SECONDS = 0.3
 NOTHING = "No run matched."
-# Words in the error of a run whose child run has failed (03/E-491), and of one whose TaskGroup has.
-_OF_CHILD = "Child WfRun failed: "
-_OF_TASK_GROUP = "unhandled errors in a TaskGroup"
 ENDED = ("COMPLETED", "HALTED", "ERROR", "EXCEPTION")
 CANCELLABLE = ("STARTING", "RUNNING", "HALTED", "ERROR")
 # Action -> help text, which says to which runs it applies.
@@ -333,12 +330,12 @@ def _advice_after_stop(repair: Repair) -> str:
     advice = [f"Fix the cause, then: lh repairs try {repair.id}"]
     is_retry = repair.does == "rescue" and not repair.skips
     errors = [run.text for run in repair.results if is_retry and run.result == "same"]
-    if any(error.startswith(_OF_CHILD) for error in errors):
+    if any(error.startswith(OF_CHILD) for error in errors):
         advice.append(
             "If it is fixed already, several child runs may have failed. A rescue retries only one of them, so repeat "
             "that command, or repair the workflow of the child runs."
         )
-    if any(_OF_TASK_GROUP in error for error in errors):
+    if any(OF_TASK_GROUP in error for error in errors):
         advice.append(
             "A rescue does not retry the tasks of a failed TaskGroup. Rerun such runs from the group instead: "
             f"lh repairs rerun {repair.wf_spec or 'WORKFLOW'} --status failed --from STEP, with the same filters"

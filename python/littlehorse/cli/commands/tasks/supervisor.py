@@ -13,7 +13,7 @@ from littlehorse.cli import tied_process
 from littlehorse.cli.commands.tasks.reload import SUPERVISED, WAITING, Reloader
 
 SAME_SIGNAL_SECONDS = 1
-"""A program that starts `lh` may forward the Ctrl-C that the terminal has sent to both. That is no second signal."""
+"""A program that starts `lh` may forward the Ctrl-C that the terminal has sent to both. That is still one signal."""
 
 
 class Supervisor:
