@@ -9,7 +9,7 @@ from typing import Any
 
 from littlehorse.client import AsyncClient, AsyncRun, AsyncUserTask, RunFailed
 from littlehorse.durable import WorkflowDefinition, deploy
-from littlehorse.story.model import Task
+from littlehorse.runs.story.model import Task
 from littlehorse.testing import Server
 from littlehorse.worker import Workers
 

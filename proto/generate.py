@@ -1,7 +1,7 @@
 """Generates the Python message modules from the proto files: `python proto/generate.py` (needs grpcio-tools).
 
 proto/littlehorse/*.proto  ->  python/littlehorse/model/             the public contract, with stubs and service
-proto/admin/*.proto        ->  python/littlehorse/admin/             administrative RPCs, which the contract lacks
+proto/admin/*.proto        ->  python/littlehorse/connection/admin/  administrative RPCs, which the contract lacks
 proto/internal/*.proto     ->  python/littlehorse/server/internal/   commands and records of the server
 
 protoc registers files and classes under bare names (PY-4: `object_id.proto`, `object_id_pb2`), which existing programs
@@ -39,7 +39,7 @@ class GenerationError(RuntimeError):
 
 def main(package: Path = PACKAGE) -> None:
     """Generates all modules in the folder of the package `littlehorse`; raises GenerationError if protoc fails."""
-    model, admin, internal = package / "model", package / "admin", package / "server" / "internal"
+    model, admin, internal = package / "model", package / "connection" / "admin", package / "server" / "internal"
     package_of = {f"{path.stem}_pb2": "littlehorse.model" for path in MODEL_PROTOS.glob("*.proto")}
     package_of |= {f"{path.stem}_pb2": "littlehorse.server.internal" for path in INTERNAL_PROTOS.glob("*.proto")}
     with tempfile.TemporaryDirectory() as scratch:

@@ -8,12 +8,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from littlehorse.dashboard import ServerTarget
 from littlehorse.web.application import start_listener
+from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.guard import Guard
 from littlehorse.web.http_listener import HttpListener
 from littlehorse.web.server_access import ServerAccess
-from littlehorse.web.settings import WebSettings
+from littlehorse.web_settings.process import WebSettings
 
 
 async def _empty(request: Request) -> Response:

@@ -62,12 +62,12 @@ _MODULE_OF_FUNCTION = {
     "to_variable_value": "utils",
 }
 
-sys.meta_path.append(moved_modules.MovedModuleImporter())
+sys.meta_path.insert(0, moved_modules.MovedModuleImporter())
 
 
 def __getattr__(name: str) -> Any:
     """Imports a public name on first use."""
-    if name in _SUBMODULES or f"littlehorse.{name}" in moved_modules.MOVED:
+    if name in _SUBMODULES or name in moved_modules.MOVED:
         return import_module(f"littlehorse.{name}")
     if name in _MODULE_OF_FUNCTION:
         value = getattr(import_module(f"littlehorse.{_MODULE_OF_FUNCTION[name]}"), name)

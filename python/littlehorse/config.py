@@ -28,7 +28,6 @@ from littlehorse.connection.server_choice import AsyncFailureObserver, FailureOb
 from littlehorse.connection.trouble import check_certificates
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.utils import read_binary as read_binary  # public name of this module in the published client
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
@@ -54,6 +53,11 @@ GRPC_RESOURCE_EXHAUSTED_RETRY = "LHC_GRPC_RESOURCE_EXHAUSTED_RETRY"
 NUM_WORKER_THREADS = "LHW_NUM_WORKER_THREADS"
 TASK_WORKER_ID = "LHW_TASK_WORKER_ID"
 TASK_WORKER_VERSION = "LHW_TASK_WORKER_VERSION"
+
+
+def read_binary(file_path: str | Path) -> bytes:
+    """Returns the content of a file. The published client has this function both here and in `utils`."""
+    return Path(file_path).read_bytes()
 
 
 class ChannelId:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.connection.admin.admin_pb2 import (
     SERVER_MEMBER,
     ClusterServer,
     ClusterStatusResponse,
     MemberProgress,
     ShardStatus,
 )
-from littlehorse.admin.cluster_view import ClusterView
+from littlehorse.connection.admin.cluster_view import ClusterView
 
 
 def member(number: int, **fields: Any) -> ClusterServer:

@@ -20,8 +20,8 @@ from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.wrappers_pb2 import BytesValue
 
-from littlehorse.admin import admin_pb2 as admin
-from littlehorse.admin.client import SERVICE
+from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse.connection.admin.client import SERVICE
 from littlehorse.model import (
     LHStatus,
     ListTaskMetricsRequest,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.connection.admin.admin_pb2 import (
     SERVER_DRAINING,
     SERVER_JOINING,
     SERVER_LEAVING,
@@ -16,8 +16,8 @@ from littlehorse.admin.admin_pb2 import (
     ReplicaCopy,
     ShardStatus,
 )
-from littlehorse.admin.cluster_advice import advice, removal_obstacle, server_state, summary
-from littlehorse.admin.cluster_view import ClusterView
+from littlehorse.connection.admin.cluster_advice import advice, removal_obstacle, server_state, summary
+from littlehorse.connection.admin.cluster_view import ClusterView
 from tests.admin.statuses import group, member, peers, view
 
 

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.admin import admin_pb2 as admin
-from littlehorse.admin.struct_form import InvalidStruct, from_struct, to_struct
+from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
 from littlehorse.server.internal.record_pb2 import Changes

@@ -18,8 +18,8 @@ from typing import Any
 import grpc
 
 from littlehorse import _core
-from littlehorse.admin.admin_pb2 import Limit, ListLimitUseRequest
-from littlehorse.admin.client import AdminClient
+from littlehorse.connection.admin.admin_pb2 import Limit, ListLimitUseRequest
+from littlehorse.connection.admin.client import AdminClient
 from littlehorse.model import (
     CorrelatedEventConfig,
     ExternalEventDefId,

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from littlehorse import _core
-from littlehorse.admin.admin_pb2 import Limit
+from littlehorse.connection.admin.admin_pb2 import Limit
 from littlehorse.model import RunWfRequest, ScheduleWfRequest, VariableValue
 from littlehorse.server.backup.recovery.links import read_links
 from littlehorse.server.backup.recovery.repairs import plan_repairs

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from littlehorse.admin.admin_pb2 import ReplicaCopy
 from littlehorse.cli.commands.cluster import _result
 from littlehorse.cli.display.output import to_json
+from littlehorse.connection.admin.admin_pb2 import ReplicaCopy
 from tests.admin.statuses import group, peers, view
 
 

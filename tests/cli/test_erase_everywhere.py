@@ -13,8 +13,8 @@ import grpc
 import pytest
 
 from littlehorse import create_struct_def, model
-from littlehorse.admin import admin_pb2 as admin
 from littlehorse.cli.main import main
+from littlehorse.connection.admin import admin_pb2 as admin
 from littlehorse.lh_struct import lh_struct_def
 from littlehorse.model import ERROR, VariableValue, WfRun, WfRunId
 from littlehorse.text.run_ids import run_name

@@ -12,14 +12,14 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.connection.admin.admin_pb2 import (
     FollowWfRunRequest,
     ReportProgressRequest,
     TaskProgress,
     WatchTaskAttemptRequest,
     WatchTaskAttemptResponse,
 )
-from littlehorse.admin.client import rpc_on
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model import (
     PollTaskRequest,
     PutTaskDefRequest,

@@ -10,7 +10,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse.admin.admin_pb2 import JoinRequest
+from littlehorse.connection.admin.admin_pb2 import JoinRequest
 from littlehorse.model import SearchWfRunRequest
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.server.cluster.transfer import join

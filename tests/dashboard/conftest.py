@@ -12,11 +12,11 @@ from urllib.parse import urlencode, urlsplit
 
 import pytest
 
-from littlehorse.dashboard import ServerTarget, pages
-from littlehorse.dashboard.response_cache import CachedResponse, ResponseCache
-from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.dashboard.views import VIEWS
 from littlehorse.model import SearchWfRunRequest
+from littlehorse.web.dashboard import ServerTarget, pages
+from littlehorse.web.dashboard.response_cache import CachedResponse, ResponseCache
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views import VIEWS
 from littlehorse.web.in_process import Dashboard, serve
 from tests.dashboard.chromium import chromium
 from tests.dashboard.shop import open_shop

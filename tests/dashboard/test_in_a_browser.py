@@ -177,8 +177,8 @@ def test_rare_runs_are_searched_in_steps(
         if number != 1:
             raise ValueError("no such number")
 
-    monkeypatch.setattr("littlehorse.dashboard.views.runs.ROWS", 2)
-    monkeypatch.setattr("littlehorse.dashboard.views.runs.LOOKED_AT_MAX", 2)
+    monkeypatch.setattr("littlehorse.web.dashboard.views.runs.ROWS", 2)
+    monkeypatch.setattr("littlehorse.web.dashboard.views.runs.LOOKED_AT_MAX", 2)
     first, second = shop.work("first", refuse), shop.work("second", refuse)
 
     def entrypoint(thread: WorkflowThread) -> None:

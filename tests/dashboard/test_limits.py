@@ -9,10 +9,10 @@ import grpc
 import pytest
 
 from littlehorse import create_task_def
-from littlehorse.admin.admin_pb2 import DeleteLimitRequest, Limit
-from littlehorse.admin.client import AdminClient
-from littlehorse.dashboard.server_client import ServerClient
+from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, Limit
+from littlehorse.connection.admin.client import AdminClient
 from littlehorse.model import DeleteWfRunRequest
+from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.support.driver import Client, eventually

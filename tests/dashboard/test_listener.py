@@ -13,11 +13,12 @@ from typing import Any
 
 import pytest
 
-from littlehorse.dashboard import ServerTarget
-from littlehorse.web import http_listener, supervisor
+from littlehorse.server import web_supervisor as supervisor
+from littlehorse.server.web_supervisor import supervising
+from littlehorse.web import http_listener
+from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve
-from littlehorse.web.settings import WebSettings
-from littlehorse.web.supervisor import supervising
+from littlehorse.web_settings.process import WebSettings
 from tests.dashboard.conftest import Browser
 from tests.support.driver import ServerProcess, eventually
 
@@ -162,7 +163,7 @@ def test_a_lack_of_file_descriptors_causes_no_busy_loop(
 
 def test_it_serves_a_remote_server(server: ServerProcess) -> None:
     """`python -m littlehorse.dashboard --server HOST:PORT` prints its address, and stops on a signal."""
-    command = [sys.executable, "-m", "littlehorse.dashboard", "--server", server.address, "--listen", "127.0.0.1:0"]
+    command = [sys.executable, "-m", "littlehorse.web.dashboard", "--server", server.address, "--listen", "127.0.0.1:0"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         word, url = process.stdout.readline().split()

@@ -16,8 +16,8 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
-from littlehorse.dashboard.response import RequestError
 from littlehorse.model import PutTenantRequest, ServerACLs
+from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.in_process import Dashboard, serve
 from littlehorse.web.logins.cookies import cookie
 from littlehorse.web.logins.routes import require_same_origin

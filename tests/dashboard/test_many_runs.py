@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from littlehorse.dashboard import ServerTarget
-from littlehorse.dashboard.query import Query
-from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.dashboard.versions import changes
-from littlehorse.dashboard.views import VIEWS
 from littlehorse.model import PrincipalId, PutQuotaRequest, PutTenantRequest, TenantId, WfSpec, WfSpecId
+from littlehorse.web.dashboard import ServerTarget
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.versions import changes
+from littlehorse.web.dashboard.views import VIEWS
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.dashboard.shop import DECLINED, INSPECTION

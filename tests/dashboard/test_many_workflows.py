@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import ListSchedulesResponse
-from littlehorse.dashboard.address import ServerTarget
-from littlehorse.dashboard.query import Query
-from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.dashboard.views import workflows
+from littlehorse.connection.admin.admin_pb2 import ListSchedulesResponse
 from littlehorse.model import WfSpec, WfSpecId, WfSpecIdList
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views import workflows
+from littlehorse.web_settings.address import ServerTarget
 
 WORKFLOWS = 1500
 

@@ -49,7 +49,7 @@ def test_now_names_queues_without_workers(browser: Browser) -> None:
 
 def test_runs_come_newest_first_and_in_pages(browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """Every run is on exactly one page, in the reverse order of the contract."""
-    monkeypatch.setattr("littlehorse.dashboard.views.runs.ROWS", 4)
+    monkeypatch.setattr("littlehorse.web.dashboard.views.runs.ROWS", 4)
     found: list[str] = []
     before = ""
     while True:

@@ -9,7 +9,7 @@ import pytest
 from littlehorse import model
 from littlehorse.cli import grammar
 from littlehorse.connection.client_settings import NAMES
-from littlehorse.http_api.application import OPERATIONS
+from littlehorse.web.api.application import OPERATIONS
 from tests.tidy.rules import citations, defined_rules
 from tests.tidy.source import text
 from tools.manual import dialect, navigation, pages, site_check

@@ -6,7 +6,7 @@ from typing import TypeVar
 import pytest
 
 from littlehorse.client import Client, Run
-from littlehorse.story.model import Task
+from littlehorse.runs.story.model import Task
 from littlehorse.testing import Server
 from littlehorse.testing.plugin import lh_server, lh_server_of_session
 

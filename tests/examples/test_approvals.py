@@ -6,7 +6,7 @@ import pytest
 
 from examples.approvals.process import APPROVERS, play
 from littlehorse.client import Client, Run, RunFailed
-from littlehorse.story.model import Task, UserTask
+from littlehorse.runs.story.model import Task, UserTask
 from tests.examples.conftest import details_of, tasks_of
 
 

@@ -4,7 +4,7 @@ import asyncio
 
 from examples.fan_out.process import BOOK, play
 from littlehorse.client import Client
-from littlehorse.story.model import ChildRun
+from littlehorse.runs.story.model import ChildRun
 from littlehorse.text.run_ids import run_name
 from tests.examples.conftest import details_of
 

@@ -7,7 +7,7 @@ import pytest
 from examples.llm_review import process
 from examples.llm_review.model import OfflineModel
 from littlehorse.client import Client
-from littlehorse.story.model import Task, UserTask
+from littlehorse.runs.story.model import Task, UserTask
 from tests.examples.conftest import details_of, tasks_of
 
 

@@ -4,7 +4,7 @@ import asyncio
 
 from examples.saga.process import play
 from littlehorse.client import Client, Run
-from littlehorse.story.model import Task
+from littlehorse.runs.story.model import Task
 from tests.examples.conftest import details_of, tasks_of
 
 

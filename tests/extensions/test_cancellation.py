@@ -8,8 +8,8 @@ import pytest
 
 from littlehorse.client import RunFailed
 from littlehorse.config import LHConfig
-from littlehorse.definitions.limit import Limit
 from littlehorse.definitions.spec_extensions import NOW, class_names
+from littlehorse.durable.limit import Limit
 from littlehorse.model import (
     ListTaskRunsRequest,
     ListUserTaskRunRequest,

@@ -9,9 +9,9 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.admin.client import rpc_on
 from littlehorse.client import RunFailed
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.definitions.spec_extensions import RAISE, class_name, class_names, new_failure
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import ListNodeRunsRequest, ListVariablesRequest, RescueThreadRunRequest, WfRunId

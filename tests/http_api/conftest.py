@@ -9,10 +9,10 @@ import httpx
 import pytest
 
 from littlehorse.config import LHConfig
-from littlehorse.dashboard import ServerTarget
 from littlehorse.durable.deployment import Deployment
+from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
-from littlehorse.web.settings import WebSettings
+from littlehorse.web_settings.process import WebSettings
 from tests.http_api.workflows import deploy_all, holiday, invoice, parcel
 from tests.security.conftest import no_client_settings as no_client_settings
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess

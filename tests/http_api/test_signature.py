@@ -13,9 +13,9 @@ import pydantic
 import pytest
 from pydantic.alias_generators import to_camel
 
-from littlehorse.converter import ValueMismatch
 from littlehorse.durable.values.signature import signature_text
-from littlehorse.http_api.readers import reader_of
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.web.api.readers import reader_of
 
 
 class Level(IntEnum):

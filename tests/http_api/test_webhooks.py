@@ -19,8 +19,8 @@ import standardwebhooks
 import stripe
 
 from littlehorse.durable import deploy
-from littlehorse.http_api.webhooks.definitions import load_webhooks
-from littlehorse.http_api.webhooks.signatures import PROVIDERS, SignatureError
+from littlehorse.web_settings.signatures import PROVIDERS, SignatureError
+from littlehorse.web_settings.webhooks import load_webhooks
 from tests.docs.pages import blocks
 from tests.http_api.conftest import client_of, config_of, ok, problem, serving
 from tests.http_api.workflows import ORDER, checkout, invoice

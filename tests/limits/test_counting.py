@@ -7,9 +7,9 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse.admin import admin_pb2 as admin
-from littlehorse.admin.client import AdminClient
 from littlehorse.client import Client, Limit
+from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse.connection.admin.client import AdminClient
 from littlehorse.model import LHStatus
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import Code, RpcError

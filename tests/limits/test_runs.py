@@ -9,10 +9,10 @@ import grpc
 import pytest
 
 from littlehorse import create_workflow_spec
-from littlehorse.admin.admin_pb2 import ListSchedulesRequest, ReadChangesRequest
-from littlehorse.admin.client import AdminClient
 from littlehorse.client import Client, Conflict, InvalidRequest, Limit, RunFailed
-from littlehorse.definitions.limit import WhenFull
+from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ReadChangesRequest
+from littlehorse.connection.admin.client import AdminClient
+from littlehorse.durable.limit import WhenFull
 from littlehorse.model import (
     HALTED,
     RUNNING,

@@ -11,7 +11,7 @@ import grpc
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
-from littlehorse.admin import admin_pb2
+from littlehorse.connection.admin import admin_pb2
 from littlehorse.model import (
     ACLAction,
     ACLResource,

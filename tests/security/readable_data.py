@@ -9,8 +9,8 @@ import grpc
 from google.protobuf.message import Message
 
 from littlehorse import model
-from littlehorse.admin import admin_pb2 as admin
-from littlehorse.admin.client import AdminClient, is_admin_rpc
+from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse.connection.admin.client import AdminClient, is_admin_rpc
 from littlehorse.model import LittleHorseStub, WfRunId
 
 Call = Callable[[str, Message], Any]

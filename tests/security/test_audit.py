@@ -13,7 +13,7 @@ import grpc
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.admin.admin_pb2 import CancelWfRunRequest, EraseWfRunsRequest, SetVariableRequest
+from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, EraseWfRunsRequest, SetVariableRequest
 from littlehorse.model import (
     DeletePrincipalRequest,
     PollTaskRequest,

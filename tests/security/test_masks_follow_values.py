@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from littlehorse import create_struct_def
-from littlehorse.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
+from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
 from littlehorse.lh_struct import LHStructField, lh_struct_def
 from littlehorse.model import (
     ERROR,

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import grpc
 import pytest
 
-from littlehorse.admin.admin_pb2 import ReportProgressRequest, TaskProgress, WatchTaskAttemptRequest
+from littlehorse.connection.admin.admin_pb2 import ReportProgressRequest, TaskProgress, WatchTaskAttemptRequest
 from littlehorse.model import (
     PutCheckpointRequest,
     PutTenantRequest,
@@ -19,7 +19,7 @@ from littlehorse.model import (
     TaskStatus,
     VariableValue,
 )
-from littlehorse.story import fetch_run_data
+from littlehorse.runs.story import fetch_run_data
 from tests.sdk.worker.session.by_hand import session, success
 from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
 from tests.security.provider import HOUR, Provider

@@ -14,16 +14,16 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import CountWfRunsRequest
-from littlehorse.admin.client import rpc_on
 from littlehorse.client import Client, RunFailed
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.definitions.spec_extensions import TASK_FRAMES
 from littlehorse.durable import deploy, task, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import GetLatestWfSpecRequest
-from littlehorse.story.program import Frame
-from littlehorse.story.tracebacks import with_frames
+from littlehorse.runs.story.program import Frame
+from littlehorse.runs.story.tracebacks import with_frames
 from littlehorse.testing import Server
 from littlehorse.web.in_process import Dashboard, serve
 from tests.dashboard.chromium import chromium

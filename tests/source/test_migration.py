@@ -19,7 +19,7 @@ import pytest
 
 from littlehorse.client import Client, Conflict, Run
 from littlehorse.durable import deploy
-from littlehorse.story.model import Task
+from littlehorse.runs.story.model import Task
 from tests.source.conftest import Lh
 from tests.support.driver import DEADLINE_SECONDS, eventually
 

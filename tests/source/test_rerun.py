@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from littlehorse.client import InvalidRequest, Run
-from littlehorse.story.model import Task
+from littlehorse.runs.story.model import Task
 from tests.source.conftest import Lh, Runs, line_of, wait_for_approval
 from tests.support.driver import DEADLINE_SECONDS
 

@@ -30,8 +30,8 @@ from littlehorse.model import (
     WfRun,
     WfRunId,
 )
-from littlehorse.story import RunData, describe_run
-from littlehorse.story.model import Task, ThreadOrigin
+from littlehorse.runs.story import RunData, describe_run
+from littlehorse.runs.story.model import Task, ThreadOrigin
 
 RUN_ID = WfRunId(id="r1")
 START = Timestamp(seconds=1000)

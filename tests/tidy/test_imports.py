@@ -6,28 +6,23 @@ from pathlib import Path
 
 from tests.tidy.source import ROOT, python_imports, relative, rust_code, rust_uses, text, tracked
 
-# The first matching row applies, so the most specific comes first: module prefix -> what it never imports.
-NEVER_PYTHON = {
-    "littlehorse.server.engine": (),  # the only module that imports the Rust extension
-    "littlehorse.server": ("littlehorse._core", "littlehorse.workflow", "littlehorse.worker", "littlehorse.cli"),
-    "littlehorse.shard": (  # has no workflow rules and does not depend on its callers
-        "littlehorse._core", "littlehorse.server.rpc", "littlehorse.server.engine", "littlehorse.workflow",
-        "littlehorse.worker", "littlehorse.cli", "littlehorse.model",
+# What the package without the server lacks -> the only modules that may import it. `test_layers.py` has the rest.
+USERS = {
+    "littlehorse._core": (
+        "littlehorse.server.engine", "littlehorse.worker.extension_transport", "littlehorse.client.direct",
     ),
-    "littlehorse.testing": (),  # starts a server inside users' tests
-    # `lh server start` starts a server; the others read or write its files.
-    "littlehorse.cli.commands.server": ("littlehorse._core", "littlehorse.shard", "rocksdict"),
-    "littlehorse.cli.commands.backup": ("littlehorse._core", "littlehorse.shard", "rocksdict"),
-    "littlehorse.cli.data_files": ("littlehorse._core", "littlehorse.shard", "rocksdict"),
-    "littlehorse.worker.extension_transport": ("littlehorse.server", "littlehorse.shard", "rocksdict"),  # workers
-    "littlehorse.client.direct": ("littlehorse.server", "littlehorse.shard", "rocksdict"),  # starts and waits
-    "littlehorse.dashboard.__main__": ("littlehorse.server", "littlehorse.shard", "littlehorse._core", "rocksdict"),
-    "littlehorse.dashboard": (  # `web` and `http_api` import it
-        "littlehorse.web", "littlehorse.http_api", "littlehorse.server", "littlehorse.shard", "littlehorse._core",
-        "rocksdict",
+    "littlehorse.server": (
+        "littlehorse.server", "littlehorse.cli.commands.server", "littlehorse.cli.commands.backup",
+        "littlehorse.cli.data_files", "littlehorse.web.__main__",
     ),
-    "littlehorse": ("littlehorse.server", "littlehorse.shard", "littlehorse._core", "rocksdict"),  # SDK, CLI, web
+    "littlehorse.shard": ("littlehorse.shard", "littlehorse.server"),
+    "rocksdict": ("littlehorse.shard", "littlehorse.server"),
 }  # fmt: skip
+# The layers would allow more. The server starts without the SDK, and a store knows nothing about workflows.
+NEVER_PYTHON = {
+    "littlehorse.server": ("littlehorse.client", "littlehorse.durable", "littlehorse.workflow", "littlehorse.worker"),
+    "littlehorse.shard": ("littlehorse.model", "littlehorse.workflow", "littlehorse.worker"),
+}
 NEVER_IN_PRODUCTION = ("tests", "bench", "loadtest", "examples")
 
 # Folder of rust/lh_core/src -> names that its code never uses. The folders communicate through ports/.
@@ -61,12 +56,14 @@ PRODUCTION = [path for path in tracked(".py", ".pyi") if relative(path).startswi
 CORE = [path for path in tracked(".rs") if relative(path).startswith("rust/lh_core/src/")]
 
 
-def test_python_imports_point_down() -> None:
-    """See NEVER_PYTHON; production code never imports tests or benchmarks."""
+def test_the_server_and_the_sdk_stay_apart() -> None:
+    """See USERS and NEVER_PYTHON; production code never imports tests or benchmarks."""
     found = {}
     for path in PRODUCTION:
         module = module_of(path)
-        never = next(row for package, row in NEVER_PYTHON.items() if below(module, package)) + NEVER_IN_PRODUCTION
+        never = [package for package, users in USERS.items() if not any(below(module, user) for user in users)]
+        never += [package for user, row in NEVER_PYTHON.items() if below(module, user) for package in row]
+        never += NEVER_IN_PRODUCTION
         imported = set() if path.suffix == ".pyi" else python_imports(text(path))
         found[relative(path)] = {name for name in imported for package in never if below(name, package)}
     assert not {path: names for path, names in found.items() if names}

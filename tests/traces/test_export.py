@@ -13,8 +13,8 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.admin.client import rpc_on
 from littlehorse.cli.main import main
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model import WfRunId
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.server.server import Server

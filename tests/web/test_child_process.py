@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.dashboard import ServerTarget
-from littlehorse.web import supervisor
-from littlehorse.web.settings import WebSettings
+from littlehorse.server import web_supervisor as supervisor
+from littlehorse.web.dashboard import ServerTarget
+from littlehorse.web_settings.process import WebSettings
 from tests.dashboard.conftest import Browser
 from tests.security.callers import Callers
 from tests.support.driver import ServerProcess, eventually
@@ -75,8 +75,8 @@ def test_the_server_does_not_load_what_its_child_needs() -> None:
     """That would cost every server time and memory."""
     program = "import sys, littlehorse.server.app; print(*sys.modules)"
     loaded = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
-    assert "littlehorse.web.supervisor" in loaded
-    assert not loaded & {"starlette", "uvicorn", "littlehorse.http_api", "littlehorse.dashboard.pages"}
+    assert "littlehorse.server.web_supervisor" in loaded
+    assert not loaded & {"starlette", "uvicorn", "littlehorse.web.api", "littlehorse.web.dashboard.pages"}
 
 
 @pytest.mark.parametrize("state", ["serving", "suspended"] if sys.platform == "linux" else ["serving"])

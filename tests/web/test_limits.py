@@ -13,10 +13,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from littlehorse.dashboard import ServerTarget
 from littlehorse.web import guard, http_listener
+from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import Dashboard, serve_with
-from littlehorse.web.settings import WebSettings
+from littlehorse.web_settings.process import WebSettings
 from tests.dashboard.conftest import Browser
 from tests.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, eventually

@@ -16,11 +16,11 @@ import requests
 
 from littlehorse.cli.access.identity_provider import IdentityProvider, Refused
 from littlehorse.cli.errors import CliError
-from littlehorse.dashboard import ServerTarget
 from littlehorse.model import PutTenantRequest, ServerACLs
+from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
 from littlehorse.web.logins import code_flow, sessions, user_token
-from littlehorse.web.settings import ProviderSettings, WebSettings
+from littlehorse.web_settings.process import ProviderSettings, WebSettings
 from tests.security.callers import Callers, acls
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 from tests.support.openid_provider import RealProvider

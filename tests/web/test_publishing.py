@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.dashboard import ServerTarget
 from littlehorse.web import server_access
+from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
-from littlehorse.web.settings import WebSettings
+from littlehorse.web_settings.process import WebSettings
 from tests.dashboard.conftest import Browser
 from tests.security.openid import OpenIdProvider
 from tests.support.driver import DEADLINE_SECONDS, LH, ServerProcess, eventually

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 import grpc
 
-from littlehorse.cli.display.spelling import is_current, status_word
 from littlehorse.cli.input.acls import missing_right
 from littlehorse.connection.trouble import explained, is_connection_failure
+from littlehorse.runs.display.spelling import is_current, status_word
 
 # The server's messages have the wording of the contract. Kinds of objects -> their name, and the noun that lists them.
 _KINDS = {

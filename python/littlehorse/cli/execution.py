@@ -11,9 +11,9 @@ import grpc
 
 from littlehorse.cli.access.connection import Connection, ConnectionSettings
 from littlehorse.cli.display.output import CommandResult, print_result
-from littlehorse.cli.display.terminal import Screen, one_line
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.unknown_workflow import raise_if_unknown
+from littlehorse.runs.display.terminal import Screen, one_line
 from littlehorse.text.typed_text import quoted
 
 # Commands that need no server.

@@ -12,7 +12,6 @@ from littlehorse.cli.commands.identity import principal_blocks
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import Block, CommandResult
 from littlehorse.cli.display.show_any import message_blocks
-from littlehorse.cli.display.spelling import is_current
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.ids import parse_quota_id
 from littlehorse.cli.input.values import id_number, id_parts, parse_wf_run_id
@@ -36,6 +35,7 @@ from littlehorse.model import (
     WorkflowEventId,
     WorkflowMigrationPlanId,
 )
+from littlehorse.runs.display.spelling import is_current
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from littlehorse.cli import grammar
 from littlehorse.cli.command_table import build_parser
 from littlehorse.cli.commands import completion, server
 from littlehorse.cli.data_files import doctor
-from littlehorse.cli.display.spelling import spelled
+from littlehorse.runs.display.spelling import spelled
 
 # Flags with a value that all commands for a server share.
 SHARED_FLAGS = ("--context", "--config-file", "--configFile", "--output", "-o")

@@ -7,9 +7,9 @@ import re
 import sys
 from typing import Any, NoReturn
 
-from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.grammar.suggestions import suggest, suggest_flag
-from littlehorse.cli.input.statuses import typed_status
+from littlehorse.runs.display.statuses import typed_status
+from littlehorse.runs.display.terminal import Screen, visible
 from littlehorse.text.typed_text import trimmed
 
 # Placeholders of subcommands. If one is missing, the help is printed, because it lists the possible values.

@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from littlehorse.cli.display.show import error_text
-from littlehorse.cli.input.durations import second_text
-from littlehorse.cli.input.statuses import bulk_job_status, run_status
 from littlehorse.cli.input.values import value_text
 from littlehorse.model import (
     BulkJobStatus,
@@ -32,8 +30,10 @@ from littlehorse.model import (
     SearchWorkflowMigrationPlanRequest,
     WorkflowEventDefId,
 )
-from littlehorse.story.error_causes import node_title
+from littlehorse.runs.display.statuses import bulk_job_status, run_status
+from littlehorse.runs.story.error_causes import node_title
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.readers.durations import second_text
 
 
 @dataclass(frozen=True, slots=True)

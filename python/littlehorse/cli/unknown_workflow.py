@@ -9,9 +9,9 @@ import re
 import grpc
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.display.spelling import is_current
 from littlehorse.cli.errors import CliError
 from littlehorse.model import SearchWfSpecRequest
+from littlehorse.runs.display.spelling import is_current
 
 _MISSING = re.compile(r"Couldn't find (?:\w{1,20} )?[Ww]fSpec '(?P<name>[^']{1,300})'(?: in the version given)?\.")
 _VERSIONS_MAX = 1000

@@ -37,7 +37,7 @@ from littlehorse.client.synchronous.schedule import Schedule
 from littlehorse.client.synchronous.starts import JobStarter, WorkflowStarter
 from littlehorse.client.synchronous.user_task import UserTask
 from littlehorse.client.waiting import Status
-from littlehorse.definitions.limit import Limit
+from littlehorse.durable.limit import Limit
 
 __all__ = [
     "AsyncClient",

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import grpc
 
-from littlehorse.admin.client import rpc_on
 from littlehorse.client.direct import was_not_sent
 from littlehorse.client.errors import (
     ClientError,
@@ -25,10 +24,11 @@ from littlehorse.client.rpcs import AsyncRpcs, Rpcs, direct_channel
 from littlehorse.client.waiting import ServerWaits
 from littlehorse.client_interceptors import retry_delay_seconds, without_retries
 from littlehorse.config import LHConfig, has_own_channels
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.server_choice import can_try_another
 from littlehorse.connection.trace_context import call_options
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
-from littlehorse.story.run_data import Call
+from littlehorse.runs.story.run_data import Call
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub

@@ -7,12 +7,12 @@ from datetime import UTC
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.admin.admin_pb2 import ExceptionDetails
 from littlehorse.client.errors import RunFailed
 from littlehorse.client.values import read
+from littlehorse.connection.admin.admin_pb2 import ExceptionDetails
 from littlehorse.definitions.spec_extensions import TASK_FRAMES
-from littlehorse.story import Story, wait_reasons
-from littlehorse.story.final_failure import final_failure
+from littlehorse.runs.story import Story, wait_reasons
+from littlehorse.runs.story.final_failure import final_failure
 from littlehorse.text.run_ids import run_name
 
 _REASONS_MAX = 5

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any, cast
 from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import Status
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, LHStatus, NodeRun, NodeRunId, WfRun
-from littlehorse.story.error_causes import node_title
-from littlehorse.story.generated_names import is_internal, visible_kind, without_edges
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.generated_names import is_internal, visible_kind, without_edges
 
 if TYPE_CHECKING:
-    from littlehorse.admin.admin_pb2 import TaskProgress
+    from littlehorse.connection.admin.admin_pb2 import TaskProgress
 
 FOLLOW_SECONDS = 50.0
 """Time that a call waits for news: as long as servers permit, because a thousand followers renew their calls. The next

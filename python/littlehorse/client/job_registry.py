@@ -10,7 +10,7 @@ from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_workflow import JobWorkflow, register_job_workflow
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.model import RunWfRequest, TaskDef, TaskDefId
-from littlehorse.story.run_data import Call
+from littlehorse.runs.story.run_data import Call
 from littlehorse.worker.task_registration import put_task_def
 
 

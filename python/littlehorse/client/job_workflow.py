@@ -27,7 +27,7 @@ from littlehorse.model import (
     VariableValue,
     WfSpec,
 )
-from littlehorse.story.run_data import Call
+from littlehorse.runs.story.run_data import Call
 from littlehorse.worker.task_registration import TaskDefDiffers
 from littlehorse.workflow.thread import WorkflowThread
 from littlehorse.workflow.variables import WfRunVariable

@@ -11,9 +11,9 @@ from littlehorse.client.python_migration.plan import StepPair, pair_steps
 from littlehorse.client.python_migration.version import Version
 from littlehorse.client.step_matcher import StepMatcher, purpose_of
 from littlehorse.model import Node, NodeMigrationPlan, PutWorkflowMigrationPlanRequest, ThreadSpec, WfSpec
-from littlehorse.story.generated_names import is_python
-from littlehorse.story.run_data import Call, fetch_program
-from littlehorse.story.step_order import steps_of
+from littlehorse.runs.story.generated_names import is_python
+from littlehorse.runs.story.run_data import Call, fetch_program
+from littlehorse.runs.story.step_order import steps_of
 
 _REFERENCE = re.compile(r'(node_name|variable_name|lhs_name): "([^"]*)"')
 """The name of a node, or of the variable that is named after one, in the text form of a message."""

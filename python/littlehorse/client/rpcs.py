@@ -10,9 +10,9 @@ from typing import Any
 
 import grpc
 
-from littlehorse.admin.client import is_admin_rpc, rpc_on
 from littlehorse.client.direct import PATHS, AsyncDirectChannel, DirectChannel
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
 from littlehorse.connection.server_choice import can_try_another
 from littlehorse.connection.trace_context import call_options
 from littlehorse.worker.transport import can_use_extension, extension_settings

@@ -11,8 +11,8 @@ from typing import Any
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.errors import ClientError, InvalidRequest, NotAllowed, NotFound
 from littlehorse.client.following import Progress, StepChange
-from littlehorse.converter import dump_json
 from littlehorse.logs import Log
+from littlehorse.values.converter import dump_json
 
 Scope = MutableMapping[str, Any]
 FindRun = Callable[[Scope, str], Awaitable[AsyncRun | None]]

@@ -9,10 +9,10 @@ from typing import Any
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.utils import with_escaped_json
+from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
 
 _ANY_TYPE = TypeDefinition()
 

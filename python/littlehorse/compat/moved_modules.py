@@ -7,38 +7,87 @@ import sys
 from collections.abc import Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from types import ModuleType
+from importlib.util import find_spec
+from types import CodeType, ModuleType
 
-# Released path -> present path. Type checkers do not read this table, so a module that the manual names must not move.
+# Released path -> present path, both without `littlehorse.`. A row for a package covers its modules, unless they have
+# rows of their own. Type checkers do not read this table, so a module that the manual names must not move.
 MOVED = {
-    "littlehorse.client_settings": "littlehorse.connection.client_settings",
-    "littlehorse.connection_trouble": "littlehorse.connection.trouble",
-    "littlehorse.dashboard.listener": "littlehorse.web.in_process",
-    "littlehorse.http_server": "littlehorse.server.monitoring.http_server",
-    "littlehorse.limit": "littlehorse.definitions.limit",
-    "littlehorse.loopback": "littlehorse.connection.loopback",
-    "littlehorse.properties_file": "littlehorse.text.properties_file",
-    "littlehorse.proxies": "littlehorse.connection.proxies",
-    "littlehorse.reexport": "littlehorse.compat.reexport",
-    "littlehorse.run_ids": "littlehorse.text.run_ids",
-    "littlehorse.server_choice": "littlehorse.connection.server_choice",
-    "littlehorse.type_hints": "littlehorse.converter.type_hints",
-    "littlehorse.typed_text": "littlehorse.text.typed_text",
-    "littlehorse.workflow_release": "littlehorse.definitions.workflow_release",
+    "admin": "connection.admin",
+    "catalog": "client.catalog",
+    "cli.display.run_tree": "runs.display.run_tree",
+    "cli.display.spelling": "runs.display.spelling",
+    "cli.display.step_tree": "runs.display.step_tree",
+    "cli.display.terminal": "runs.display.terminal",
+    "cli.display.tree": "runs.display.tree",
+    "cli.input.composites": "values.readers.composites",
+    "cli.input.durations": "values.readers.durations",
+    "cli.input.json_text": "values.readers.json_text",
+    "cli.input.numbers": "values.readers.numbers",
+    "cli.input.statuses": "runs.display.statuses",
+    "cli.input.timestamps": "values.readers.timestamps",
+    "client_settings": "connection.client_settings",
+    "connection_trouble": "connection.trouble",
+    "converter": "values.converter",
+    "dashboard": "web.dashboard",
+    "dashboard.address": "web_settings.address",
+    "dashboard.listener": "web.in_process",
+    "definitions.limit": "durable.limit",
+    "http_api": "web.api",
+    "http_api.webhooks.definitions": "web_settings.webhooks",
+    "http_api.webhooks.signatures": "web_settings.signatures",
+    "http_server": "server.monitoring.http_server",
+    "limit": "durable.limit",
+    "loopback": "connection.loopback",
+    "properties_file": "text.properties_file",
+    "proxies": "connection.proxies",
+    "reexport": "compat.reexport",
+    "run_ids": "text.run_ids",
+    "server_choice": "connection.server_choice",
+    "story": "runs.story",
+    "type_hints": "values.converter.type_hints",
+    "typed_text": "text.typed_text",
+    "web.listening_socket": "web_settings.listening_socket",
+    "web.settings": "web_settings.process",
+    "web.supervisor": "server.web_supervisor",
+    "web.tls": "web_settings.tls",
+    "workflow_release": "definitions.workflow_release",
 }
+_PREFIX = "littlehorse."
+
+
+def present_path(name: str) -> str | None:
+    """Returns the present path of a released path that `MOVED` covers, and None for any other."""
+    if not name.startswith(_PREFIX):
+        return None
+    inner = released = name.removeprefix(_PREFIX)
+    while released and released not in MOVED:
+        released = released.rpartition(".")[0]
+    return _PREFIX + MOVED[released] + inner.removeprefix(released) if released else None
 
 
 class MovedModuleImporter:
-    """The finder and loader of the paths in `MOVED`."""
+    """The finder and loader of the paths in `MOVED`.
+
+    It must precede Python's own finder, which would load the files of a moved package a second time.
+    """
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         """Returns a specification for a released path, and None for any other."""
+        present = present_path(name)
+        if present is None or find_spec(present) is None:
+            return None
         # Deriving from `importlib.abc.Loader` would import `importlib.resources`, which delays every start.
-        return ModuleSpec(name, self) if name in MOVED else None  # type: ignore[arg-type]
+        return ModuleSpec(name, self, loader_state=present)  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
         """Lets Python create an empty module, which `exec_module` replaces."""
 
     def exec_module(self, module: ModuleType) -> None:
         """Registers the present module under the released path. An import returns what `sys.modules` has afterwards."""
-        sys.modules[module.__name__] = import_module(MOVED[module.__name__])
+        assert module.__spec__ is not None
+        sys.modules[module.__name__] = import_module(module.__spec__.loader_state)
+
+    def get_code(self, name: str) -> CodeType:
+        """Returns the program that `python -m` runs for a released path."""
+        return compile(f"import runpy; runpy.run_module({present_path(name)!r}, run_name='__main__')", name, "exec")

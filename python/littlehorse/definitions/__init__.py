@@ -2,7 +2,7 @@
 
 | File | Adds |
 |---|---|
-| `limit` | limits of tasks and runs |
+| `limit_numbers` | the numbers of limits on tasks and runs |
 | `spec_extensions` | the names by which a WfSpec requests the behaviour of a Python workflow |
 | `workflow_release` | the release of the program that registered a version |
 | `workflow_source` | the source from which a version was compiled |

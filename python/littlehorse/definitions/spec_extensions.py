@@ -103,7 +103,9 @@ def class_name(cls: type) -> str:
     file = getattr(sys.modules.get(cls.__module__), "__file__", None)
     if file is None or cls.__module__.partition(".")[0] in sys.stdlib_module_names:
         return f"{cls.__module__}.{cls.__qualname__}"
-    return f"{_module_name(file)}.{cls.__qualname__}"
+    # Stored workflows catch the converter's errors by their released names.
+    module = _module_name(file).replace("littlehorse.values.converter.", "littlehorse.converter.")
+    return f"{module}.{cls.__qualname__}"
 
 
 @functools.cache

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from littlehorse.admin.admin_pb2 import GetWfSpecSourceRequest, PutWfSpecSourceRequest, WfSpecSource
-from littlehorse.admin.client import rpc_on
+from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, PutWfSpecSourceRequest, WfSpecSource
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model.object_id_pb2 import WfSpecId
 
 if TYPE_CHECKING:

@@ -22,9 +22,9 @@ A run does what CPython does with the same function, or the deployment is refuse
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.definitions.limit import Limit
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition, external_task, task, workflow
 from littlehorse.durable.direct import CONTEXT, DirectRun
+from littlehorse.durable.limit import Limit
 from littlehorse.durable.options import Backoff
 from littlehorse.durable.primitives import UserTaskCancelled, ask, each, emit, on, receive, until
 

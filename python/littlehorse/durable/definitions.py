@@ -21,9 +21,9 @@ from typing import (
     overload,
 )
 
-from littlehorse.definitions.limit import Limit
 from littlehorse.definitions.workflow_release import checked_release
 from littlehorse.durable.direct import with_direct_context
+from littlehorse.durable.limit import Limit
 from littlehorse.durable.options import (
     RESULT,
     Backoff,

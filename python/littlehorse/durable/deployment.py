@@ -8,13 +8,12 @@ from typing import Any
 import grpc
 from google.protobuf.message import Message
 
-from littlehorse.admin.client import rpc_on
 from littlehorse.config import LHConfig
-from littlehorse.converter import UnsupportedAnnotation
-from littlehorse.definitions.limit import Limit
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.definitions.workflow_release import set_release
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.limit import Limit
 from littlehorse.durable.values.unions import require_distinct_members
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (
@@ -27,6 +26,7 @@ from littlehorse.model import (
     VariableValue,
     WorkflowEventDefId,
 )
+from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.worker.task import check_declaration
 from littlehorse.workflow import Workflow, create_task_def, create_workflow_spec
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Literal
 
-from littlehorse.definitions.limit import Limit
+from littlehorse.durable.limit import Limit
 from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
 
 Duration = float | timedelta

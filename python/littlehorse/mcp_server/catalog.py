@@ -6,8 +6,8 @@ import logging
 from collections.abc import Sequence
 from functools import cached_property
 
-from littlehorse.catalog.catalog import Catalog, Versions
-from littlehorse.catalog.workflow import Workflow
+from littlehorse.client.catalog.catalog import Catalog, Versions
+from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import NotAllowed
 from littlehorse.mcp_server.names import argument_names, is_derived, tool_name

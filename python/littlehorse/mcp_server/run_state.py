@@ -6,17 +6,17 @@ import time
 from functools import partial
 from typing import Any
 
-from littlehorse.catalog.descriptions import describe_user_task, outcome, summary, time_text
-from littlehorse.catalog.schemas import jsonable
 from littlehorse.client import AsyncRun, TimedOut, Unreachable
+from littlehorse.client.catalog.descriptions import describe_user_task, outcome, summary, time_text
+from littlehorse.client.catalog.schemas import jsonable
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.failures import failure_of
 from littlehorse.client.waiting import ENDS
 from littlehorse.model import (
     COMPLETED,
 )
-from littlehorse.story import describe_run, wait_reasons
-from littlehorse.story.run_data import fetch_failed_steps
+from littlehorse.runs.story import describe_run, wait_reasons
+from littlehorse.runs.story.run_data import fetch_failed_steps
 
 WAIT_SECONDS = 30.0
 """How long a tool waits for the end of a run. Clients of the protocol often stop waiting after 60 seconds."""

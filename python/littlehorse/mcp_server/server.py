@@ -13,8 +13,8 @@ from mcp.server.mcpserver.exceptions import ToolError, UnexpectedToolError
 from mcp.shared.exceptions import MCPError
 from mcp.types import INTERNAL_ERROR, CallToolResult, InputRequiredResult, TextContent, Tool, ToolAnnotations
 
-from littlehorse.catalog.workflow import Workflow
 from littlehorse.client import ClientError
+from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.config import LHConfig
 from littlehorse.mcp_server.catalog import ToolCatalog

@@ -8,8 +8,8 @@ from collections.abc import Callable
 
 from mcp.server.subscriptions import InMemorySubscriptionBus, ServerEvent, ToolsListChanged
 
-from littlehorse.catalog.catalog import Versions
 from littlehorse.client import ClientError
+from littlehorse.client.catalog.catalog import Versions
 from littlehorse.mcp_server.catalog import ToolCatalog
 
 logger = logging.getLogger(__name__)

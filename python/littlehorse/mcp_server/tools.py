@@ -11,10 +11,6 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from littlehorse.catalog.catalog import Catalog
-from littlehorse.catalog.descriptions import describe_user_task, field_type, summary
-from littlehorse.catalog.schemas import from_json
-from littlehorse.catalog.workflow import Workflow
 from littlehorse.client import (
     AsyncClient,
     AsyncRun,
@@ -26,16 +22,20 @@ from littlehorse.client import (
     TimedOut,
     Unreachable,
 )
+from littlehorse.client.catalog.catalog import Catalog
+from littlehorse.client.catalog.descriptions import describe_user_task, field_type, summary
+from littlehorse.client.catalog.schemas import from_json
+from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.forms import answers_for
 from littlehorse.client.keys import user_task_id_of
 from littlehorse.client.values import read, timestamp
 from littlehorse.config import LHConfig
-from littlehorse.converter.json_schema import Schema
 from littlehorse.mcp_server.catalog import KEY
 from littlehorse.mcp_server.run_state import describe, wait_for_end
 from littlehorse.model import CompleteUserTaskRunRequest, SearchWfRunRequest, VariableMatch, WfRunId
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.converter.json_schema import Schema
 
 RESULTS_MAX = 100
 """Maximum number of results of a search."""

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
-from littlehorse.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.pydantic_ai.steps import Step, Steps
+from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.worker import CheckpointContext, WorkerContext
 from littlehorse.worker.context import _return_annotation
 

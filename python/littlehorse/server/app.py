@@ -24,7 +24,7 @@ from littlehorse.server.server import Server, describe_error, health_handlers
 from littlehorse.server.settings.config import ServerConfig, resolve_settings
 from littlehorse.server.settings.setting_sources import InvalidSetting
 from littlehorse.server.storage import file_permissions
-from littlehorse.web.supervisor import supervising
+from littlehorse.server.web_supervisor import supervising
 
 logger = logging.getLogger(__name__)
 

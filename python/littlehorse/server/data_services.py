@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from littlehorse.admin.admin_pb2 import CallerProfile
+from littlehorse.connection.admin.admin_pb2 import CallerProfile
 from littlehorse.server.definitions import Definitions
 from littlehorse.server.engine_port import EnginePort, KeyLayout, RunStore
 from littlehorse.shard.scan import View

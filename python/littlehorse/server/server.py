@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
 from littlehorse.server import engine
 from littlehorse.server.backup.archive_service import ArchiveService
 from littlehorse.server.backup.backup_list import BackupList
@@ -69,7 +69,7 @@ from littlehorse.server.storage.shard_stores import ShardStores
 from littlehorse.server.traces.exporter import SpanExporter
 from littlehorse.shard.scrubber import StoreScrubber
 from littlehorse.shard.store import Store, StoreMemory, StoreUnavailable
-from littlehorse.web.settings import WebSettings
+from littlehorse.web_settings.process import WebSettings
 
 logger = logging.getLogger(__name__)
 

@@ -8,8 +8,8 @@ from typing import Any
 import grpc
 
 from littlehorse import model
-from littlehorse.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
-from littlehorse.admin.client import AdminClient
+from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
+from littlehorse.connection.admin.client import AdminClient
 from littlehorse.connection.proxies import channel_options
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from littlehorse.workflow import Workflow

@@ -4,11 +4,12 @@ It is a gRPC client that calls with the token of each user, so only the server c
 
 | Files | Job |
 |---|---|
-| `settings`, `arguments` | what may be served where; the flags of a process that runs alone |
-| `listening_socket`, `supervisor`, `__main__` | the server's side, which imports little, and its child process |
+| `arguments` | the flags of a process that runs alone; `littlehorse.web_settings` has the settings |
+| `__main__` | the child process of a server, which `server/web_supervisor.py` starts |
 | `in_process` | serves without a child process, for `lh dashboard` and tests |
-| `http_listener`, `tls` | connections and their limits |
+| `http_listener` | connections and their limits |
 | `application`, `guard`, `request_checks` | the routes, and what every request passes first |
-| `dashboard_routes`, `server_access` | the ways to `littlehorse.dashboard`, and from the API to the server |
+| `dashboard_routes`, `server_access` | the ways to the dashboard, and from the API to the server |
+| `dashboard/`, `api/` | the pages, and the HTTP API |
 | `logins/` | sessions, and the login at the provider |
 """

@@ -1,4 +1,4 @@
-"""The child process of a server; `supervisor` describes how they communicate. Its argument is the socket's number."""
+"""The child process of a server; its argument is the socket's number. `server/web_supervisor.py` is its parent."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ import socket
 import sys
 from pathlib import Path
 
-from littlehorse.web.settings import WebSettings
-from littlehorse.web.supervisor import HEARTBEAT, HEARTBEAT_SECONDS
+from littlehorse.server.web_supervisor import HEARTBEAT, HEARTBEAT_SECONDS
+from littlehorse.web_settings.process import WebSettings
 
 _PR_SET_PDEATHSIG = 1
 # When memory runs out, Linux ends this process before the server.

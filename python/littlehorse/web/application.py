@@ -6,13 +6,13 @@ import socket
 
 from starlette.routing import BaseRoute, Mount, Router
 
-from littlehorse.http_api import create_application
+from littlehorse.web.api import create_application
 from littlehorse.web.dashboard_routes import DashboardRoutes
 from littlehorse.web.guard import API_PATH, Guard
 from littlehorse.web.http_listener import HttpListener
 from littlehorse.web.server_access import ServerAccess
-from littlehorse.web.settings import WebSettings
-from littlehorse.web.tls import Certificate
+from littlehorse.web_settings.process import WebSettings
+from littlehorse.web_settings.tls import Certificate
 
 
 def start_listener(settings: WebSettings, listening: socket.socket) -> HttpListener:

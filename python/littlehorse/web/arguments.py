@@ -7,8 +7,8 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 
-from littlehorse.dashboard.address import DEFAULT_ADDRESS, ServerTarget, parse_dashboard_address
-from littlehorse.web.settings import ProviderSettings, WebSettings, parse_public_url
+from littlehorse.web_settings.address import DEFAULT_ADDRESS, ServerTarget, parse_dashboard_address
+from littlehorse.web_settings.process import ProviderSettings, WebSettings, parse_public_url
 
 # Other users of the machine could read a secret in the command line.
 SECRET_VARIABLE = "LHS_DASHBOARD_CLIENT_SECRET"

@@ -10,14 +10,14 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from littlehorse.dashboard.files import Files
-from littlehorse.dashboard.pages import DashboardApi, Viewer
-from littlehorse.dashboard.response import RequestError
-from littlehorse.dashboard.server_channel import ServerChannel
 from littlehorse.web import request_checks
+from littlehorse.web.dashboard.files import Files
+from littlehorse.web.dashboard.pages import DashboardApi, Viewer
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.server_channel import ServerChannel
 from littlehorse.web.guard import to_asgi
 from littlehorse.web.logins.routes import LoginRoutes
-from littlehorse.web.settings import WebSettings
+from littlehorse.web_settings.process import WebSettings
 
 VIEWS = "/api/view/"
 DOWNLOADS = "/api/download/"

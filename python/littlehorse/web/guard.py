@@ -17,9 +17,9 @@ from starlette.requests import ClientDisconnect
 from starlette.responses import RedirectResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from littlehorse.dashboard import response as dashboard
-from littlehorse.dashboard.response import RequestError, as_json, error_response, server_error_response
 from littlehorse.web import request_checks
+from littlehorse.web.dashboard import response as dashboard
+from littlehorse.web.dashboard.response import RequestError, as_json, error_response, server_error_response
 from littlehorse.web.server_access import ServerAccess
 
 logger = logging.getLogger(__name__)

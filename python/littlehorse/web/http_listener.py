@@ -21,8 +21,8 @@ from uvicorn import Config
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
-from littlehorse.dashboard.response import error_response
-from littlehorse.web.tls import Certificate
+from littlehorse.web.dashboard.response import error_response
+from littlehorse.web_settings.tls import Certificate
 
 logger = logging.getLogger(__name__)
 

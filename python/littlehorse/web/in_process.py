@@ -5,14 +5,14 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection
 
-from littlehorse.dashboard.address import OFF, ServerTarget, parse_dashboard_address
-from littlehorse.dashboard.response import RequestError
-from littlehorse.dashboard.server_channel import ServerChannel
 from littlehorse.web.application import start_listener
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.server_channel import ServerChannel
 from littlehorse.web.http_listener import HttpListener
-from littlehorse.web.listening_socket import open_socket, url_of
 from littlehorse.web.server_access import OPEN_SERVER, check_demands_tokens
-from littlehorse.web.settings import WebSettings
+from littlehorse.web_settings.address import OFF, ServerTarget, parse_dashboard_address
+from littlehorse.web_settings.listening_socket import open_socket, url_of
+from littlehorse.web_settings.process import WebSettings
 
 
 class Dashboard:

@@ -9,7 +9,7 @@ from collections.abc import Collection
 
 from starlette.datastructures import Headers
 
-from littlehorse.dashboard.response import RequestError
+from littlehorse.web.dashboard.response import RequestError
 
 # Pages of another origin can only send it after a CORS preflight request, which is never granted.
 OWN_HEADER = "X-Littlehorse-Dashboard"

@@ -15,9 +15,9 @@ from starlette.requests import Request
 from littlehorse.client.direct import AsyncDirectChannel
 from littlehorse.client.waiting import ServerWaits
 from littlehorse.connection.proxies import proxy_of
-from littlehorse.dashboard.response import RequestError
-from littlehorse.dashboard.server_channel import ServerChannel, channel_arguments
-from littlehorse.web.settings import WebSettings
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.server_channel import ServerChannel, channel_arguments
+from littlehorse.web_settings.process import WebSettings
 
 # Tokens with some hundred groups have half of this.
 TOKEN_LENGTH_MAX = 16 << 10

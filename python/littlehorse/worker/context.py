@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, get_type_hints
 import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.model.object_id_pb2 import CheckpointId, NodeRunId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import PutCheckpointRequest, PutCheckpointResponse, ScheduledTask
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.utils import sendable
+from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.reports import ReportTooLarge, is_refused_for_its_size, truncate_text
 

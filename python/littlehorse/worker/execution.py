@@ -16,7 +16,6 @@ import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.connection.trace_context import continue_trace, task_headers
-from littlehorse.converter.type_hints import to_typed_value
 from littlehorse.exceptions import LHTaskException as BusinessException
 from littlehorse.logs import Log, current_task
 from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
@@ -24,6 +23,7 @@ from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.task_run_pb2 import LHTaskException
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.utils import sendable
+from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.processes import RemoteTraceback

@@ -17,14 +17,14 @@ import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
-from littlehorse.converter.type_hints import to_typed_value
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import TypeDefinition
+from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 
 if TYPE_CHECKING:
-    from littlehorse.admin.admin_pb2 import TaskProgress
+    from littlehorse.connection.admin.admin_pb2 import TaskProgress
     from littlehorse.worker.session.worker_session import WorkerSession
 
 _log = Log("worker", former="LHTaskWorker")
@@ -112,7 +112,7 @@ class ProgressSender:
 
     async def _send_batch(self) -> bool:
         """Sends the queued messages. Returns False if no server is available; the messages are then queued again."""
-        from littlehorse.admin.admin_pb2 import ReportProgressRequest  # few tasks report progress
+        from littlehorse.connection.admin.admin_pb2 import ReportProgressRequest  # few tasks report progress
 
         request, until = ReportProgressRequest(), self._pushed
         batch, self._queue = self._queue, deque()
@@ -130,7 +130,7 @@ class ProgressSender:
         return True
 
     async def _report(self, server: str, request: Any) -> None:
-        from littlehorse.admin.client import rpc_on
+        from littlehorse.connection.admin.client import rpc_on
 
         if server == self._server and self.session is not None and self.session.is_open:
             await self.session.call("progress", request.SerializeToString(), settings.PROGRESS_TIMEOUT_SECONDS)
@@ -172,7 +172,7 @@ class TaskProgressStream:
 
     def send(self, value: Any, fraction: float | None) -> None:
         """Queues a message. Raises ValueError for one without content, of more than 64 KiB or with a wrong fraction."""
-        from littlehorse.admin.admin_pb2 import TaskProgress
+        from littlehorse.connection.admin.admin_pb2 import TaskProgress
 
         if value is None and fraction is None:
             raise ValueError("give a value or a fraction")

@@ -9,7 +9,6 @@ from inspect import Parameter, Signature
 from types import NoneType
 from typing import Any
 
-from littlehorse.converter.type_hints import type_definition, value_writer
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
@@ -18,6 +17,7 @@ from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.utils import to_type, unwrap_annotation
+from littlehorse.values.converter.type_hints import type_definition, value_writer
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool

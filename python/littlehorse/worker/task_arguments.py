@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.converter.type_hints import value_reader
 from littlehorse.exceptions import SerdeException
 from littlehorse.logs import Log
 from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
@@ -19,6 +18,7 @@ from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.task_run_pb2 import VarNameAndVal
 from littlehorse.utils import extract_value
+from littlehorse.values.converter.type_hints import value_reader
 from littlehorse.worker.reports import new_report, set_error
 from littlehorse.worker.task_definition import input_name
 

@@ -11,13 +11,13 @@ from inspect import Parameter, Signature
 from types import NoneType, SimpleNamespace
 from typing import Annotated, Any, NamedTuple, get_args, get_origin, get_type_hints
 
-from littlehorse.converter.type_hints import has_type, type_definition, value_writer
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.service_pb2 import PutTaskDefRequest
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.type_definition_pb2 import ReturnType, TypeDefinition, VariableValue
 from littlehorse.utils import unwrap_annotation
+from littlehorse.values.converter.type_hints import has_type, type_definition, value_writer
 from littlehorse.worker.context import WorkerContext
 
 

@@ -7,10 +7,10 @@ from inspect import Parameter
 from types import NoneType
 from typing import Annotated, Any, NamedTuple, get_args, get_origin
 
-from littlehorse.converter.type_hints import has_type, value_writer
 from littlehorse.model.common_wfspec_pb2 import VariableAssignment, VariableDef
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.utils import with_escaped_json
+from littlehorse.values.converter.type_hints import has_type, value_writer
 from littlehorse.worker.task_definition import function_name, known_task, task_def_name, task_inputs, task_result
 from littlehorse.workflow.expressions import Operand, to_variable_assignment
 from littlehorse.workflow.literals import require_constant, require_text

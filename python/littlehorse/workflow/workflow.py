@@ -8,7 +8,7 @@ import os
 from pathlib import Path
 from typing import Any
 
-from littlehorse.admin.admin_pb2 import WfSpecSource
+from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.definitions.workflow_release import RELEASE_SETTING, checked_release, set_release
 from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
 from littlehorse.model.service_pb2 import AllowedUpdateType, PutWfSpecRequest

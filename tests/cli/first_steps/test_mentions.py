@@ -79,7 +79,7 @@ def test_messages_name_current_commands() -> None:
 
 def test_pages_name_current_commands() -> None:
     """Except the specification, the decisions, and the passages about other spellings."""
-    patterns = ("*.md", "docs/**/*.md", "examples/*/*.md", "deploy/**/*.md", "python/*/dashboard/web/src/**/*.tsx")
+    patterns = ("*.md", "docs/**/*.md", "examples/*/*.md", "deploy/**/*.md", "python/*/web/dashboard/web/src/**/*.tsx")
     pages = [path for pattern in patterns for path in ROOT.glob(pattern)]
     found = {
         (command, path.relative_to(ROOT).as_posix())

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from littlehorse.cli.display.value_pairs import value_pair
-from littlehorse.dashboard.json_view import to_json_value
 from littlehorse.model import Array, VariableValue
+from littlehorse.web.dashboard.json_view import to_json_value
 from tests.cli.conftest import Result
 from tests.sdk.worker.test_work_command import lh_work
 from tests.support.driver import LH

@@ -12,7 +12,7 @@ from typing import Any
 import grpc
 from google.protobuf.message import Message
 
-from littlehorse.admin.client import is_admin_rpc, rpc_on
+from littlehorse.connection.admin.client import is_admin_rpc, rpc_on
 from littlehorse.model.service_pb2_grpc import LittleHorseStub
 from tests.cluster.probe import ALONE
 from tests.faults.soak.calls import CHANNEL_OPTIONS

@@ -12,9 +12,9 @@ from contextlib import contextmanager
 import grpc
 from google.protobuf.message import Message
 
-from littlehorse.admin.admin_pb2 import RemoveServerRequest, SplitShardRequest
-from littlehorse.admin.cluster_advice import advice
-from littlehorse.admin.cluster_view import ClusterView
+from littlehorse.connection.admin.admin_pb2 import RemoveServerRequest, SplitShardRequest
+from littlehorse.connection.admin.cluster_advice import advice
+from littlehorse.connection.admin.cluster_view import ClusterView
 from tests.cluster.growth.calls import Caller
 from tests.cluster.growth.servers import COPIES, DISK_BYTES, ChangingCluster, status_at
 from tests.cluster.servers import is_running

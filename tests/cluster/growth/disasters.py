@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-from littlehorse.admin.cluster_view import ClusterView
+from littlehorse.connection.admin.cluster_view import ClusterView
 from littlehorse.server.backup.archive_moments import last_moment_ms, listed_copies
 from littlehorse.server.backup.archive_periods import complete_periods
 from littlehorse.server.backup.conversations import SILENCE_SECONDS

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from littlehorse import _core
-from littlehorse.admin.cluster_view import SLOTS
+from littlehorse.connection.admin.cluster_view import SLOTS
 from littlehorse.model import TaskRun, TaskStatus
 
 STEPS = 50

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import grpc
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
-from littlehorse.admin.client import rpc_on
-from littlehorse.admin.cluster_view import ClusterView
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
+from littlehorse.connection.admin.client import rpc_on
+from littlehorse.connection.admin.cluster_view import ClusterView
 from tests.cluster.probe import ALONE
 from tests.cluster.servers import EXIT_CONFIG, JOIN_SECONDS, MEMORY, is_running
 from tests.faults.disks import mount, unmount

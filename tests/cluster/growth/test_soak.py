@@ -9,7 +9,7 @@ from typing import Any, cast
 
 import pytest
 
-from littlehorse.admin.cluster_view import SLOTS
+from littlehorse.connection.admin.cluster_view import SLOTS
 from littlehorse.model import (
     ExternalEventList,
     LHStatus,

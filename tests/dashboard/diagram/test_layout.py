@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from littlehorse.dashboard import ServerTarget
-from littlehorse.dashboard.diagram import shapes_of
-from littlehorse.dashboard.diagram.scene import Place, Scene
-from littlehorse.dashboard.server_client import ServerClient
 from littlehorse.durable import CompileError
 from littlehorse.durable.compiler import compile_workflow
 from littlehorse.model import PutWfSpecRequest, VariableType, WfSpec, WfSpecId
-from littlehorse.story.program import Program, program_of
-from littlehorse.story.step_order import steps_of
+from littlehorse.runs.story.program import Program, program_of
+from littlehorse.runs.story.step_order import steps_of
+from littlehorse.web.dashboard import ServerTarget
+from littlehorse.web.dashboard.diagram import shapes_of
+from littlehorse.web.dashboard.diagram.scene import Place, Scene
+from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.dashboard.diagram import workflows
 from tests.dashboard.diagram.geometry import Shape, are_side_by_side, area, boxes, check, contains, only

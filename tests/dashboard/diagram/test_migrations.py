@@ -138,7 +138,7 @@ def test_an_exception_collected_earlier_is_counted(
     server: Server, loop: EventLoopThread, served: Dashboard, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Although its thread is archived, and the present version collects none."""
-    monkeypatch.setattr("littlehorse.dashboard.diagram.progress._EXAMINATION_SECONDS", float("inf"))
+    monkeypatch.setattr("littlehorse.web.dashboard.diagram.progress._EXAMINATION_SECONDS", float("inf"))
     migrate(server, loop, "raising", collecting, raising, ["tea", *map(str, range(99))])
     assert counts(only(diagram_of(served, "raising"), "reserve × 100")) == [("ERROR", 1), ("COMPLETED", 99)]
 

@@ -12,9 +12,9 @@ import pytest
 
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.dashboard.diagram import progress
-from littlehorse.story.generated_names import with_titles
+from littlehorse.runs.story.generated_names import with_titles
 from littlehorse.testing import Server
+from littlehorse.web.dashboard.diagram import progress
 from littlehorse.web.in_process import Dashboard, serve
 from tests.cli.conftest import lh
 from tests.dashboard.chromium import chromium
@@ -89,7 +89,7 @@ def test_many_items_share_a_lane_with_the_failed_one_first(served: Dashboard, ru
 
 def test_a_large_run_names_its_failed_step(served: Dashboard, monkeypatch: pytest.MonkeyPatch) -> None:
     """Although its page reads only some threads, and newer ones have completed."""
-    monkeypatch.setattr("littlehorse.dashboard.views.run.STEPS_MAX", 10)
+    monkeypatch.setattr("littlehorse.web.dashboard.views.run.STEPS_MAX", 10)
     [failure] = Browser(served.url).view("run", id="built-failed")["stands"]
     assert (failure["subject"], failure["thread"]) == ("reserve", 10)
 

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from littlehorse.dashboard.diagram.python_flow import python_flow
 from littlehorse.durable import on, receive, task, workflow
 from littlehorse.durable.compiler import compile_workflow
-from littlehorse.story.program import program_of
+from littlehorse.runs.story.program import program_of
+from littlehorse.web.dashboard.diagram.python_flow import python_flow
 from tests.dashboard.diagram.geometry import boxes, only
 from tests.dashboard.diagram.test_layout import drawn_python
 from tests.dashboard.diagram.workflows import notify, pack, release

@@ -10,9 +10,9 @@ import pytest
 
 from littlehorse import create_workflow_spec
 from littlehorse.cli.main import main
-from littlehorse.dashboard.views import compare
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import ERROR, PutExternalEventRequest
+from littlehorse.web.dashboard.views import compare
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.support.driver import Client, ServerProcess, eventually

@@ -9,8 +9,8 @@ import pytest
 
 from littlehorse.cli.main import main
 from littlehorse.client import Client as RunClient
-from littlehorse.dashboard.search import recent_runs
 from littlehorse.model import VariableType
+from littlehorse.web.dashboard.search import recent_runs
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.support.driver import Client, ServerProcess, eventually

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from littlehorse.dashboard.views import history
 from littlehorse.model import ERROR
+from littlehorse.web.dashboard.views import history
 from tests.dashboard.conftest import Browser
 from tests.support.driver import Client, eventually
 

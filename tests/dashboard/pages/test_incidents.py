@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, FailureCount
-from littlehorse.dashboard.incidents import EFFECT_MS, VersionShare, incidents_of, version_share
-from littlehorse.dashboard.views import overview
+from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, FailureCount
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, DeleteWfRunRequest, LHStatus
 from littlehorse.text.run_ids import run_id_of
+from littlehorse.web.dashboard.incidents import EFFECT_MS, VersionShare, incidents_of, version_share
+from littlehorse.web.dashboard.views import overview
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.support.driver import Client, eventually

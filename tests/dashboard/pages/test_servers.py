@@ -7,9 +7,15 @@ from typing import Any
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import SERVER_MEMBER, ClusterServer, PlacementDelays, ReplicaCopy, ShardStatus
-from littlehorse.admin.cluster_view import ClusterView
-from littlehorse.dashboard.views import servers
+from littlehorse.connection.admin.admin_pb2 import (
+    SERVER_MEMBER,
+    ClusterServer,
+    PlacementDelays,
+    ReplicaCopy,
+    ShardStatus,
+)
+from littlehorse.connection.admin.cluster_view import ClusterView
+from littlehorse.web.dashboard.views import servers
 from tests.admin.statuses import group, view
 from tests.dashboard.conftest import Browser
 

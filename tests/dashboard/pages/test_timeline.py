@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from littlehorse.dashboard.timeline import lanes, recording
-from littlehorse.dashboard.timeline.folding import Folding, Loop
-from littlehorse.dashboard.timeline.loops import loops_of
-from littlehorse.dashboard.timeline.recording import DONE, FAILED, Recording, ThreadTimes
-from littlehorse.dashboard.views import run as run_page
 from littlehorse.model import Edge, Node, ThreadSpec, WfRun, WfSpec
+from littlehorse.web.dashboard.timeline import lanes, recording
+from littlehorse.web.dashboard.timeline.folding import Folding, Loop
+from littlehorse.web.dashboard.timeline.loops import loops_of
+from littlehorse.web.dashboard.timeline.recording import DONE, FAILED, Recording, ThreadTimes
+from littlehorse.web.dashboard.views import run as run_page
 from littlehorse.workflow import WorkflowThread
 from tests.dashboard.conftest import Browser
 from tests.support.driver import Client, eventually

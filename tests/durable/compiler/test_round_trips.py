@@ -10,14 +10,14 @@ from unittest.mock import MagicMock, Mock, sentinel
 import pytest
 
 from littlehorse.client import AsyncClient, InvalidRequest, RunFailed
-from littlehorse.converter import UnsupportedAnnotation
-from littlehorse.converter.type_hints import from_typed_value, type_definition, value_writer
 from littlehorse.durable import CompileError, DeploymentError, deploy
 from littlehorse.durable.compiler import compile_workflow
 from littlehorse.durable.deployment import Deployment
 from littlehorse.durable.values.losses import Unstorable
 from littlehorse.durable.values.passing import Passage
 from littlehorse.exceptions import SerdeException
+from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.values.converter.type_hints import from_typed_value, type_definition, value_writer
 from littlehorse.worker import Workers
 from tests.durable.compiler.random_values import DEFINITIONS, Shapes
 from tests.durable.compiler.sources import main_with, module_of

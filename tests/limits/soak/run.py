@@ -17,10 +17,10 @@ from typing import Any
 import grpc
 
 from littlehorse import create_task_def, create_workflow_spec
-from littlehorse.admin.admin_pb2 import ListLimitUseRequest
-from littlehorse.admin.client import AdminClient
 from littlehorse.config import LHConfig
-from littlehorse.definitions.limit import Limit
+from littlehorse.connection.admin.admin_pb2 import ListLimitUseRequest
+from littlehorse.connection.admin.client import AdminClient
+from littlehorse.durable.limit import Limit
 from littlehorse.model import LHStatus, ListTaskRunsRequest, RunWfRequest, VariableValue, WfRunId
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.limits.soak.counts import Attempt, by_customer, most_at_once, most_in_a_period, runs_by_customer

@@ -12,16 +12,16 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from littlehorse.converter.type_hints import (
+from littlehorse.exceptions import SerdeException
+from littlehorse.lh_struct import lh_struct_def
+from littlehorse.model import VariableValue
+from littlehorse.values.converter.type_hints import (
     from_typed_value,
     to_typed_value,
     type_definition,
     value_reader,
     value_writer,
 )
-from littlehorse.exceptions import SerdeException
-from littlehorse.lh_struct import lh_struct_def
-from littlehorse.model import VariableValue
 from tests.sdk.random_types import SINGLE, UNIONS, is_same, sample, union
 
 T = TypeVar("T")

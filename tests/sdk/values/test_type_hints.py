@@ -6,7 +6,6 @@ from typing import Any, TypedDict
 
 import pytest
 
-from littlehorse.converter.type_hints import from_typed_value, to_typed_value, type_definition
 from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import lh_struct_def, serialize_to_struct
 from littlehorse.model import (
@@ -21,6 +20,7 @@ from littlehorse.model import (
     TypeDefinition,
     VariableValue,
 )
+from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value, type_definition
 from littlehorse.workflow import Workflow, WorkflowThread
 
 

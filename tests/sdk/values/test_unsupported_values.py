@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from littlehorse.converter.type_hints import to_typed_value, value_writer
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition
 from littlehorse.utils import extract_value, to_variable_value
+from littlehorse.values.converter.type_hints import to_typed_value, value_writer
 
 
 @dataclasses.dataclass

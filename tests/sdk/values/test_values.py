@@ -12,7 +12,6 @@ from typing import Annotated, Any, Optional
 import pytest
 
 from littlehorse import utils
-from littlehorse.converter import dump_json
 from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import lh_struct_def
 from littlehorse.model import (
@@ -28,6 +27,7 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.utils import extract_value, to_type, to_variable_type, to_variable_value
+from littlehorse.values.converter import dump_json
 
 
 class Plain:

@@ -13,8 +13,8 @@ import grpc.aio
 import pytest
 
 import littlehorse.worker
-from littlehorse.admin.admin_pb2 import WatchTaskAttemptRequest, WatchTaskAttemptResponse
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.admin_pb2 import WatchTaskAttemptRequest, WatchTaskAttemptResponse
 from littlehorse.model import ScheduledTask
 from littlehorse.worker import attempt, attempt_watch
 from littlehorse.worker.attempt import Cancellation, RunningAttempt

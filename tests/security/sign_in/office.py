@@ -7,8 +7,13 @@ from typing import Any
 
 import grpc
 
-from littlehorse.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask, SearchInboxRequest, SearchInboxResponse
 from littlehorse.cli.input.acls import inbox_acl
+from littlehorse.connection.admin.admin_pb2 import (
+    ChangeInboxTaskRequest,
+    InboxTask,
+    SearchInboxRequest,
+    SearchInboxResponse,
+)
 from littlehorse.model import (
     PutUserTaskDefRequest,
     RunWfRequest,

@@ -9,8 +9,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse.admin.client import SERVICE, STRUCT_PATH
 from littlehorse.cli.input.acls import inbox_acl
+from littlehorse.connection.admin.client import SERVICE, STRUCT_PATH
 from littlehorse.model import (
     ASSIGNED,
     COMPLETED,

@@ -10,7 +10,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse.admin.admin_pb2 import ChangeInboxTaskRequest
+from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest
 from littlehorse.model import UserTaskRunId
 from tests.cluster.servers import JOIN_SECONDS, cluster
 from tests.security.callers import Callers

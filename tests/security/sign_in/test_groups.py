@@ -11,7 +11,7 @@ from typing import Any
 import grpc
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.admin.admin_pb2 import CallerProfile, PutSavedViewRequest
+from littlehorse.connection.admin.admin_pb2 import CallerProfile, PutSavedViewRequest
 from littlehorse.model import (
     DeletePrincipalRequest,
     PrincipalId,

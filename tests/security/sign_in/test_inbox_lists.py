@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import InboxDeadline, InboxGroup
+from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxGroup
 from littlehorse.model import (
     COMPLETED,
     DONE,

@@ -6,7 +6,7 @@ from collections import Counter
 from types import SimpleNamespace
 from typing import Any
 
-from littlehorse.admin.admin_pb2 import ClusterStatusResponse
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.cluster.placement.replica_keeper import CopyProgress
 from littlehorse.server.internal.server_calls_pb2 import ServerReport

@@ -8,7 +8,7 @@ from typing import cast
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import ClusterStatusResponse, ShardStatus
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse, ShardStatus
 from littlehorse.server.cluster import stopped_shards
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.stopped_shards import (

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from standardwebhooks import Webhook as Verifier
 
-from littlehorse.admin.admin_pb2 import PutNotificationChannelRequest, PutWebhookRequest
+from littlehorse.connection.admin.admin_pb2 import PutNotificationChannelRequest, PutWebhookRequest
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind
 from littlehorse.server.delivery.retry_loop import DELAY_MS_MAX

@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.admin.admin_pb2 import PutWebhookRequest
+from littlehorse.connection.admin.admin_pb2 import PutWebhookRequest
 from littlehorse.model import (
     AssignUserTaskRunRequest,
     BulkDeleteWfRun,

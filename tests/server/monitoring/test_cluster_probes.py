@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.admin.cluster_advice import summary
-from littlehorse.dashboard.address import ServerTarget
-from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.dashboard.views.servers import fetch, urgent
+from littlehorse.connection.admin.cluster_advice import summary
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views.servers import fetch, urgent
+from littlehorse.web_settings.address import ServerTarget
 from tests.cluster.servers import JOIN_SECONDS, cluster, fetch_probe
 from tests.support.driver import eventually
 from tests.support.ports import free_port

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from littlehorse.admin import admin_pb2
+from littlehorse.connection.admin import admin_pb2
 from littlehorse.server.data_services import Call
 from littlehorse.server.delivery.errors import DeliveryRejected
 from littlehorse.server.errors import RpcError

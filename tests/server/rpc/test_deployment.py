@@ -11,7 +11,7 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
-from littlehorse.admin import admin_pb2 as admin
+from littlehorse.connection.admin import admin_pb2 as admin
 from littlehorse.model import (
     BULK_JOB_COMPLETED,
     COMPLETED,

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
 from littlehorse.model import service_pb2
 from littlehorse.server.errors import Code, RpcError, StartError, invalid, not_found
 from littlehorse.server.rpc.table import ADMIN_TABLE, TABLE, ColdRpcs, RpcEntry

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from littlehorse.converter.json_schema import Schema
-from littlehorse.http_api import openapi
-from littlehorse.http_api.application import OPERATIONS
-from littlehorse.http_api.operation import Operation
-from littlehorse.http_api.response_schemas import COMPONENTS
+from littlehorse.values.converter.json_schema import Schema
+from littlehorse.web.api import openapi
+from littlehorse.web.api.application import OPERATIONS
+from littlehorse.web.api.operation import Operation
+from littlehorse.web.api.response_schemas import COMPONENTS
 from tools.manual.reference.page import Page, escape, table
 
 _INTRODUCTION = """\

@@ -15,12 +15,12 @@ from typing import Any
 import grpc
 from google.protobuf.message import Message
 
-from littlehorse.admin.client import AdminClient, is_admin_rpc
 from littlehorse.cli.access.sources import Contexts, Sources
 from littlehorse.cli.access.stored_login import LoginCredentials, LoginStore
 from littlehorse.cli.errors import CliError
 from littlehorse.client_interceptors import OAuthCredentialsProvider, retry_delay_seconds
 from littlehorse.connection import proxies
+from littlehorse.connection.admin.client import AdminClient, is_admin_rpc
 from littlehorse.connection.client_settings import ClientSettings
 from littlehorse.connection.server_choice import first_available
 from littlehorse.connection.trouble import check_certificates

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
 
-from littlehorse.cli.display.terminal import one_line
 from littlehorse.cli.errors import CliError
 from littlehorse.connection.proxies import request_proxies
+from littlehorse.runs.display.terminal import one_line
 
 # For each request.
 TIMEOUT_SECONDS = 20.0

@@ -11,8 +11,8 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 from littlehorse.cli.access.stored_login import CALLBACK_PORT
-from littlehorse.cli.display.terminal import one_line
 from littlehorse.cli.errors import CliError
+from littlehorse.runs.display.terminal import one_line
 
 HOST = "127.0.0.1"
 # Browsers open connections in advance, and never use some of them.

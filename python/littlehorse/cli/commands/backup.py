@@ -10,13 +10,13 @@ from pathlib import Path
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.admin.admin_pb2 import BackupRequest, BackupResponse
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.data_files import archive, buckets, cluster_restore
 from littlehorse.cli.display.output import CommandResult, FieldList
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.durations import parse_duration
-from littlehorse.cli.input.timestamps import latest, time_text
+from littlehorse.connection.admin.admin_pb2 import BackupRequest, BackupResponse
+from littlehorse.values.readers.durations import parse_duration
+from littlehorse.values.readers.timestamps import latest, time_text
 
 # Copying a large store takes hours. The server has a limit of its own.
 BACKUP_SECONDS = 24 * 3600.0

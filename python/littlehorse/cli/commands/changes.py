@@ -9,7 +9,9 @@ import threading
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.connection.admin.admin_pb2 import (
     DeleteWebhookRequest,
     ListWebhooksRequest,
     ListWebhooksResponse,
@@ -18,8 +20,6 @@ from littlehorse.admin.admin_pb2 import (
     ReadChangesResponse,
     Webhook,
 )
-from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.display.output import CommandResult, Table
 
 POLL_SECONDS = 0.5
 

@@ -14,7 +14,12 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.data_files import recovery, shard_recovery
+from littlehorse.cli.display.output import Block, CommandResult, Table
+from littlehorse.cli.errors import CliError
+from littlehorse.cli.parser import whole_number
+from littlehorse.connection.admin.admin_pb2 import (
     ClusterStatusRequest,
     ClusterStatusResponse,
     DrainServerRequest,
@@ -25,14 +30,9 @@ from littlehorse.admin.admin_pb2 import (
     TransferShardRequest,
     TransferShardResponse,
 )
-from littlehorse.admin.cluster_advice import advice, size_text, summary
-from littlehorse.admin.cluster_view import SLOTS, ClusterView, ReplicaMove
-from littlehorse.admin.struct_form import to_struct
-from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.data_files import recovery, shard_recovery
-from littlehorse.cli.display.output import Block, CommandResult, Table
-from littlehorse.cli.errors import CliError
-from littlehorse.cli.parser import whole_number
+from littlehorse.connection.admin.cluster_advice import advice, size_text, summary
+from littlehorse.connection.admin.cluster_view import SLOTS, ClusterView, ReplicaMove
+from littlehorse.connection.admin.struct_form import to_struct
 
 # A server that takes longer to report state from its memory counts as unavailable.
 CALL_TIMEOUT = 3.0

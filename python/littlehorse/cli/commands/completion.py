@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from littlehorse.cli.grammar import GROUPS
-from littlehorse.cli.input.statuses import typed_status
+from littlehorse.runs.display.statuses import typed_status
 
 SHELLS = ("bash", "zsh", "fish")
 _HOW_TO_LOAD = {

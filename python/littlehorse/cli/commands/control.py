@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import argparse
 
-from littlehorse.admin.admin_pb2 import CancelWfRunRequest
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import definitions, limit, schedule
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
-from littlehorse.cli.display.spelling import word
 from littlehorse.cli.display.wait_reasons import current_reasons, obstacle
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import whole_number
+from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -30,11 +29,12 @@ from littlehorse.model import (
     WfRunId,
     WfRunIdList,
 )
-from littlehorse.story import describe_run, fetch_current_steps
-from littlehorse.story.rescue_target import rescue_target
-from littlehorse.story.run_data import find_run
-from littlehorse.story.stops import cancellation_of
-from littlehorse.story.wait_reasons import tasks_with_workers
+from littlehorse.runs.display.spelling import word
+from littlehorse.runs.story import describe_run, fetch_current_steps
+from littlehorse.runs.story.rescue_target import rescue_target
+from littlehorse.runs.story.run_data import find_run
+from littlehorse.runs.story.stops import cancellation_of
+from littlehorse.runs.story.wait_reasons import tasks_with_workers
 from littlehorse.text.run_ids import run_name
 
 # Maximum number of child runs that `lh runs cancel` examines for tasks that workers still have. Each takes some calls.

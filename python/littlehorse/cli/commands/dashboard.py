@@ -14,12 +14,12 @@ from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.cli.access.connection import Connection, credentials, read_certificates
 from littlehorse.cli.display.output import CommandResult
-from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.errors import CliError
-from littlehorse.dashboard import ServerTarget
+from littlehorse.runs.display.terminal import Screen, visible
 from littlehorse.web.arguments import add_web_arguments, web_settings_of
+from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
-from littlehorse.web.settings import WebSettings
+from littlehorse.web_settings.process import WebSettings
 
 # Without letters and digits that are easily confused.
 LETTERS = "ABCDEFGHJKLMNPQRSTUVWXYZ23456789"

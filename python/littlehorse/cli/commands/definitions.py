@@ -9,7 +9,6 @@ from typing import Any
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult
-from littlehorse.cli.display.spelling import word
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.ids import parse_quota_id
 from littlehorse.cli.input.values import id_number, id_parts
@@ -32,6 +31,7 @@ from littlehorse.model import (
     WfSpecId,
     WorkflowEventDefId,
 )
+from littlehorse.runs.display.spelling import word
 
 
 @dataclass(frozen=True, slots=True)

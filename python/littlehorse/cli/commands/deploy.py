@@ -19,13 +19,13 @@ from google.protobuf import json_format
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, Table
-from littlehorse.cli.display.spelling import word
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input import json_file
 from littlehorse.cli.input.required import required_inputs
 from littlehorse.cli.lookup import find
 from littlehorse.cli.user_code import import_source, output_to_stderr, with_user_location
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, TaskDefId, WfSpec, WfSpecIdList
+from littlehorse.runs.display.spelling import word
 
 if TYPE_CHECKING:
     from littlehorse.durable.deployment import Deployment
@@ -90,7 +90,7 @@ def deploy_module(
     """
     from littlehorse import create_task_def, create_workflow_spec
     from littlehorse.cli.access.command_config import CommandConfig
-    from littlehorse.definitions.limit import Limit
+    from littlehorse.durable.limit import Limit
     from littlehorse.worker.task_definition import put_task_def_request
 
     logging.getLogger("littlehorse.workflow").setLevel(logging.WARNING)  # mistakes that are no errors

@@ -5,7 +5,13 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterator
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.commands.listing import all_pages
+from littlehorse.cli.display.erasure import PersonalData, erasure_result
+from littlehorse.cli.display.output import CommandResult
+from littlehorse.cli.errors import CliError
+from littlehorse.cli.lookup import find
+from littlehorse.connection.admin.admin_pb2 import (
     EraseWfRunsRequest,
     EraseWfRunsResponse,
     FindWfRunsByValueRequest,
@@ -15,13 +21,6 @@ from littlehorse.admin.admin_pb2 import (
     ListWebhooksResponse,
     ValueMention,
 )
-from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.listing import all_pages
-from littlehorse.cli.display.erasure import PersonalData, erasure_result
-from littlehorse.cli.display.output import CommandResult
-from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.durations import second_text
-from littlehorse.cli.lookup import find
 from littlehorse.model import (
     CorrelatedEventId,
     DeleteCorrelatedEventRequest,
@@ -41,6 +40,7 @@ from littlehorse.model import (
     WorkflowEventList,
 )
 from littlehorse.text.run_ids import run_id_of, run_name
+from littlehorse.values.readers.durations import second_text
 
 # Runs that one call erases. Each call reads the whole change feed.
 RUNS_AT_ONCE = 5_000

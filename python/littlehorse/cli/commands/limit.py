@@ -8,7 +8,11 @@ import re
 from collections.abc import Iterable
 from typing import get_args
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.errors import CliError
+from littlehorse.cli.parser import whole_number
+from littlehorse.connection.admin.admin_pb2 import (
     DeleteLimitRequest,
     GetLimitRequest,
     Limit,
@@ -18,13 +22,9 @@ from littlehorse.admin.admin_pb2 import (
     ListLimitUseRequest,
     ListLimitUseResponse,
 )
-from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.display.output import CommandResult, Table
-from littlehorse.cli.display.spelling import is_current
-from littlehorse.cli.errors import CliError
-from littlehorse.cli.parser import whole_number
-from littlehorse.definitions.limit import Limit as LimitDefinition
-from littlehorse.definitions.limit import WhenFull, has_numbers, starts_text, when_full
+from littlehorse.definitions.limit_numbers import WhenFull, has_numbers, starts_text, when_full
+from littlehorse.durable.limit import Limit as LimitDefinition
+from littlehorse.runs.display.spelling import is_current
 
 
 def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:

@@ -11,7 +11,6 @@ from littlehorse.cli.commands import backup, limit
 from littlehorse.cli.commands.runs import newest
 from littlehorse.cli.display import show, show_user_task
 from littlehorse.cli.display.output import CommandResult, Table
-from littlehorse.cli.display.spelling import newest_first
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import (
@@ -28,8 +27,9 @@ from littlehorse.model import (
     VariableList,
     WorkflowEventList,
 )
-from littlehorse.story.program import Program
-from littlehorse.story.run_data import fetch_program
+from littlehorse.runs.display.spelling import newest_first
+from littlehorse.runs.story.program import Program
+from littlehorse.runs.story.run_data import fetch_program
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:

@@ -17,8 +17,8 @@ from littlehorse.cli.access.identity_provider import DEVICE_GRANT, IdentityProvi
 from littlehorse.cli.access.loopback import CallbackServer
 from littlehorse.cli.access.stored_login import expiry_text
 from littlehorse.cli.display.output import CommandResult, FieldList
-from littlehorse.cli.display.terminal import Screen, one_line
 from littlehorse.cli.errors import CliError
+from littlehorse.runs.display.terminal import Screen, one_line
 
 # Leaves time to find a password and a second factor.
 LOGIN_SECONDS = 300.0

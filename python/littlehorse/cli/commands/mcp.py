@@ -16,10 +16,10 @@ from urllib.parse import urlsplit
 
 from littlehorse.cli.access.command_config import CommandConfig
 from littlehorse.cli.access.connection import Connection, credentials
-from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.own_version import own_version
 from littlehorse.config import LHConfig
+from littlehorse.runs.display.terminal import Screen, visible
 from littlehorse.text.properties_file import decode_text
 
 DEFAULT_ADDRESS = "127.0.0.1:8090"

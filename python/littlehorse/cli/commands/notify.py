@@ -9,7 +9,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import quote
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.commands.changes import add_signature_argument, secret_text
+from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.errors import CliError
+from littlehorse.connection.admin.admin_pb2 import (
     DeleteNotificationChannelRequest,
     ListNotificationChannelsRequest,
     ListNotificationChannelsResponse,
@@ -17,10 +21,6 @@ from littlehorse.admin.admin_pb2 import (
     PutNotificationChannelRequest,
     TestNotificationChannelRequest,
 )
-from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.changes import add_signature_argument, secret_text
-from littlehorse.cli.display.output import CommandResult, Table
-from littlehorse.cli.errors import CliError
 
 TOPICS = ("failures", "queues", "waits", "servers")
 FORMATS = ("slack", "teams", "discord", "google-chat", "pagerduty", "json")

@@ -7,7 +7,6 @@ import argparse
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
-from littlehorse.cli.display.spelling import status_word
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
@@ -28,6 +27,7 @@ from littlehorse.model import (
     VariableValue,
     WfRun,
 )
+from littlehorse.runs.display.spelling import status_word
 from littlehorse.text.run_ids import run_name
 
 

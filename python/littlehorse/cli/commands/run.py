@@ -13,12 +13,9 @@ from littlehorse.cli.access.command_config import CommandConfig
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
-from littlehorse.cli.display.spelling import is_current, status_word, word
-from littlehorse.cli.display.terminal import Screen, visible
 from littlehorse.cli.display.wait_reasons import current_reasons
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input import json_file
-from littlehorse.cli.input.composites import StructDefs
 from littlehorse.cli.input.parameters import fetch_parameters
 from littlehorse.cli.input.required import raise_if_inputs_are_missing, required_inputs
 from littlehorse.cli.input.values import find_variable, json_value, parse_value, parse_wf_run_id
@@ -39,9 +36,12 @@ from littlehorse.model import (
     WorkflowEvent,
     WorkflowEventDefId,
 )
-from littlehorse.story.run_data import fetch_program
+from littlehorse.runs.display.spelling import is_current, status_word, word
+from littlehorse.runs.display.terminal import Screen, visible
+from littlehorse.runs.story.run_data import fetch_program
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import trimmed
+from littlehorse.values.readers.composites import StructDefs
 
 FINISHED = (COMPLETED, ERROR, EXCEPTION)
 # Delay between two status requests: short at first, since most runs are short, then growing to the maximum.

@@ -8,17 +8,15 @@ from collections.abc import Iterable, Mapping
 import grpc
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.admin.admin_pb2 import ListSchedulesRequest, Schedule
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import add_input_arguments, declaring_inputs, read_inputs
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.cron import EXAMPLE, read_cron
-from littlehorse.cli.input.durations import second_text
 from littlehorse.cli.input.required import raise_if_inputs_are_missing
-from littlehorse.cli.input.timestamps import time_text
 from littlehorse.cli.input.values import parse_wf_run_id
+from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, Schedule
 from littlehorse.model import (
     DeleteScheduledWfRunRequest,
     ScheduledWfRun,
@@ -27,6 +25,8 @@ from littlehorse.model import (
     ScheduleWfRequest,
     SearchScheduledWfRunRequest,
 )
+from littlehorse.values.readers.durations import second_text
+from littlehorse.values.readers.timestamps import time_text
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

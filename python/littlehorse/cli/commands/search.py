@@ -20,10 +20,7 @@ from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_
 from littlehorse.cli.commands.runs.reverse_search import newest_page
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.display.show import error_text, result_text, wf_spec_id
-from littlehorse.cli.display.spelling import is_current, word
 from littlehorse.cli.errors import CliError, explain
-from littlehorse.cli.input.durations import between, second_text
-from littlehorse.cli.input.statuses import task_status
 from littlehorse.cli.input.values import parse_value
 from littlehorse.cli.lookup import find
 from littlehorse.cli.parser import Parser, whole_number
@@ -45,7 +42,10 @@ from littlehorse.model import (
     WfRun,
     WfSpec,
 )
+from littlehorse.runs.display.spelling import is_current, word
+from littlehorse.runs.display.statuses import task_status
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.readers.durations import between, second_text
 
 # Number of objects of a page that are fetched in parallel.
 CALLS_AT_ONCE = 16

@@ -9,19 +9,19 @@ from collections.abc import Iterable
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.display.output import CommandResult, FieldList, Table
+from littlehorse.cli.errors import CliError
+from littlehorse.connection.admin.admin_pb2 import (
     ArchiveStatus,
     GetArchiveRequest,
     ListBackupsRequest,
     SetArchiveRequest,
     StoredBackup,
 )
-from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.display.output import CommandResult, FieldList, Table
-from littlehorse.cli.display.spelling import newest_first
-from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.durations import duration_text
-from littlehorse.cli.input.timestamps import time_text
+from littlehorse.runs.display.spelling import newest_first
+from littlehorse.values.readers.durations import duration_text
+from littlehorse.values.readers.timestamps import time_text
 
 # How long the command waits for the first copy of the stores. The servers go on without it.
 FIRST_COPY_SECONDS = 60.0

@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from littlehorse.admin.admin_pb2 import ListBackupsResponse, StoredBackup
 from littlehorse.cli.data_files.archive import backup_table
 from littlehorse.cli.display.output import CommandResult
-from littlehorse.cli.display.spelling import newest_first
 from littlehorse.cli.errors import CliError
+from littlehorse.connection.admin.admin_pb2 import ListBackupsResponse, StoredBackup
+from littlehorse.runs.display.spelling import newest_first
 
 
 def is_address(text: str | None) -> bool:

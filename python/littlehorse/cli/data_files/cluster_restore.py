@@ -8,10 +8,10 @@ from typing import Any
 
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.admin.cluster_advice import size_text
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.parser import whole_number
+from littlehorse.connection.admin.cluster_advice import size_text
 
 COPIES_DEFAULT = 3
 USAGE = (

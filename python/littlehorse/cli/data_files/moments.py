@@ -11,14 +11,14 @@ from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.display.output import CommandResult, Sentences, short_text
-from littlehorse.cli.display.spelling import word
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.timestamps import time_text
-from littlehorse.dashboard.json_view import value_text
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, STARTING, VariableValue
-from littlehorse.story.error_causes import node_title
-from littlehorse.story.generated_names import is_generated
+from littlehorse.runs.display.spelling import word
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.generated_names import is_generated
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.readers.timestamps import time_text
+from littlehorse.web.dashboard.json_view import value_text
 
 if TYPE_CHECKING:
     from littlehorse.server.backup.archive_diff import RunChange, RunState

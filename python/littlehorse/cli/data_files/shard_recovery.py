@@ -15,7 +15,7 @@ from littlehorse.cli.data_files import buckets
 from littlehorse.cli.data_files.recovery import is_confirmed
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.timestamps import time_text
+from littlehorse.values.readers.timestamps import time_text
 
 CONSEQUENCES = """
 What these shards did after those times is lost. The other shards keep everything.

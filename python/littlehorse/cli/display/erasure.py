@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from google.protobuf.struct_pb2 import Struct
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.admin.admin_pb2 import ListBackupsResponse
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
-from littlehorse.cli.display.spelling import word
-from littlehorse.cli.input.durations import second_text
+from littlehorse.connection.admin.admin_pb2 import ListBackupsResponse
+from littlehorse.runs.display.spelling import word
+from littlehorse.values.readers.durations import second_text
 
 # Rows of the table of mentions. A short value can be in most runs.
 MENTIONS_SHOWN = 50

@@ -13,9 +13,9 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.admin.struct_form import has_struct_form, to_struct
-from littlehorse.cli.display.spelling import is_current, label, status_word
-from littlehorse.cli.display.terminal import (
+from littlehorse.connection.admin.struct_form import has_struct_form, to_struct
+from littlehorse.runs.display.spelling import is_current, label, status_word
+from littlehorse.runs.display.terminal import (
     ANYWHERE,
     Screen,
     columns,

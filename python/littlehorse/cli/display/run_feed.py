@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import TextIO
 
-from littlehorse.cli.display.terminal import Screen, faint, one_line, status, truncate, visible
 from littlehorse.cli.errors import CliError
 from littlehorse.client import Client, ClientError, Progress, StepChange
 from littlehorse.config import LHConfig
+from littlehorse.runs.display.terminal import Screen, faint, one_line, status, truncate, visible
 
 _BAR_COLUMNS = 20
 _FINAL = ("COMPLETED", "ERROR", "EXCEPTION")

@@ -8,10 +8,6 @@ from collections.abc import Iterable
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.display.output import FieldList, Table
-from littlehorse.cli.display.spelling import is_current, newest_first, word
-from littlehorse.cli.display.terminal import truncate
-from littlehorse.cli.input.composites import type_text
-from littlehorse.cli.input.durations import between
 from littlehorse.cli.input.values import time_text, value_text
 from littlehorse.model import (
     CorrelatedEvent,
@@ -34,9 +30,11 @@ from littlehorse.model import (
     WfSpecId,
     WorkflowEvent,
 )
-from littlehorse.story.error_causes import node_title
-from littlehorse.story.function_steps import task_run_as_call
-from littlehorse.story.generated_names import (
+from littlehorse.runs.display.spelling import is_current, newest_first, word
+from littlehorse.runs.display.terminal import truncate
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.function_steps import task_run_as_call
+from littlehorse.runs.story.generated_names import (
     is_generated,
     is_internal,
     is_node_name,
@@ -45,11 +43,13 @@ from littlehorse.story.generated_names import (
     with_titles,
     without_edges,
 )
-from littlehorse.story.program import Program, thread_title, variable_title
-from littlehorse.story.python_values import readable
-from littlehorse.story.step_order import nodes_in_order
-from littlehorse.story.tracebacks import reason_of
+from littlehorse.runs.story.program import Program, thread_title, variable_title
+from littlehorse.runs.story.python_values import readable
+from littlehorse.runs.story.step_order import nodes_in_order
+from littlehorse.runs.story.tracebacks import reason_of
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.readers.composites import type_text
+from littlehorse.values.readers.durations import between
 
 _RESULT_LENGTH_MAX = 2000
 """A result may have megabytes. JSON output has all of it."""

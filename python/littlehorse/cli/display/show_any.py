@@ -10,10 +10,10 @@ from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.display.output import FieldList, Table, to_json
-from littlehorse.cli.input.composites import type_text
 from littlehorse.cli.input.values import time_text, value_text
 from littlehorse.model import TypeDefinition, VariableValue, WfRunId
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.readers.composites import type_text
 
 
 def message_blocks(message: Message) -> list[Table | FieldList]:

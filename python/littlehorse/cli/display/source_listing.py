@@ -6,10 +6,10 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from littlehorse.cli.display.terminal import ANYWHERE, Screen, faint, heading, one_line, problem, visible
-from littlehorse.story.model import Story
-from littlehorse.story.positions import Position, positions
-from littlehorse.story.program import Function, Program
+from littlehorse.runs.display.terminal import ANYWHERE, Screen, faint, heading, one_line, problem, visible
+from littlehorse.runs.story.model import Story
+from littlehorse.runs.story.positions import Position, positions
+from littlehorse.runs.story.program import Function, Program
 
 # Of a longer function, only the lines around the marks are shown.
 _LINES_MAX = 40

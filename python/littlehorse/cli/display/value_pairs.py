@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from littlehorse.cli.display.terminal import one_line, truncate
+from littlehorse.runs.display.terminal import one_line, truncate
 
 LENGTH_MAX = 160
 """Maximum number of characters of a value. A list of a few records fits."""

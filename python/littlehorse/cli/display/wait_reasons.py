@@ -8,8 +8,8 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.input.values import time_text
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.model import COMPLETED, RUNNING, WfRun
-from littlehorse.story import Story, describe_run, wait_reasons
-from littlehorse.story.run_data import fetch_failed_steps
+from littlehorse.runs.story import Story, describe_run, wait_reasons
+from littlehorse.runs.story.run_data import fetch_failed_steps
 
 # Maximum number of reasons that are shown. A run may wait in thousands of threads.
 REASONS_MAX = 5

@@ -7,7 +7,7 @@ import sys
 from typing import Any
 
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.json_text import read_json
+from littlehorse.values.readers.json_text import read_json
 
 STANDARD_INPUT = "-"
 FILE_BYTES_MAX = 32 << 20

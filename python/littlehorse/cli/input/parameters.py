@@ -14,8 +14,8 @@ from typing import Any
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.errors import CliError
 from littlehorse.model import VariableValue, WfSpec
-from littlehorse.story.generated_names import is_python
-from littlehorse.story.run_data import fetch_source
+from littlehorse.runs.story.generated_names import is_python
+from littlehorse.runs.story.run_data import fetch_source
 
 _TIME_WITHOUT_ZONE = re.compile(r'("[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{8,18})"')
 
@@ -51,10 +51,10 @@ class Parameters:
         schema = self.schemas[name]
         if value.WhichOneof("value") is None or schema.keys() == {"type"} or schema.get("type") == "integer":
             return ""  # the type of the variable says everything
-        from littlehorse.catalog.schemas import to_json  # these are slow to import
-        from littlehorse.converter import ValueMismatch
-        from littlehorse.converter.unions import WRAPPER
-        from littlehorse.http_api.readers import reader_of
+        from littlehorse.client.catalog.schemas import to_json  # these are slow to import
+        from littlehorse.values.converter import ValueMismatch
+        from littlehorse.values.converter.unions import WRAPPER
+        from littlehorse.web.api.readers import reader_of
 
         content = to_json(value)
         if name in self.wrapped:

@@ -10,11 +10,11 @@ from typing import Any
 import grpc
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.display.spelling import is_current
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.composites import type_text
 from littlehorse.cli.input.parameters import Parameters, fetch_parameters
 from littlehorse.model import VariableDef, WfRunVariableAccessLevel, WfSpec
+from littlehorse.runs.display.spelling import is_current
+from littlehorse.values.readers.composites import type_text
 
 # Placeholders by the format or type of a JSON Schema.
 _PLACEHOLDERS = {

@@ -1,24 +1,15 @@
-"""Parses and formats values of variables (08/K-7)."""
+"""Parses the values of variables on the command line (08/K-7), and gives commands one place to import readers from."""
 
 from __future__ import annotations
 
-import base64
-import binascii
-from collections.abc import Callable
-from typing import Any
-
-from google.protobuf.timestamp_pb2 import Timestamp
-
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.composites import StructDefs, type_text, typed_value
 from littlehorse.cli.input.ids import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
-from littlehorse.cli.input.json_text import json_of, read_json
-from littlehorse.cli.input.numbers import read_double, read_int
-from littlehorse.cli.input.timestamps import parse_time, time_text
-from littlehorse.model import ThreadVarDef, TypeDefinition, VariableType, VariableValue, WfSpec
-from littlehorse.story.generated_names import named_variables
-from littlehorse.text.run_ids import run_name
-from littlehorse.text.typed_text import plain, quoted, trimmed
+from littlehorse.model import ThreadVarDef, TypeDefinition, VariableValue, WfSpec
+from littlehorse.runs.story.generated_names import named_variables
+from littlehorse.text.typed_text import quoted
+from littlehorse.values.readers.composites import StructDefs, type_text
+from littlehorse.values.readers.timestamps import parse_time, time_text
+from littlehorse.values.readers.variables import json_value, read_value, seconds_between, value_text
 
 __all__ = [
     "find_variable",
@@ -60,88 +51,3 @@ def parse_value(
     except ValueError as error:
         expected = type_text(declared)
         raise CliError(f"{quoted(text)} is not a value of type {expected} for {role} {name!r}: {error}.") from error
-
-
-def read_value(text: str, declared: TypeDefinition, struct_defs: StructDefs | None = None) -> VariableValue:
-    """Parses `text` like `parse_value`. Raises ValueError that contains only the reason, or CliError."""
-    text.encode()  # text in another encoding, e.g. of a file in UTF-16, has characters that cannot be encoded
-    if declared.WhichOneof("defined_type") in (None, "primitive_type"):  # without a type, JSON_OBJ (01/TYP-2)
-        return _primitive(text, declared.primitive_type)
-    return json_value(read_json(text), declared, struct_defs)
-
-
-def json_value(content: Any, declared: TypeDefinition, struct_defs: StructDefs | None = None) -> VariableValue:
-    """Converts parsed JSON to a value of this type. Raises ValueError that contains only the reason, or CliError."""
-    return typed_value(content, declared, _primitive, struct_defs)
-
-
-def value_text(value: VariableValue) -> str:
-    """Formats a value for tables."""
-    case = value.WhichOneof("value")
-    if case is None:
-        return "-"
-    content = getattr(value, case)
-    if case == "bool":
-        return "true" if content else "false"
-    if case == "bytes":
-        return base64.b64encode(content).decode()
-    if case == "wf_run_id":
-        return run_name(content)
-    if case == "utc_timestamp":
-        return time_text(content)
-    if case == "struct":
-        fields = (f"{name}: {value_text(field.value)}" for name, field in sorted(content.struct.fields.items()))
-        return f"{content.struct_def_id.name}({', '.join(fields)})"
-    if case == "array":
-        return f"[{', '.join(value_text(item) for item in content.items)}]"
-    if case == "map":
-        entries = (f"{value_text(entry.key)}: {value_text(entry.value)}" for entry in content.entries)
-        return f"{{{', '.join(entries)}}}"
-    return str(content)
-
-
-def seconds_between(start: Timestamp, end: Timestamp) -> float:
-    """Returns the seconds from `start` to `end`."""
-    return (end.ToNanoseconds() - start.ToNanoseconds()) / 1e9
-
-
-def _primitive(text: str, kind: VariableType) -> VariableValue:
-    """Parses a value of a primitive type. Raises ValueError with the reason."""
-    return _PARSERS[kind](text)
-
-
-def _str(text: str) -> str:
-    """Removes the byte-order mark and the last line end of a Windows file, which "$(cat name.txt)" passes on."""
-    text = text.removeprefix("\ufeff")
-    return text.rstrip("\r\n") if text.endswith("\r") else text
-
-
-def _bool(text: str) -> bool:
-    written = plain(text).lower()
-    if written not in ("true", "false"):
-        raise ValueError("write true or false")
-    return written == "true"
-
-
-def _bytes(text: str) -> bytes:
-    """Decodes base64 with or without padding, with line breaks, and with the standard or the URL alphabet."""
-    digits = "".join(trimmed(text).split()).translate(_URL_ALPHABET)
-    try:
-        return base64.b64decode(digits + "=" * (-len(digits) % 4), validate=True)
-    except (binascii.Error, ValueError) as error:
-        raise ValueError("write base64, e.g. aGVsbG8=") from error
-
-
-_URL_ALPHABET = str.maketrans("-_", "+/")
-
-_PARSERS: dict[VariableType, Callable[[str], VariableValue]] = {
-    VariableType.STR: lambda text: VariableValue(str=_str(text)),
-    VariableType.INT: lambda text: VariableValue(int=read_int(text)),
-    VariableType.DOUBLE: lambda text: VariableValue(double=read_double(text)),
-    VariableType.BOOL: lambda text: VariableValue(bool=_bool(text)),
-    VariableType.BYTES: lambda text: VariableValue(bytes=_bytes(text)),
-    VariableType.JSON_OBJ: lambda text: VariableValue(json_obj=json_of(text, dict)),
-    VariableType.JSON_ARR: lambda text: VariableValue(json_arr=json_of(text, list)),
-    VariableType.WF_RUN_ID: lambda text: VariableValue(wf_run_id=parse_wf_run_id(text)),
-    VariableType.TIMESTAMP: lambda text: VariableValue(utc_timestamp=parse_time(text)),
-}

@@ -7,7 +7,6 @@ from datetime import datetime, timedelta
 from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, overload
 
-from littlehorse.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.client.asynchronous.bulk_start import CONCURRENCY_DEFAULT, AsyncBulkStart
 from littlehorse.client.asynchronous.completion import AsyncCompletionWait
 from littlehorse.client.asynchronous.prepared import AsyncJobStart, AsyncNamedStart, AsyncPreparedStart
@@ -33,8 +32,9 @@ from littlehorse.client.values import (
 from littlehorse.client.waiting import Status
 from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options, workflow_name
 from littlehorse.config import LHConfig
-from littlehorse.definitions.limit import Limit
+from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.limit import Limit
 from littlehorse.model import (
     CorrelatedEventId,
     ExternalEventDefId,

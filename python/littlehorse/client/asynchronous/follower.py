@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator
 
 import grpc
 
-from littlehorse.admin.admin_pb2 import FollowWfRunRequest
 from littlehorse.client.connection import CALL_SECONDS, AsyncConnection
 from littlehorse.client.errors import ClientError, Unreachable
 from littlehorse.client.following import (
@@ -22,6 +21,7 @@ from littlehorse.client.following import (
     progress_of,
 )
 from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, POLL_SECONDS_MAX
+from littlehorse.connection.admin.admin_pb2 import FollowWfRunRequest
 from littlehorse.model import ListNodeRunsRequest, NodeRun, WfRun, WfRunId
 
 

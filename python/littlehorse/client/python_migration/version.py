@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Iterator
 
 from littlehorse.model import Node, WfSpec
-from littlehorse.story.error_causes import node_title
-from littlehorse.story.program import Program
-from littlehorse.story.step_order import nodes_in_order, steps_of
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.program import Program
+from littlehorse.runs.story.step_order import nodes_in_order, steps_of
 
 # Name of the ThreadSpec, name of the node.
 NodeKey = tuple[str, str]

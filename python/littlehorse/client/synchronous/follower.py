@@ -11,7 +11,6 @@ from collections.abc import Iterator
 
 import grpc
 
-from littlehorse.admin.admin_pb2 import FollowWfRunRequest
 from littlehorse.client.connection import CALL_SECONDS, Connection
 from littlehorse.client.errors import ClientError, Unreachable
 from littlehorse.client.following import (
@@ -25,6 +24,7 @@ from littlehorse.client.following import (
     progress_of,
 )
 from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, POLL_SECONDS_MAX
+from littlehorse.connection.admin.admin_pb2 import FollowWfRunRequest
 from littlehorse.model import ListNodeRunsRequest, NodeRun, WfRun, WfRunId
 
 

@@ -11,7 +11,6 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
-from littlehorse.admin.admin_pb2 import CancelWfRunRequest, ExceptionDetails, RerunWfRunRequest, SetVariableRequest
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import (
     ClientError,
@@ -42,6 +41,12 @@ from littlehorse.client.waiting import (
     deadline,
     poll_delay,
 )
+from littlehorse.connection.admin.admin_pb2 import (
+    CancelWfRunRequest,
+    ExceptionDetails,
+    RerunWfRunRequest,
+    SetVariableRequest,
+)
 from littlehorse.model import (
     COMPLETED,
     ApplyWorkflowMigrationPlanRequest,
@@ -67,14 +72,14 @@ from littlehorse.model import (
     WorkflowEventId,
     WorkflowMigrationPlanId,
 )
-from littlehorse.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
-from littlehorse.story.corrections import latest_correction
-from littlehorse.story.declared_variables import declared_variables
-from littlehorse.story.failure_trace import failure_traceback
-from littlehorse.story.find_step import find_step
-from littlehorse.story.generated_names import is_python, with_titles
-from littlehorse.story.rescue_target import rescue_target
-from littlehorse.story.run_data import fetch_failed_steps
+from littlehorse.runs.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
+from littlehorse.runs.story.corrections import latest_correction
+from littlehorse.runs.story.declared_variables import declared_variables
+from littlehorse.runs.story.failure_trace import failure_traceback
+from littlehorse.runs.story.find_step import find_step
+from littlehorse.runs.story.generated_names import is_python, with_titles
+from littlehorse.runs.story.rescue_target import rescue_target
+from littlehorse.runs.story.run_data import fetch_failed_steps
 from littlehorse.text.run_ids import run_name
 
 T = TypeVar("T")

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from littlehorse.admin.admin_pb2 import AwaitWfRunRequest
 from littlehorse.client.connection import CALL_SECONDS, Connection
 from littlehorse.client.errors import ClientError, NotFound
 from littlehorse.client.waiting import POLL_SECONDS_MAX
+from littlehorse.connection.admin.admin_pb2 import AwaitWfRunRequest
 from littlehorse.model import WfRun, WfRunId
 
 RESPONSE_SECONDS_MIN = 1.0

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from littlehorse.admin.admin_pb2 import WfSpecSource
+from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.durable.compiler import waits  # noqa: F401  # it registers its constructs
 from littlehorse.durable.compiler.emit import emit_request, emit_source
 from littlehorse.durable.compiler.lower import lower_workflow

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from pathlib import Path
 
-from littlehorse.admin.admin_pb2 import WfSpecSource
+from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.definitions.spec_extensions import use_python_rules
 from littlehorse.durable.compiler.expression import fill, untyped
 from littlehorse.durable.compiler.graph import Graph, Node, Thread

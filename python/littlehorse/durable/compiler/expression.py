@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from littlehorse.converter import dump_json
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableAssignment
+from littlehorse.values.converter import dump_json
 
 _TOTAL = frozenset(("literal", "variable", "output", "same", "ok", "not", "bool", "is_none", "if"))
 """Operations that cannot fail."""

@@ -22,8 +22,6 @@ import operator
 from collections.abc import Callable
 from typing import Any
 
-from littlehorse.converter import UnsupportedAnnotation
-from littlehorse.converter.json_values import json_text
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.durable.steps.operations import OPERATIONS, require_public
 from littlehorse.durable.steps.user_code import UserCode
@@ -31,6 +29,8 @@ from littlehorse.durable.values.encoding import Encoding
 from littlehorse.durable.values.failures import failure_of
 from littlehorse.durable.values.losses import Unstorable
 from littlehorse.durable.values.types import Kind
+from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.values.converter.json_values import json_text
 
 BUILT_IN_TASK = COMPUTING_TASK
 """Name of the TaskDef for operations that need nothing but the standard library."""

@@ -22,9 +22,9 @@ from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from littlehorse.converter.json_values import to_json_value
 from littlehorse.durable.values.failures import split
 from littlehorse.durable.values.passing import passed, require_utc
+from littlehorse.values.converter.json_values import to_json_value
 
 Function = Callable[..., Any]
 

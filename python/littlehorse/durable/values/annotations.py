@@ -14,9 +14,6 @@ from enum import Enum
 from typing import Any, get_args, get_origin
 from uuid import UUID
 
-from littlehorse.converter import UnsupportedAnnotation, codec_for
-from littlehorse.converter.codec_builder import hints_of
-from littlehorse.converter.json_values import is_pydantic_model
 from littlehorse.durable.values.types import (
     ANY,
     BOOL,
@@ -34,6 +31,9 @@ from littlehorse.durable.values.types import (
 )
 from littlehorse.durable.values.unions import require_distinct_members
 from littlehorse.lh_struct import is_lh_struct
+from littlehorse.values.converter import UnsupportedAnnotation, codec_for
+from littlehorse.values.converter.codec_builder import hints_of
+from littlehorse.values.converter.json_values import is_pydantic_model
 
 TEXT_CLASSES = (Decimal, datetime, date, time, timedelta, UUID, bytes)
 

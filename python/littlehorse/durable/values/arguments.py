@@ -11,13 +11,13 @@ from functools import partial
 from inspect import Signature
 from typing import Any, is_typeddict
 
-from littlehorse.converter import TypeCodec, UnsupportedAnnotation, ValueMismatch, codec_for
-from littlehorse.converter.codec import FloatCodec, JsonCodec
-from littlehorse.converter.containers import DictCodec, ListCodec, TupleCodec
-from littlehorse.converter.json_values import is_record
-from littlehorse.converter.records import RecordCodec
-from littlehorse.converter.unions import UnionCodec
 from littlehorse.model.common_enums_pb2 import VariableType
+from littlehorse.values.converter import TypeCodec, UnsupportedAnnotation, ValueMismatch, codec_for
+from littlehorse.values.converter.codec import FloatCodec, JsonCodec
+from littlehorse.values.converter.containers import DictCodec, ListCodec, TupleCodec
+from littlehorse.values.converter.json_values import is_record
+from littlehorse.values.converter.records import RecordCodec
+from littlehorse.values.converter.unions import UnionCodec
 
 _JSON_CLASSES = (bool, int, float, str, list, dict)
 _COLLECTIONS = (list, tuple, set, frozenset)

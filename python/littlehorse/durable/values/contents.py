@@ -5,15 +5,15 @@ from __future__ import annotations
 from datetime import UTC
 from typing import Any
 
-from littlehorse.converter import codec_for
-from littlehorse.converter.json_values import to_json_value
-from littlehorse.converter.type_hints import to_typed_value
 from littlehorse.durable.values.annotations import type_of
 from littlehorse.durable.values.encoding import Encoding
 from littlehorse.durable.values.passing import passed
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.utils import extract_value
+from littlehorse.values.converter import codec_for
+from littlehorse.values.converter.json_values import to_json_value
+from littlehorse.values.converter.type_hints import to_typed_value
 
 
 class _AnyNames:

@@ -10,8 +10,8 @@ from datetime import datetime, time
 from decimal import Decimal
 from typing import Any, NamedTuple
 
-from littlehorse.converter.json_values import is_pydantic_model
 from littlehorse.lh_struct import is_lh_struct
+from littlehorse.values.converter.json_values import is_pydantic_model
 
 SEQUENCES = (list, tuple, deque)
 SETS = (set, frozenset)

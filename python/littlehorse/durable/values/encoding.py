@@ -12,10 +12,6 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, Protocol, cast
 from zoneinfo import ZoneInfo
 
-from littlehorse.converter import UnsupportedAnnotation, codec_for
-from littlehorse.converter.codec import item_from_json
-from littlehorse.converter.json_values import is_pydantic_model, is_record, to_json_value
-from littlehorse.converter.records import ObjectCodec
 from littlehorse.definitions.spec_extensions import TYPE_TAG
 from littlehorse.durable.values.annotations import (
     TEXT_CLASSES,
@@ -30,6 +26,10 @@ from littlehorse.durable.values.annotations import (
 from littlehorse.durable.values.losses import Unstorable, lost_in_text, not_json, require_no_loss
 from littlehorse.durable.values.types import ANY, JSON, NUMBERS, SETS, Kind, Type
 from littlehorse.durable.values.unions import field_annotations, has_validators
+from littlehorse.values.converter import UnsupportedAnnotation, codec_for
+from littlehorse.values.converter.codec import item_from_json
+from littlehorse.values.converter.json_values import is_pydantic_model, is_record, to_json_value
+from littlehorse.values.converter.records import ObjectCodec
 
 TAG = TYPE_TAG
 

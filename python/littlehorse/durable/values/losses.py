@@ -12,8 +12,6 @@ from decimal import Decimal
 from enum import Enum
 from typing import Any, Literal, get_args, get_origin, is_typeddict
 
-from littlehorse.converter.codec_builder import SEPARATE_MEMBERS, hints_of
-from littlehorse.converter.json_values import is_pydantic_model, is_record
 from littlehorse.durable.values.differences import (
     MEMBER,
     MISSING,
@@ -26,6 +24,8 @@ from littlehorse.durable.values.differences import (
     is_equal,
 )
 from littlehorse.durable.values.unions import field_annotations, has_own_constructor, members_of
+from littlehorse.values.converter.codec_builder import SEPARATE_MEMBERS, hints_of
+from littlehorse.values.converter.json_values import is_pydantic_model, is_record
 
 JSON_CLASSES = (bool, int, float, str, list, dict)
 

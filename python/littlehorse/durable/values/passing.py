@@ -11,10 +11,6 @@ from inspect import Signature
 from types import NoneType
 from typing import Any
 
-from littlehorse.converter import UnsupportedAnnotation, codec_for, json_text
-from littlehorse.converter.codec_builder import unwrapped
-from littlehorse.converter.json_values import is_record
-from littlehorse.converter.type_hints import has_type, value_writer
 from littlehorse.durable.values.annotations import type_of
 from littlehorse.durable.values.arguments import Floats, received
 from littlehorse.durable.values.differences import differences
@@ -23,6 +19,10 @@ from littlehorse.durable.values.losses import Unstorable, lost_in_timestamp, req
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+from littlehorse.values.converter import UnsupportedAnnotation, codec_for, json_text
+from littlehorse.values.converter.codec_builder import unwrapped
+from littlehorse.values.converter.json_values import is_record
+from littlehorse.values.converter.type_hints import has_type, value_writer
 
 _CONTAINERS = (list, tuple, set, frozenset)
 _SCALARS = (str, int, float, bool)

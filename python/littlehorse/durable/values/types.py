@@ -1,6 +1,6 @@
 """Defines the types of values in a workflow. A type determines how its values are stored, as JSON.
 
-Values have the form that `littlehorse.converter` gives them inside JSON, so that tasks read them directly.
+Values have the form that `littlehorse.values.converter` gives them inside JSON, so that tasks read them directly.
 As for type checkers, a `float` may be an `int`, and an `int` a `bool`: each value keeps its own class.
 """
 

@@ -15,9 +15,9 @@ from collections.abc import Iterator
 from enum import Enum
 from typing import Any, get_args, get_origin
 
-from littlehorse.converter import UnsupportedAnnotation
-from littlehorse.converter.codec_builder import SEPARATE_MEMBERS, hints_of, unwrapped
-from littlehorse.converter.json_values import is_pydantic_model
+from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.values.converter.codec_builder import SEPARATE_MEMBERS, hints_of, unwrapped
+from littlehorse.values.converter.json_values import is_pydantic_model
 
 
 def members_of(annotation: Any) -> list[Any]:

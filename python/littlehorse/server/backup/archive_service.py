@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import asdict, replace
 from pathlib import Path
 
-from littlehorse.admin.admin_pb2 import ArchiveStatus, GetArchiveRequest, ServerArchive
+from littlehorse.connection.admin.admin_pb2 import ArchiveStatus, GetArchiveRequest, ServerArchive
 from littlehorse.server import engine as server_engine
 from littlehorse.server.backup.archive_files import CopyTarget
 from littlehorse.server.backup.archive_targets import open_archive

@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from google.protobuf.message import Message
 
 from littlehorse import model
-from littlehorse.admin.admin_pb2 import Limit
+from littlehorse.connection.admin.admin_pb2 import Limit
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.generated_names import named_variables
 from littlehorse.server import engine
 from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.record_pb2 import MetaEntry
 from littlehorse.shard.scan import FORMAT, View
-from littlehorse.story.error_causes import node_title
-from littlehorse.story.generated_names import named_variables
 
 # First byte of the keys of metadata (`TABLE_META` in rust/lh_machine/src/key.rs).
 METADATA = b"M"

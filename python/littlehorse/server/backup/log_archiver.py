@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Protocol
 
-from littlehorse.admin.admin_pb2 import ServerArchive
+from littlehorse.connection.admin.admin_pb2 import ServerArchive
 from littlehorse.server.backup.archive_files import (
     EMPTY_COPY,
     FULL_COPY,

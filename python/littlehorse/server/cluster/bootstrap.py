@@ -17,7 +17,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from littlehorse.admin.admin_pb2 import JoinRequest
+from littlehorse.connection.admin.admin_pb2 import JoinRequest
 from littlehorse.server import engine
 from littlehorse.server.cluster.membership.discovery import (
     ANSWER_TIMEOUT,

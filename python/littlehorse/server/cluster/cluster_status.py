@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from littlehorse.admin.admin_pb2 import ClusterServer, ClusterStatusResponse, MemberProgress, ShardStatus
+from littlehorse.connection.admin.admin_pb2 import ClusterServer, ClusterStatusResponse, MemberProgress, ShardStatus
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus, shard_name

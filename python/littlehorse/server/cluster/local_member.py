@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from littlehorse.admin.admin_pb2 import JoinRequest, RunMove
+from littlehorse.connection.admin.admin_pb2 import JoinRequest, RunMove
 from littlehorse.server.cluster.compat import shard_limit
 from littlehorse.server.cluster.membership.expulsion import record_expulsion
 from littlehorse.server.cluster.membership.group_plan import (

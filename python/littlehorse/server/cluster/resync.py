@@ -19,7 +19,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse, CopyForMemberRequest
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse, CopyForMemberRequest
 from littlehorse.server import engine
 from littlehorse.server.cluster.compat.whole_server import has_all_shards
 from littlehorse.server.cluster.local_member import Membership

@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable
 
-from littlehorse.admin.cluster_view import ClusterView
+from littlehorse.connection.admin.cluster_view import ClusterView
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.group_plan import VOTERS_MIN

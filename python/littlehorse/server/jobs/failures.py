@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from littlehorse.model import ERROR, EXCEPTION, LHErrorType, NodeRun, ThreadRun, WfRun, WfRunId
-from littlehorse.story import RunData, describe_run
-from littlehorse.story.error_causes import has_pasted_cause, node_title
-from littlehorse.story.root_failure import root_failure
-from littlehorse.story.tracebacks import reason_of, whole_reason_of
+from littlehorse.runs.story import RunData, describe_run
+from littlehorse.runs.story.error_causes import has_pasted_cause, node_title
+from littlehorse.runs.story.root_failure import root_failure
+from littlehorse.runs.story.tracebacks import reason_of, whole_reason_of
 from littlehorse.text.run_ids import run_name
 
 # A WfRun and the NodeRuns of its row. The last one of each thread is its current one.

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from enum import Enum, auto
 from functools import partial
 
-from littlehorse.admin.admin_pb2 import Limit
-from littlehorse.definitions.limit import has_numbers
+from littlehorse.connection.admin.admin_pb2 import Limit
+from littlehorse.definitions.limit_numbers import has_numbers
 from littlehorse.model import HALTED, RUNNING, STARTING, TASK_RUNNING, TaskRunId, WfRunId
 from littlehorse.server.definitions import SCAN_CHUNK, Kind
 from littlehorse.server.internal.command_pb2 import Command, CountWork

@@ -18,13 +18,13 @@ from littlehorse.model import (
     WfSpecId,
     WorkflowMigrationPlan,
 )
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.step_order import next_steps, reachable, steps_of
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
 from littlehorse.server.jobs.failures import RunWithNodes, is_stopped
 from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.services import Services
-from littlehorse.story.error_causes import node_title
-from littlehorse.story.step_order import next_steps, reachable, steps_of
 
 _ENDED = (COMPLETED, ERROR, EXCEPTION)
 

@@ -23,6 +23,7 @@ from littlehorse.model import (
     WfRunId,
     WfSpecId,
 )
+from littlehorse.runs.story.error_causes import node_title
 from littlehorse.server.definitions import StoredDefinition
 from littlehorse.server.jobs.failures import (
     FailurePoint,
@@ -33,7 +34,6 @@ from littlehorse.server.jobs.failures import (
     is_stopped,
 )
 from littlehorse.server.jobs.migrations import result_of_migration
-from littlehorse.story.error_causes import node_title
 from littlehorse.text.run_ids import run_name
 
 # Maximum number of results in the repair itself, all of which are written in each step. Beyond it, only the latest ones

@@ -29,6 +29,7 @@ from littlehorse.model import (
     WfRunId,
     WorkflowMigrationPlanId,
 )
+from littlehorse.runs.story.generated_names import is_python, with_titles
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command, ConditionalCommand
@@ -62,7 +63,6 @@ from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards
 from littlehorse.server.search.wf_run_search import WfRunSearch
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import Position, TimeRange
-from littlehorse.story.generated_names import is_python, with_titles
 from littlehorse.text.run_ids import run_id_of, run_name
 
 # One step a second: it takes as many runs as the rate allows and checks the runs in progress.

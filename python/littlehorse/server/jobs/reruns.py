@@ -15,11 +15,11 @@ from typing import Any
 from google.protobuf.json_format import ParseDict
 
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, STARTING, LHStatus, VariableValue, WfRunId
+from littlehorse.runs.story.error_causes import node_title
 from littlehorse.server.cluster.placement.slot_plan import SLOTS
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.command_pb2 import Command, RerunWfRun
 from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, failure_of
-from littlehorse.story.error_causes import node_title
 
 
 def new_run_id(keys: KeyLayout, tenant: str, repair: str, run: str) -> str:

@@ -15,8 +15,7 @@ from typing import Any
 
 from google.protobuf.json_format import MessageToDict
 
-from littlehorse.admin.admin_pb2 import Change
-from littlehorse.converter import dump_json
+from littlehorse.connection.admin.admin_pb2 import Change
 from littlehorse.server.definitions import Kind
 from littlehorse.server.delivery.errors import DeliveryRejected, MessageTooLarge
 from littlehorse.server.delivery.http_post import post, redacted_url
@@ -24,6 +23,7 @@ from littlehorse.server.delivery.retry_loop import Backoff, Key, Receiver, Retry
 from littlehorse.server.delivery.signature import message_id, signed_headers
 from littlehorse.server.search import change_feed
 from littlehorse.server.services import Services
+from littlehorse.values.converter import dump_json
 
 logger = logging.getLogger(__name__)
 

@@ -26,9 +26,9 @@ from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.struct_pb2 import Struct
 from google.rpc import code_pb2
 
-from littlehorse.admin.admin_pb2 import ChangeInboxTaskRequest
-from littlehorse.admin.client import SERVICE
-from littlehorse.admin.struct_form import has_struct_form, to_struct
+from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest
+from littlehorse.connection.admin.client import SERVICE
+from littlehorse.connection.admin.struct_form import has_struct_form, to_struct
 from littlehorse.model import CorrelatedEventId
 from littlehorse.model.service_pb2 import DESCRIPTOR
 from littlehorse.server.monitoring.log import redirect_descriptor

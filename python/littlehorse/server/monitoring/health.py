@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from http import HTTPStatus
 from pathlib import Path
 
-from littlehorse.admin.admin_pb2 import ArchiveStatus
+from littlehorse.connection.admin.admin_pb2 import ArchiveStatus
 from littlehorse.server.monitoring.metrics import Exposition
 from littlehorse.server.monitoring.server_status import Status
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from littlehorse.admin.admin_pb2 import ArchiveStatus
+from littlehorse.connection.admin.admin_pb2 import ArchiveStatus
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 
 # Writes that take longer are reported: a server cannot work well with such a disk.

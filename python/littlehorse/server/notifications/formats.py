@@ -14,9 +14,9 @@ from enum import StrEnum
 from typing import Any
 from urllib.parse import parse_qs, quote, urlsplit
 
-from littlehorse.converter import dump_json
 from littlehorse.server.notifications.message import PROBLEMS_MAX, Message, Paragraph, plain_text
 from littlehorse.server.notifications.problems import Topic
+from littlehorse.values.converter import dump_json
 
 Json = dict[str, Any]
 

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from urllib.parse import urlencode
 
-from littlehorse.admin.admin_pb2 import Limit, WfRunRow
-from littlehorse.admin.cluster_advice import advice, summary
-from littlehorse.admin.cluster_view import ClusterView
+from littlehorse.connection.admin.admin_pb2 import Limit, WfRunRow
+from littlehorse.connection.admin.cluster_advice import advice, summary
+from littlehorse.connection.admin.cluster_view import ClusterView
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -24,6 +24,9 @@ from littlehorse.model import (
     TaskStatus,
     WfSpec,
 )
+from littlehorse.runs.story import RunData, describe_run, wait_reasons
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.generated_names import queue_title
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
@@ -34,9 +37,6 @@ from littlehorse.server.search.run_counts import counts_of
 from littlehorse.server.search.task_run_search import find_task_runs
 from littlehorse.server.search.wf_run_rows import rows_of
 from littlehorse.server.services import Services
-from littlehorse.story import RunData, describe_run, wait_reasons
-from littlehorse.story.error_causes import node_title
-from littlehorse.story.generated_names import queue_title
 from littlehorse.text.run_ids import run_name
 
 DAY_MS = 24 * 60 * 60 * 1000

@@ -6,7 +6,7 @@ import hashlib
 import json
 from dataclasses import asdict
 
-from littlehorse.admin.admin_pb2 import AcknowledgeCauseRequest, AcknowledgeCauseResponse
+from littlehorse.connection.admin.admin_pb2 import AcknowledgeCauseRequest, AcknowledgeCauseResponse
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import invalid

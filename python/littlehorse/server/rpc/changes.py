@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.connection.admin.admin_pb2 import (
     DeleteWebhookRequest,
     ListWebhooksRequest,
     ListWebhooksResponse,
@@ -15,7 +15,7 @@ from littlehorse.admin.admin_pb2 import (
     ReadChangesRequest,
     ReadChangesResponse,
 )
-from littlehorse.admin.admin_pb2 import Webhook as WebhookResponse
+from littlehorse.connection.admin.admin_pb2 import Webhook as WebhookResponse
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.delivery.http_post import InvalidWebhookUrl, parse_url

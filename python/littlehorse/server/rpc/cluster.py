@@ -5,7 +5,7 @@ from __future__ import annotations
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.wrappers_pb2 import BytesValue
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.connection.admin.admin_pb2 import (
     ClusterStatusRequest,
     ClusterStatusResponse,
     CopyForMemberRequest,
@@ -20,8 +20,8 @@ from littlehorse.admin.admin_pb2 import (
     TransferShardRequest,
     TransferShardResponse,
 )
-from littlehorse.admin.cluster_advice import removal_obstacle
-from littlehorse.admin.cluster_view import ClusterView
+from littlehorse.connection.admin.cluster_advice import removal_obstacle
+from littlehorse.connection.admin.cluster_view import ClusterView
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.cluster.resharding import shard_requests
 from littlehorse.server.cluster.transfer.copy_provider import CopyInProgress

@@ -13,14 +13,14 @@ from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.connection.admin.admin_pb2 import (
     DeleteLimitRequest,
     GetLimitRequest,
     Limit,
     ListLimitsRequest,
     ListLimitsResponse,
 )
-from littlehorse.definitions.limit import has_numbers
+from littlehorse.definitions.limit_numbers import has_numbers
 from littlehorse.model import (
     BOOL,
     DOUBLE,

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.admin.admin_pb2 import SumTaskMetricsResponse
+from littlehorse.connection.admin.admin_pb2 import SumTaskMetricsResponse
 from littlehorse.model import (
     QUOTA_USAGE_METRIC,
     TASK_METRIC,

@@ -9,14 +9,14 @@ import uuid
 
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.connection.admin.admin_pb2 import (
     DeleteNotificationChannelRequest,
     ListNotificationChannelsRequest,
     ListNotificationChannelsResponse,
     PutNotificationChannelRequest,
     TestNotificationChannelRequest,
 )
-from littlehorse.admin.admin_pb2 import NotificationChannel as ChannelResponse
+from littlehorse.connection.admin.admin_pb2 import NotificationChannel as ChannelResponse
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.delivery.errors import DeliveryRejected

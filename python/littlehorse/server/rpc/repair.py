@@ -12,7 +12,7 @@ from typing import Any
 
 from google.protobuf.json_format import MessageToDict, ParseDict
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.connection.admin.admin_pb2 import (
     ChangeRepairRequest,
     CreateRepairRequest,
     GetRepairRequest,
@@ -21,6 +21,7 @@ from littlehorse.admin.admin_pb2 import (
     Repair,
 )
 from littlehorse.model import DeleteWfRunRequest, LHStatus, SearchWfRunRequest, WorkflowMigrationPlanId
+from littlehorse.runs.story.error_causes import pasted_cause
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
@@ -47,7 +48,6 @@ from littlehorse.server.search.run_index import open_index
 from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.search.wf_run_search import require_legal
 from littlehorse.server.services import Services
-from littlehorse.story.error_causes import pasted_cause
 from littlehorse.text.run_ids import is_run_name
 
 # A higher rate would leave no time to notice a mistake.

@@ -9,7 +9,7 @@ import hashlib
 
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.connection.admin.admin_pb2 import (
     DeleteSavedViewRequest,
     ListSavedViewsRequest,
     ListSavedViewsResponse,

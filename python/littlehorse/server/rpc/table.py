@@ -16,8 +16,8 @@ from google.protobuf.struct_pb2 import Struct
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from littlehorse import model
-from littlehorse.admin import admin_pb2 as admin
-from littlehorse.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
+from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
 from littlehorse.server.cluster.membership.server_calls import ServerCalls
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import Code, RpcError, invalid

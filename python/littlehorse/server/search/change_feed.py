@@ -13,7 +13,7 @@ import re
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from littlehorse.admin.admin_pb2 import Change
+from littlehorse.connection.admin.admin_pb2 import Change
 from littlehorse.model import Tenant
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind

@@ -17,14 +17,14 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, NodeRun, WfRun, WfRunId
+from littlehorse.runs.story import RunData, describe_run
+from littlehorse.runs.story.root_failure import root_failure
+from littlehorse.runs.story.stops import cancellation_of
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import RunCounts
 from littlehorse.server.search.run_index import Index, RunIndex, decode
 from littlehorse.server.search.store_views import open_stores
 from littlehorse.shard.scan import FORMAT, Position, TimeRange, View
-from littlehorse.story import RunData, describe_run
-from littlehorse.story.root_failure import root_failure
-from littlehorse.story.stops import cancellation_of
 from littlehorse.text.run_ids import run_name
 
 DAY_MS = 24 * 60 * 60 * 1000

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse.admin.admin_pb2 import ListWfRunsResponse, WfRunRow
+from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse, WfRunRow
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.search.wf_run_search import WfRunPage
 from littlehorse.shard.scan import decode_position

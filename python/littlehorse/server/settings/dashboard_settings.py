@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from littlehorse.dashboard import parse_dashboard_address
 from littlehorse.server.settings.setting import Setting, content_of
-from littlehorse.web.settings import parse_public_url
+from littlehorse.web_settings.address import parse_dashboard_address
+from littlehorse.web_settings.process import parse_public_url
 
 DASHBOARD = Setting(
     "dashboard", "HOST:PORT", None, parse_dashboard_address, "address",

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from littlehorse.dashboard.address import ANY_PORT, DEFAULT_ADDRESS, OFF, ServerTarget
 from littlehorse.server.settings.config import ServerConfig
 from littlehorse.server.settings.listeners import TOKEN, Listener
-from littlehorse.web.settings import ProviderSettings, WebSettings
+from littlehorse.web_settings.address import ANY_PORT, DEFAULT_ADDRESS, OFF, ServerTarget
+from littlehorse.web_settings.process import ProviderSettings, WebSettings
 
 
 def web_settings_of(config: ServerConfig, listeners: Sequence[Listener]) -> WebSettings | None:

@@ -19,9 +19,9 @@ from authlib.common.urls import add_params_to_uri
 
 from littlehorse.cli.access.identity_provider import IdentityProvider
 from littlehorse.cli.errors import CliError
-from littlehorse.dashboard.response import RequestError
-from littlehorse.dashboard.response_cache import ExpiringCache
-from littlehorse.web.settings import ProviderSettings
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.response_cache import ExpiringCache
+from littlehorse.web_settings.process import ProviderSettings
 
 # Leaves time to find a password and to set up a second factor.
 LOGIN_SECONDS = 1800

@@ -15,16 +15,16 @@ from google.protobuf.empty_pb2 import Empty
 from starlette.requests import Request
 from starlette.responses import Response
 
-from littlehorse.dashboard.pages import Viewer
-from littlehorse.dashboard.response import RequestError, as_json
-from littlehorse.dashboard.server_channel import ServerChannel
-from littlehorse.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.pages import Viewer
+from littlehorse.web.dashboard.response import RequestError, as_json
+from littlehorse.web.dashboard.server_channel import ServerChannel
+from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.logins.code_flow import LOGIN_SECONDS, CodeFlow, PendingLogin
 from littlehorse.web.logins.cookies import cookie, cookie_of
 from littlehorse.web.logins.sessions import Sessions
 from littlehorse.web.logins.user_token import UserToken
 from littlehorse.web.server_access import TOKEN
-from littlehorse.web.settings import ProviderSettings, WebSettings
+from littlehorse.web_settings.process import ProviderSettings, WebSettings
 
 logger = logging.getLogger(__name__)
 
@@ -166,7 +166,7 @@ class LoginRoutes:
 
     def _identify(self, client: ServerClient) -> Viewer:
         """Creates the viewer of a user, with the name and the tenant that the server reports."""
-        from littlehorse.dashboard.views.access import home_tenant
+        from littlehorse.web.dashboard.views.access import home_tenant
 
         principal = client.call("Whoami", Empty())
         at_home = client.in_tenant(self._server.tenant or home_tenant(principal))

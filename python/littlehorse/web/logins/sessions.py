@@ -8,7 +8,7 @@ import time
 from collections import OrderedDict
 from dataclasses import dataclass, field
 
-from littlehorse.dashboard.pages import Viewer
+from littlehorse.web.dashboard.pages import Viewer
 
 # An unused session ends after this time, so that a login lasts for a working day.
 IDLE_SECONDS = 12 * 3600.0

@@ -13,7 +13,7 @@ from typing import Any
 
 from littlehorse.cli.access.identity_provider import Refused
 from littlehorse.cli.errors import CliError
-from littlehorse.dashboard.response import RequestError
+from littlehorse.web.dashboard.response import RequestError
 
 logger = logging.getLogger(__name__)
 

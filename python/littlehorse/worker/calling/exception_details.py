@@ -7,7 +7,7 @@ import traceback
 from pathlib import Path
 from typing import Any
 
-from littlehorse.admin.admin_pb2 import ExceptionDetails, ReportExtension
+from littlehorse.connection.admin.admin_pb2 import ExceptionDetails, ReportExtension
 from littlehorse.definitions.spec_extensions import TASK_FRAMES, class_names, new_failure
 from littlehorse.exceptions import LHTaskException
 from littlehorse.utils import sendable

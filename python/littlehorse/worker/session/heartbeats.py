@@ -11,7 +11,7 @@ import asyncio
 import time
 from collections.abc import Sequence
 
-from littlehorse.admin.admin_pb2 import HeartbeatReceipt
+from littlehorse.connection.admin.admin_pb2 import HeartbeatReceipt
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch, Work
 from littlehorse.worker.session.worker_session import WorkerSession

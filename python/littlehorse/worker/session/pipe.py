@@ -14,8 +14,8 @@ from typing import Protocol
 import grpc
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.admin.admin_pb2 import WorkerSessionRequest
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.admin_pb2 import WorkerSessionRequest
 from littlehorse.worker.transport import can_use_extension
 
 _PATH = "/lhadmin.Admin/WorkerSession"

@@ -17,7 +17,8 @@ import grpc
 from google.protobuf.message import DecodeError
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.admin_pb2 import (
     HeartbeatReceipt,
     PollStreamRequest,
     SessionCallResult,
@@ -25,7 +26,6 @@ from littlehorse.admin.admin_pb2 import (
     WorkerSessionRequest,
     WorkerSessionResponse,
 )
-from littlehorse.config import LHConfig
 from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse
 from littlehorse.worker.session.pipe import Pipe, SessionError, open_pipe
 

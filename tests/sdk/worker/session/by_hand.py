@@ -10,7 +10,7 @@ from typing import Any
 
 import grpc
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.connection.admin.admin_pb2 import (
     HeartbeatReceipt,
     PollStreamRequest,
     SessionCall,

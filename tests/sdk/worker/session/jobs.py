@@ -4,8 +4,8 @@ import asyncio
 import os
 from pathlib import Path
 
-from littlehorse.definitions.limit import Limit
 from littlehorse.durable import task
+from littlehorse.durable.limit import Limit
 from littlehorse.worker import WorkerContext
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 import pytest
 
-from littlehorse.admin.admin_pb2 import PollStreamRequest, SessionCall, WatchTaskAttemptRequest
+from littlehorse.connection.admin.admin_pb2 import PollStreamRequest, SessionCall, WatchTaskAttemptRequest
 from littlehorse.model import (
     LHStatus,
     PutCheckpointRequest,

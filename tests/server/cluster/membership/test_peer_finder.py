@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
 from littlehorse.server.cluster.membership.discovery import Answer, Member, NoAnswer
 from littlehorse.server.cluster.membership.peer_finder import ASKED_MAX, PROBLEM_AFTER_SECONDS, PeerFinder
 from littlehorse.server.internal.cluster_pb2 import ServerEntry

@@ -7,8 +7,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse, SetCopiesRequest
-from littlehorse.admin.client import AdminClient
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse, SetCopiesRequest
+from littlehorse.connection.admin.client import AdminClient
 from tests.cluster.servers import JOIN_SECONDS
 from tests.support.driver import ServerProcess, eventually
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import PlacementDelays
+from littlehorse.connection.admin.admin_pb2 import PlacementDelays
 from littlehorse.server.cluster.membership.group_plan import PlannedReplicas
 from littlehorse.server.cluster.placement.placement_planner import (
     INTERVAL_SECONDS,

@@ -12,8 +12,8 @@ import grpc
 import pytest
 
 from littlehorse import _core
-from littlehorse.admin.admin_pb2 import DeleteLimitRequest, Limit
-from littlehorse.admin.client import AdminClient
+from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, Limit
+from littlehorse.connection.admin.client import AdminClient
 from littlehorse.model import (
     OutputTopicConfig,
     PutQuotaRequest,

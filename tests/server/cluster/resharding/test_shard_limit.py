@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from littlehorse.admin.admin_pb2 import JoinRequest
+from littlehorse.connection.admin.admin_pb2 import JoinRequest
 from littlehorse.server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
 from littlehorse.server.cluster.resharding.shard_requests import split_shard
 from littlehorse.server.cluster.resharding.slot_mover import SHARDS_AT_ONCE

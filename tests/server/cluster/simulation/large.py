@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from types import SimpleNamespace
 from typing import Any
 
-from littlehorse.admin.admin_pb2 import ClusterStatusResponse
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse
 from littlehorse.server.cluster.membership.group_plan import METADATA_VOTERS
 from littlehorse.server.cluster.membership.groups import Row, parse_groups
 from littlehorse.server.cluster.membership.member_registry import PROTOCOL_VERSION

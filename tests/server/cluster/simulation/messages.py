@@ -11,7 +11,7 @@ import statistics
 from collections import Counter
 from dataclasses import dataclass
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
 from littlehorse.server.cluster.membership import peer_finder
 from littlehorse.server.cluster.membership.discovery import Answer, NoAnswer
 from littlehorse.server.cluster.placement import placement_planner, replica_keeper

@@ -6,7 +6,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.admin.admin_pb2 import ClusterStatusResponse
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusResponse
 from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.cluster.membership.groups import Row, parse_groups
 from littlehorse.server.cluster.membership.member_registry import ServerDescription

@@ -11,10 +11,6 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.listing import all_pages
 from littlehorse.cli.commands.many_runs.repair import ENDED
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
-from littlehorse.cli.display.spelling import is_current, newest_first, status_word, word
-from littlehorse.cli.input.durations import second_text
-from littlehorse.cli.input.statuses import run_status, status_words
-from littlehorse.cli.input.timestamps import earliest, latest, time_text
 from littlehorse.cli.lookup import find
 from littlehorse.model import (
     BULK_JOB_COMPLETED,
@@ -31,6 +27,10 @@ from littlehorse.model import (
     LHStatus,
     SearchBulkJobRequest,
 )
+from littlehorse.runs.display.spelling import is_current, newest_first, status_word, word
+from littlehorse.runs.display.statuses import run_status, status_words
+from littlehorse.values.readers.durations import second_text
+from littlehorse.values.readers.timestamps import earliest, latest, time_text
 
 POLL_SECONDS = 0.2
 

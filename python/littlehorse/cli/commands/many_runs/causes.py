@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 
-from littlehorse.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, CreateRepairRequest
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.lookup import if_permitted
+from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, CreateRepairRequest
 from littlehorse.model import ERROR
-from littlehorse.story.error_causes import is_cause_cut, pasted_cause
+from littlehorse.runs.story.error_causes import is_cause_cut, pasted_cause
 
 _CAUSES_MAX = 10
 """Maximum number of listed causes, so that they fit on the screen together with the repair."""

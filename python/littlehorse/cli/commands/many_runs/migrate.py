@@ -6,12 +6,12 @@ import argparse
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from littlehorse.admin.admin_pb2 import CreateRepairRequest
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.many_runs import repair
 from littlehorse.cli.commands.run import get_wf_spec
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
+from littlehorse.connection.admin.admin_pb2 import CreateRepairRequest
 from littlehorse.model import PutWorkflowMigrationPlanRequest, WfSpec
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Stores a migration plan, and creates a repair that applies it."""
     from littlehorse.client.migration import fetch_migration  # slow to import
-    from littlehorse.story.generated_names import is_python
+    from littlehorse.runs.story.generated_names import is_python
 
     old = get_wf_spec(connection, arguments.wf_spec, *arguments.old)
     new = get_wf_spec(connection, arguments.wf_spec, *(arguments.new or (None, None)))
@@ -72,7 +72,7 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
 
 def _plan_table(old: WfSpec, new: WfSpec, plan: PutWorkflowMigrationPlanRequest) -> Table:
     """Lists the steps thread by thread, in the order of the program. The names of steps repeat in other threads."""
-    from littlehorse.story.step_order import steps_of  # slow to import
+    from littlehorse.runs.story.step_order import steps_of  # slow to import
 
     table = Table(["THREAD", "STEP", "BECOMES"], complete=["STEP", "BECOMES"])
     targets = set()

@@ -8,7 +8,14 @@ from dataclasses import replace
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.admin.admin_pb2 import (
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.commands.many_runs.causes import present_causes
+from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
+from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
+from littlehorse.cli.input.values import parse_wf_run_id
+from littlehorse.cli.lookup import if_permitted
+from littlehorse.cli.parser import Assignments, whole_number
+from littlehorse.connection.admin.admin_pb2 import (
     ChangeRepairRequest,
     CreateRepairRequest,
     GetRepairRequest,
@@ -16,20 +23,13 @@ from littlehorse.admin.admin_pb2 import (
     ListRepairsResponse,
     Repair,
 )
-from littlehorse.admin.repair_outcome import count_left_behind, is_incomplete
-from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.commands.many_runs.causes import present_causes
-from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
-from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
-from littlehorse.cli.display.spelling import status_word, word
-from littlehorse.cli.input.durations import second_text
-from littlehorse.cli.input.statuses import run_status, status_words
-from littlehorse.cli.input.timestamps import earliest, latest
-from littlehorse.cli.input.values import parse_wf_run_id
-from littlehorse.cli.lookup import if_permitted
-from littlehorse.cli.parser import Assignments, whole_number
+from littlehorse.connection.admin.repair_outcome import count_left_behind, is_incomplete
 from littlehorse.model import STARTING, SearchWfRunRequest, SearchWfSpecRequest, VariableMatch
-from littlehorse.story.error_causes import OF_CHILD, OF_TASK_GROUP, node_title
+from littlehorse.runs.display.spelling import status_word, word
+from littlehorse.runs.display.statuses import run_status, status_words
+from littlehorse.runs.story.error_causes import OF_CHILD, OF_TASK_GROUP, node_title
+from littlehorse.values.readers.durations import second_text
+from littlehorse.values.readers.timestamps import earliest, latest
 
 # Maximum time that a command waits for the trial. A task may take longer.
 TRIAL_SECONDS = 30.0

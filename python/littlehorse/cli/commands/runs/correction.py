@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 from itertools import islice
 
-from littlehorse.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
@@ -14,6 +13,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, whole_number
+from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
 from littlehorse.model import (
     ERROR,
     HALTED,
@@ -23,10 +23,10 @@ from littlehorse.model import (
     VariableValue,
     WfRun,
 )
-from littlehorse.story.copies import open_copies
-from littlehorse.story.corrections import describe_tasks, latest_correction
-from littlehorse.story.declared_variables import declared_variables
-from littlehorse.story.find_step import find_step
+from littlehorse.runs.story.copies import open_copies
+from littlehorse.runs.story.corrections import describe_tasks, latest_correction
+from littlehorse.runs.story.declared_variables import declared_variables
+from littlehorse.runs.story.find_step import find_step
 from littlehorse.text.run_ids import run_name
 
 # Maximum number of copies of a variable that are named. A run may have thousands of child runs.

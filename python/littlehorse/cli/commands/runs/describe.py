@@ -7,15 +7,13 @@ import argparse
 import grpc
 from google.protobuf.message import Message
 
-from littlehorse.admin.admin_pb2 import WfRunHistory
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
-from littlehorse.cli.display.run_tree import RunTree
 from littlehorse.cli.display.show import end_text, wf_spec_id
 from littlehorse.cli.display.source_listing import Listing, listings
-from littlehorse.cli.display.spelling import is_current
 from littlehorse.cli.display.wait_reasons import reasons
 from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
+from littlehorse.connection.admin.admin_pb2 import WfRunHistory
 from littlehorse.model import (
     ExternalEventList,
     NodeRunList,
@@ -24,11 +22,13 @@ from littlehorse.model import (
     VariableList,
     WorkflowEventList,
 )
-from littlehorse.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
-from littlehorse.story.checkpoints import fetch_checkpoints
-from littlehorse.story.corrections import describe_tasks
-from littlehorse.story.error_causes import node_title
-from littlehorse.story.failure_trace import failure_traceback
+from littlehorse.runs.display.run_tree import RunTree
+from littlehorse.runs.display.spelling import is_current
+from littlehorse.runs.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
+from littlehorse.runs.story.checkpoints import fetch_checkpoints
+from littlehorse.runs.story.corrections import describe_tasks
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.text.run_ids import run_name
 
 

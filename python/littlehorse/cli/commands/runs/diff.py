@@ -9,28 +9,28 @@ from typing import Any
 import grpc
 from google.protobuf.struct_pb2 import Struct
 
-from littlehorse.admin.client import AdminClient
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.data_files.buckets import is_address
 from littlehorse.cli.data_files.moments import compare_moments
 from littlehorse.cli.display.output import CommandResult, Sentences, short_text
-from littlehorse.cli.display.spelling import is_current, status_word, word
 from littlehorse.cli.display.value_pairs import value_pair
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.timestamps import latest
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import find
-from littlehorse.dashboard.address import ServerTarget
-from littlehorse.dashboard.gaps import with_gaps
-from littlehorse.dashboard.json_view import FORM_TEXT_MAX, to_json_value
-from littlehorse.dashboard.query import Query
-from littlehorse.dashboard.response import RequestError
-from littlehorse.dashboard.server_channel import ServerChannel
-from littlehorse.dashboard.server_client import ServerClient
-from littlehorse.dashboard.views import compare
+from littlehorse.connection.admin.client import AdminClient
 from littlehorse.model import LittleHorseStub, VariableId
-from littlehorse.story.python_values import readable
+from littlehorse.runs.display.spelling import is_current, status_word, word
+from littlehorse.runs.story.python_values import readable
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.readers.timestamps import latest
+from littlehorse.web.dashboard.gaps import with_gaps
+from littlehorse.web.dashboard.json_view import FORM_TEXT_MAX, to_json_value
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.server_channel import ServerChannel
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views import compare
+from littlehorse.web_settings.address import ServerTarget
 
 _SIDES = ("one", "other")
 

@@ -7,11 +7,11 @@ import argparse
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.statuses import run_status
-from littlehorse.cli.input.timestamps import earliest, latest
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import LHStatus, SearchWfRunRequest, VariableMatch
+from littlehorse.runs.display.statuses import run_status
+from littlehorse.values.readers.timestamps import earliest, latest
 
 
 def add_span(parser: argparse.ArgumentParser) -> None:

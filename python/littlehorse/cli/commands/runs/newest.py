@@ -12,9 +12,9 @@ from littlehorse.cli.access.connection import Connection, credentials
 from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_request
 from littlehorse.cli.display.output import CommandResult, Sentences, Table
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.durations import second_text
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import SearchWfRunRequest
+from littlehorse.values.readers.durations import second_text
 
 _PAGE_RUNS = 100
 """Runs per call. Each comes with its variables and current steps."""
@@ -58,10 +58,10 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
 
 def _fetch(connection: Connection, search: SearchWfRunRequest, most: int, place: str) -> tuple[list[Any], str]:
     """Returns rows of the dashboard's list, and the place after them."""
-    from littlehorse.dashboard import ServerTarget  # slow to import
-    from littlehorse.dashboard.response import RequestError
-    from littlehorse.dashboard.run_pages import fetch_page
-    from littlehorse.dashboard.server_client import ServerClient
+    from littlehorse.web.dashboard import ServerTarget  # slow to import
+    from littlehorse.web.dashboard.response import RequestError
+    from littlehorse.web.dashboard.run_pages import fetch_page
+    from littlehorse.web.dashboard.server_client import ServerClient
 
     settings = connection.settings
     secret = credentials(settings) if settings.is_tls else None

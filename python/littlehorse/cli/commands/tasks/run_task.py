@@ -8,10 +8,10 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands import run
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.durations import parse_duration
 from littlehorse.cli.parser import Assignments, whole_number
 from littlehorse.model import TaskDef, TaskDefId
 from littlehorse.utils import extract_value
+from littlehorse.values.readers.durations import parse_duration
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -29,10 +29,10 @@ from littlehorse.cli.commands.deploy import (
 from littlehorse.cli.commands.tasks.reload import SUPERVISED, WAITING, Reloader
 from littlehorse.cli.commands.tasks.supervisor import SAME_SIGNAL_SECONDS, Supervisor, ignore_forwarded_interrupts
 from littlehorse.cli.display.output import CommandResult, print_result
-from littlehorse.cli.display.terminal import one_line
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.user_code import import_source, output_to_stderr, with_user_location, without_exit
-from littlehorse.story.generated_names import queue_title
+from littlehorse.runs.display.terminal import one_line
+from littlehorse.runs.story.generated_names import queue_title
 
 if TYPE_CHECKING:
     from littlehorse.worker import Workers

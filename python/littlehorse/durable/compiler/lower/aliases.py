@@ -9,12 +9,12 @@ from __future__ import annotations
 import functools
 from collections.abc import Iterable, Iterator
 
-from littlehorse.converter import UnsupportedAnnotation
 from littlehorse.durable.compiler.expression import Expr
 from littlehorse.durable.compiler.lower.flow import Change, State
 from littlehorse.durable.compiler.lower.value import Share, Value
 from littlehorse.durable.values.annotations import fields_of
 from littlehorse.durable.values.types import DYNAMIC, JSON, NUMBERS, Kind, Type
+from littlehorse.values.converter import UnsupportedAnnotation
 
 GLOBAL = "@global"
 """Stands for all variables outside the workflow."""

@@ -7,7 +7,6 @@ import inspect
 from enum import Enum
 from typing import Any
 
-from littlehorse.converter.json_values import is_pydantic_model
 from littlehorse.durable.compiler.expression import literal
 from littlehorse.durable.compiler.lower import access, aliases, exceptions, hooks, library, methods
 from littlehorse.durable.compiler.lower.conversion import (
@@ -28,6 +27,7 @@ from littlehorse.durable.values.annotations import fields_of, type_of
 from littlehorse.durable.values.types import Kind
 from littlehorse.durable.values.unions import has_generated_init
 from littlehorse.model import wf_spec_pb2
+from littlehorse.values.converter.json_values import is_pydantic_model
 
 
 @hooks.expression(ast.Await)

@@ -9,9 +9,6 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any
 
-from littlehorse.converter import UnsupportedAnnotation, codec_for
-from littlehorse.converter.json_values import is_pydantic_model, json_text
-from littlehorse.converter.unions import WRAPPER, UnionCodec
 from littlehorse.definitions.spec_extensions import FUNCTION_TAG
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, parsed, variable
 from littlehorse.durable.compiler.lower import aliases
@@ -40,6 +37,9 @@ from littlehorse.durable.values.types import (
     join,
 )
 from littlehorse.model.common_enums_pb2 import VariableType
+from littlehorse.values.converter import UnsupportedAnnotation, codec_for
+from littlehorse.values.converter.json_values import is_pydantic_model, json_text
+from littlehorse.values.converter.unions import WRAPPER, UnionCodec
 
 _TAG_KEY = literal(TAG)
 """The key under which a value of the type ANY names its type. Its identity distinguishes it from the user's keys."""

@@ -9,7 +9,6 @@ import types
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from littlehorse.converter.codec_builder import hints_of
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.compiler.expression import Expr, call, literal, variable
 from littlehorse.durable.compiler.graph import Line
@@ -24,6 +23,7 @@ from littlehorse.durable.compiler.parse.source import source_of
 from littlehorse.durable.values.failures import failure_of, failure_of_class
 from littlehorse.durable.values.types import SCALARS, STR, Kind, Type, is_plain
 from littlehorse.exceptions import LHTaskException
+from littlehorse.values.converter.codec_builder import hints_of
 from littlehorse.worker.task_definition import resolved_signature
 
 

@@ -9,7 +9,6 @@ from contextlib import contextmanager
 from itertools import islice
 from typing import Any, TypeVar
 
-from littlehorse.converter import UnsupportedAnnotation
 from littlehorse.durable.compiler.expression import Expr, to_assignment, untyped, variable
 from littlehorse.durable.compiler.graph import Graph, Line, Node, Thread
 from littlehorse.durable.compiler.lower import aliases, hooks
@@ -28,6 +27,7 @@ from littlehorse.model import wf_spec_pb2
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.common_wfspec_pb2 import VariableAssignment
 from littlehorse.model.wf_spec_pb2 import ThreadVarDef, WfRunVariableAccessLevel
+from littlehorse.values.converter import UnsupportedAnnotation
 
 B = TypeVar("B", bound=Block)
 

@@ -10,7 +10,6 @@ import ast
 from collections.abc import Sequence
 from typing import Any
 
-from littlehorse.converter.json_values import is_pydantic_model
 from littlehorse.durable.compiler.expression import call, literal
 from littlehorse.durable.compiler.lower import access, aliases, hooks, results, variables
 from littlehorse.durable.compiler.lower.conversion import as_declared, convert, guarded, merge, storable
@@ -36,6 +35,7 @@ from littlehorse.durable.values.types import (
     join,
     list_of,
 )
+from littlehorse.values.converter.json_values import is_pydantic_model
 
 _IN_PLACE = {"add": "iadd", "mul": "imul", "sub": "isub", "and_": "iand", "or_": "ior", "xor": "ixor"}
 _IN_PLACE_FOR_JSON = ("add", "mul", "or_")

@@ -6,8 +6,6 @@ import ast
 import inspect
 from typing import Any
 
-from littlehorse.converter import UnsupportedAnnotation
-from littlehorse.converter.type_hints import type_definition, value_writer
 from littlehorse.durable.compiler import expression
 from littlehorse.durable.compiler.graph import Line
 from littlehorse.durable.compiler.lower import hooks, variables
@@ -22,6 +20,8 @@ from littlehorse.durable.values.losses import Unstorable
 from littlehorse.durable.values.types import BOOL, NEVER, NONE, join
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import wf_spec_pb2
+from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.values.converter.type_hints import type_definition, value_writer
 from littlehorse.worker.task_definition import input_name
 
 _MASKED_RESULT = "_masked-result"

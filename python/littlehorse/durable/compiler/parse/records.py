@@ -7,11 +7,11 @@ import dataclasses
 import inspect
 from typing import Any
 
-from littlehorse.converter.json_values import is_pydantic_model
 from littlehorse.durable.compiler.parse.changes import changed_parameters
 from littlehorse.durable.compiler.parse.names import assigned_names, parameter_names
 from littlehorse.durable.compiler.parse.source import source_of
 from littlehorse.durable.values.unions import has_generated_init
+from littlehorse.values.converter.json_values import is_pydantic_model
 
 _TEXT_OPTIONS = ("str_strip_whitespace", "str_to_lower", "str_to_upper")
 _TEXT_CONSTRAINTS = ("strip_whitespace", "to_lower", "to_upper")

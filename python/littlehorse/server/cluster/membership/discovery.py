@@ -11,9 +11,9 @@ from dataclasses import dataclass
 
 import grpc
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
-from littlehorse.admin.client import AdminClient
 from littlehorse.config import GRPC_RESOURCE_EXHAUSTED_RETRY, LHConfig
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
+from littlehorse.connection.admin.client import AdminClient
 
 ANSWER_TIMEOUT = 3.0
 """How long a server may take to answer. It answers from memory."""

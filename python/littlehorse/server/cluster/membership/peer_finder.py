@@ -12,7 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
 from littlehorse.server.cluster.membership.discovery import Answer, Member, ask
 from littlehorse.server.errors import RpcError
 from littlehorse.server.internal.cluster_pb2 import ServerEntry

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from littlehorse.admin.admin_pb2 import PlacementDelays
+from littlehorse.connection.admin.admin_pb2 import PlacementDelays
 from littlehorse.server.cluster.membership.groups import shard_name
 from littlehorse.server.cluster.placement.placement_plan import copies_wanted
 from littlehorse.server.cluster.placement.server_loads import Move, Placement, ServerCapacity, ServerState, ShardLoad

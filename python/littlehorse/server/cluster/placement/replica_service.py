@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
 
-from littlehorse.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest, ClusterStatusResponse
 from littlehorse.server.cluster.membership.group_plan import MemberState, PlannedReplicas
 from littlehorse.server.cluster.membership.groups import GroupStatus, parse_groups
 from littlehorse.server.cluster.membership.member_registry import FIRST_SERVER, member_states

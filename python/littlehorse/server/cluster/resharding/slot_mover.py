@@ -19,7 +19,7 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Protocol
 
-from littlehorse.admin.admin_pb2 import RunMove
+from littlehorse.connection.admin.admin_pb2 import RunMove
 from littlehorse.server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
 from littlehorse.server.cluster.membership.groups import shard_name
 from littlehorse.server.cluster.placement.slot_plan import SLOTS, next_move, owners_of, settled, switched

@@ -12,9 +12,9 @@ import grpc
 import zstandard
 from google.protobuf.message import Message
 
-from littlehorse.admin.admin_pb2 import CopyForMemberRequest, CopyForMemberResponse, PieceOfCopyRequest
-from littlehorse.admin.client import AdminClient
 from littlehorse.config import GRPC_RESOURCE_EXHAUSTED_RETRY, LHConfig
+from littlehorse.connection.admin.admin_pb2 import CopyForMemberRequest, CopyForMemberResponse, PieceOfCopyRequest
+from littlehorse.connection.admin.client import AdminClient
 from littlehorse.server.errors import StartError
 from littlehorse.server.storage.data_copy import FREE_SPACE_MIN_BYTES
 from littlehorse.shard.durable import sync, sync_file

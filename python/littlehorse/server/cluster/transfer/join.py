@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from littlehorse.admin.admin_pb2 import CopyForMemberRequest, JoinRequest, JoinResponse, RemoveServerRequest
+from littlehorse.connection.admin.admin_pb2 import CopyForMemberRequest, JoinRequest, JoinResponse, RemoveServerRequest
 from littlehorse.server import engine
 from littlehorse.server.cluster.transfer.copy_client import CopySource, fetch
 from littlehorse.server.errors import StartError

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from google.protobuf.empty_pb2 import Empty
 
-from littlehorse.admin.admin_pb2 import GetWfSpecSourceRequest, PutWfSpecSourceRequest, WfSpecSource
+from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, PutWfSpecSourceRequest, WfSpecSource
 from littlehorse.model import WfSpec, WfSpecId
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange

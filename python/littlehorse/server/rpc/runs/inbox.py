@@ -6,7 +6,13 @@ import heapq
 import struct
 from collections import Counter
 
-from littlehorse.admin.admin_pb2 import CallerProfile, InboxGroup, InboxTask, SearchInboxRequest, SearchInboxResponse
+from littlehorse.connection.admin.admin_pb2 import (
+    CallerProfile,
+    InboxGroup,
+    InboxTask,
+    SearchInboxRequest,
+    SearchInboxResponse,
+)
 from littlehorse.model import ASSIGNED, DONE, UNASSIGNED, UserTaskRunId
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import Code, RpcError, invalid, not_found

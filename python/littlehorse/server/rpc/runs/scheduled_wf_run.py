@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from littlehorse.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
+from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
 from littlehorse.model import ScheduledWfRun, ScheduledWfRunId, ScheduledWfRunIdList, SearchScheduledWfRunRequest
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import invalid

@@ -5,7 +5,7 @@ ListOldestTasks is an administrative RPC for pages of the dashboard.
 
 from __future__ import annotations
 
-from littlehorse.admin.admin_pb2 import ListOldestTasksResponse, TaskRunRow
+from littlehorse.connection.admin.admin_pb2 import ListOldestTasksResponse, TaskRunRow
 from littlehorse.model import SearchTaskRunRequest, TaskRun, TaskRunId, TaskRunIdList
 from littlehorse.server.data_services import Call
 from littlehorse.server.internal.record_pb2 import IndexEntry

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from google.protobuf.json_format import MessageToDict
 
-from littlehorse.admin.admin_pb2 import InboxTask
+from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.model import UserTaskDefId, UserTaskRunId, VariableValue
 from littlehorse.server.cluster.transfer.remote_views import get_many
 from littlehorse.server.search.inbox.rows import TaskReader

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from littlehorse.admin.admin_pb2 import InboxDeadline, InboxTask, TitleValue
+from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, TitleValue
 from littlehorse.model import (
     ASSIGNED,
     NodeRunId,
@@ -17,12 +17,12 @@ from littlehorse.model import (
     VariableValue,
     WfSpec,
 )
+from littlehorse.runs.story.generated_names import named_variables
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord, SpecRecord
 from littlehorse.server.search.run_index import RunIndex, whole_record, with_large_values
 from littlehorse.shard.scan import FORMAT, View
-from littlehorse.story.generated_names import named_variables
 
 TITLE_VALUES_MAX = 4
 """More do not fit into a row of a list."""

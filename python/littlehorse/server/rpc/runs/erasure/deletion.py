@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections import defaultdict
 
-from littlehorse.admin.admin_pb2 import EraseWfRunsRequest, EraseWfRunsResponse
+from littlehorse.connection.admin.admin_pb2 import EraseWfRunsRequest, EraseWfRunsResponse
 from littlehorse.model import DeleteWfRunRequest, OutputTopicRecord, WfRunId
 from littlehorse.server.data_services import Call
 from littlehorse.server.engine_port import METADATA_SHARD

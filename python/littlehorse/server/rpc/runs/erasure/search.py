@@ -11,7 +11,7 @@ from itertools import count, groupby, takewhile
 
 from google.protobuf.message import Message
 
-from littlehorse.admin.admin_pb2 import FindWfRunsByValueRequest, FindWfRunsByValueResponse
+from littlehorse.connection.admin.admin_pb2 import FindWfRunsByValueRequest, FindWfRunsByValueResponse
 from littlehorse.model import (
     Checkpoint,
     CorrelatedEventId,

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 from urllib.parse import unquote_plus
 
-from littlehorse.admin.admin_pb2 import SavedView
+from littlehorse.connection.admin.admin_pb2 import SavedView
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.jobs.repair_job import DONE
 from littlehorse.server.rpc.runs.erasure.matching import MASK, Subject

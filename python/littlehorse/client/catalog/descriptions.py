@@ -1,0 +1,97 @@
+"""Describes runs and user tasks as JSON."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import Any
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from littlehorse.client import AsyncUserTask, Field
+from littlehorse.client.catalog.schemas import jsonable, schema_of, to_json
+from littlehorse.client.catalog.workflow import is_function, own_variables
+from littlehorse.client.connection import AsyncConnection
+from littlehorse.client.values import moment
+from littlehorse.model import (
+    LHStatus,
+    ListVariablesRequest,
+    TypeDefinition,
+    VariableValue,
+    WfRun,
+    WfSpec,
+)
+from littlehorse.text.run_ids import run_name
+from littlehorse.utils import TYPE_TO_VARIABLE_TYPE_MAP
+from littlehorse.values.converter.json_schema import Schema
+
+
+def summary(run: WfRun) -> dict[str, Any]:
+    """Returns id, workflow, status and times of a run."""
+    state = {
+        "run": run_name(run.id),
+        "workflow": run.wf_spec_id.name,
+        "status": LHStatus.Name(run.status),
+        "started": time_text(run.start_time),
+    }
+    return {**state, "ended": time_text(run.end_time)} if run.HasField("end_time") else state
+
+
+def describe_user_task(task: AsyncUserTask) -> dict[str, Any]:
+    """Returns a user task with the JSON Schema of its answers."""
+    properties: dict[str, Schema] = {}
+    for field in task.fields:
+        text = ": ".join(filter(None, [field.label, field.description]))
+        properties[field.name] = {**schema_of(field_type(field), {}), "description": text}
+    required = [field.name for field in task.fields if field.required]
+    return {
+        "user_task": task.id,
+        "form": task.form,
+        "status": task.status,
+        "user": task.user,
+        "group": task.group,
+        "notes": task.notes,
+        "since": task.since.isoformat(),
+        "answers_schema": {"type": "object", "properties": properties, "required": required},
+        "saved_answers": jsonable(task.answers),
+    }
+
+
+def field_type(field: Field) -> TypeDefinition:
+    """Returns the type of a field of a form."""
+    return TypeDefinition(primitive_type=TYPE_TO_VARIABLE_TYPE_MAP[field.type])
+
+
+async def outcome(connection: AsyncConnection, run: WfRun) -> dict[str, Any]:
+    """Returns the `output` of a completed run; for a workflow of the builder that has none, its `variables`."""
+    output = next((thread.output for thread in run.thread_runs if thread.number == 0), VariableValue())
+    if output.WhichOneof("value") is not None:
+        return {"output": to_json(output)}
+    wf_spec = await connection.read(connection.rpcs.GetWfSpec, run.wf_spec_id)
+    if wf_spec is not None and is_function(wf_spec):
+        return {"output": None}
+    return {"variables": await _variables(connection, run, wf_spec)}
+
+
+async def _variables(connection: AsyncConnection, run: WfRun, wf_spec: WfSpec | None) -> dict[str, Any]:
+    """Returns the variables of the workflow that have a value."""
+    names = None if wf_spec is None else {declared.var_def.name for declared in own_variables(wf_spec)}
+    request, found = ListVariablesRequest(wf_run_id=run.id), dict[str, Any]()
+    while True:
+        page = await connection.call(connection.rpcs.ListVariables, request)
+        for variable in page.results:
+            id, has_value = variable.id, variable.value.WhichOneof("value") is not None
+            if id.thread_run_number == 0 and has_value and (names is None or id.name in names):
+                found[id.name] = to_json(variable.value)
+        if not page.HasField("bookmark"):
+            return found
+        request.bookmark = page.bookmark
+
+
+def time_text(timestamp: Timestamp) -> str:
+    """Formats a time in UTC, with whole seconds."""
+    return _second_text(timestamp.seconds)
+
+
+@lru_cache(maxsize=16)  # the runs that a busy program starts share their second
+def _second_text(seconds: int) -> str:
+    return moment(Timestamp(seconds=seconds)).isoformat()

@@ -1,0 +1,169 @@
+"""Describes types of the contract as JSON Schema, and converts JSON to values of these types and back."""
+
+from __future__ import annotations
+
+import base64
+import json
+import math
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Any
+
+from littlehorse.client.errors import InvalidRequest
+from littlehorse.client.values import read, timestamp
+from littlehorse.model import (
+    StructDef,
+    StructDefId,
+    StructFieldDef,
+    TypeDefinition,
+    VariableType,
+    VariableValue,
+    WfRunId,
+)
+from littlehorse.text.run_ids import run_name
+from littlehorse.values.converter.json_schema import INTEGER, Schema, key_schema, or_null, record_schema, text_schema
+from littlehorse.values.converter.json_values import dump_json, require_supported
+from littlehorse.values.readers.composites import typed_value
+from littlehorse.values.readers.variables import read_value
+
+StructDefs = Mapping[tuple[str, int], StructDef]
+"""StructDefs by name and version."""
+
+_PRIMITIVES: dict[VariableType, Schema] = {
+    VariableType.STR: {"type": "string"},
+    VariableType.INT: {"type": "integer"},
+    VariableType.DOUBLE: {"type": "number"},
+    VariableType.BOOL: {"type": "boolean"},
+    VariableType.BYTES: {"type": "string", "contentEncoding": "base64"},
+    VariableType.JSON_OBJ: {"type": "object"},
+    VariableType.JSON_ARR: {"type": "array", "items": {}},
+    VariableType.TIMESTAMP: {"type": "string", "format": "date-time"},
+    VariableType.WF_RUN_ID: {"type": "string", "description": "id of a run"},
+}
+
+
+_EXACT_PRIMITIVES: dict[VariableType, Schema] = _PRIMITIVES | {
+    VariableType.INT: INTEGER,
+    VariableType.BYTES: text_schema("byte"),
+    VariableType.WF_RUN_ID: text_schema("run-id"),
+}
+
+
+def schema_of(
+    declared: TypeDefinition, struct_defs: StructDefs, is_exact: bool = False, outer: tuple[str, ...] = ()
+) -> Schema:
+    """Returns the JSON Schema of a type. `outer` has the names of the structs that contain it.
+
+    With `is_exact`, it also has ranges, patterns and null, which some providers of models refuse.
+    """
+    kind = declared.WhichOneof("defined_type")
+    if kind == "inline_array_def":
+        return {"type": "array", "items": schema_of(declared.inline_array_def.array_type, struct_defs, is_exact, outer)}
+    if kind == "inline_map_def":
+        keys, values = declared.inline_map_def.key_type, declared.inline_map_def.value_type
+        schema = {"type": "object", "additionalProperties": schema_of(values, struct_defs, is_exact, outer)}
+        return {**schema, "propertyNames": key_schema(schema_of(keys, {}, is_exact))} if is_exact else schema
+    if kind == "inline_struct_def":
+        return _struct_schema(declared.inline_struct_def.fields, struct_defs, is_exact, outer)
+    if kind == "struct_def_id":
+        id = declared.struct_def_id
+        found = struct_defs.get((id.name, id.version))
+        if found is None or id.name in outer:  # not readable for this caller, or recursive
+            return {"type": "object", "description": f"a {id.name}"}
+        schema = _struct_schema(found.struct_def.fields, struct_defs, is_exact, (*outer, id.name))
+        return {**schema, "description": found.description} if found.description else schema
+    return dict((_EXACT_PRIMITIVES if is_exact else _PRIMITIVES)[declared.primitive_type])
+
+
+def _struct_schema(
+    fields: Mapping[str, StructFieldDef], struct_defs: StructDefs, is_exact: bool, outer: tuple[str, ...]
+) -> Schema:
+    properties = {}
+    for name, field in sorted(fields.items()):
+        schema = schema_of(field.field_type, struct_defs, is_exact, outer)
+        properties[name] = or_null(schema) if is_exact and field.is_nullable else schema
+        if field.description:
+            properties[name]["description"] = field.description
+    required = [
+        name for name, field in sorted(fields.items()) if not (field.HasField("default_value") or field.is_nullable)
+    ]
+    return record_schema(properties, required)
+
+
+def struct_ids(declared: TypeDefinition) -> list[StructDefId]:
+    """Returns the ids of the StructDefs that a type mentions, without those that these mention."""
+    kind = declared.WhichOneof("defined_type")
+    if kind == "inline_array_def":
+        return struct_ids(declared.inline_array_def.array_type)
+    if kind == "inline_map_def":
+        return struct_ids(declared.inline_map_def.value_type)
+    if kind == "inline_struct_def":
+        return [id for field in declared.inline_struct_def.fields.values() for id in struct_ids(field.field_type)]
+    return [declared.struct_def_id] if kind == "struct_def_id" else []
+
+
+def from_json(content: Any, declared: TypeDefinition, name: str, struct_defs: StructDefs) -> VariableValue:
+    """Converts JSON to a value of the declared type. Raises InvalidRequest that contains `name` and the reason."""
+
+    def struct_def(id: StructDefId) -> StructDef:
+        found = struct_defs.get((id.name, id.version))
+        if found is None:
+            raise ValueError(f"the StructDef {id.name} does not exist, or you may not read it")
+        return found
+
+    try:
+        return _plain_value(content, declared) or typed_value(content, declared, _primitive, struct_def)
+    except ValueError as error:  # a UnicodeEncodeError is a ValueError
+        raise InvalidRequest(f"{name} is invalid, where $ is its whole value: {str(error).rstrip('.')}") from error
+
+
+def _plain_value(content: Any, declared: TypeDefinition) -> VariableValue | None:
+    """Converts the most frequent values directly, which the general way formats and parses again; None for others."""
+    cls, kind = type(content), declared.primitive_type
+    if cls is str and kind == VariableType.STR and content.isascii():
+        return VariableValue(str=content)
+    if cls is int and kind == VariableType.INT and content.bit_length() < 64:
+        return VariableValue(int=content)
+    if cls is float and kind == VariableType.DOUBLE and math.isfinite(content):
+        return VariableValue(double=content)
+    if cls is dict and kind == VariableType.JSON_OBJ and declared.HasField("primitive_type"):
+        require_supported(text := dump_json(content))
+        return VariableValue(json_obj=text)
+    return None
+
+
+def _primitive(text: str, kind: VariableType) -> VariableValue:
+    """Parses text like `lh`, but leaves strings as they are: an assistant does not type them in a shell."""
+    if kind == VariableType.STR:
+        return VariableValue(str=text)
+    if kind == VariableType.TIMESTAMP:
+        with suppress(ValueError, OverflowError):  # `lh` reads other forms, and explains errors
+            # RFC 3339 also permits offsets that no zone has, which `lh` takes for typing errors.
+            if (moment := datetime.fromisoformat(text)).tzinfo and moment.isoformat() == text:
+                return VariableValue(utc_timestamp=timestamp(moment.astimezone(UTC)))
+    return read_value(text, TypeDefinition(primitive_type=kind))
+
+
+def to_json(value: VariableValue) -> Any:
+    """Converts a value to JSON. Times are in UTC, bytes in base64."""
+    return jsonable(read(value))
+
+
+def jsonable(content: Any) -> Any:
+    """Converts what the client returns for a value to JSON."""
+    if isinstance(content, dict):
+        return {key if isinstance(key, str) else _key(key): jsonable(item) for key, item in content.items()}
+    if isinstance(content, list):
+        return [jsonable(item) for item in content]
+    if isinstance(content, datetime):  # nested times have no time zone, but are in UTC, too
+        return content.replace(tzinfo=UTC).isoformat()
+    if isinstance(content, bytes):
+        return base64.b64encode(content).decode()
+    return run_name(content) if isinstance(content, WfRunId) else content
+
+
+def _key(key: Any) -> str:
+    """Returns the text of a key of a map, which may be a number or a time."""
+    plain = jsonable(key)
+    return plain if isinstance(plain, str) else json.dumps(plain)

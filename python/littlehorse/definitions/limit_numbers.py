@@ -1,0 +1,42 @@
+"""Reads and writes the numbers of a stored limit. `littlehorse.durable.Limit` is the class that programs use."""
+
+import re
+from typing import Literal, get_args
+
+from littlehorse.connection.admin import admin_pb2 as admin
+
+WhenFull = Literal["wait", "refuse", "replace"]
+"""What happens to a run that would exceed the numbers of a limit."""
+
+_UNITS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
+_STARTS = re.compile(r"(\d{1,9})/(\d{0,9})(ms|s|m|h|d)")
+
+
+def parse_starts(text: str) -> tuple[int, int]:
+    """Returns number and period (ms) of a text such as "10/1m" or "10/m". Raises ValueError."""
+    found = _STARTS.fullmatch(text.replace(" ", ""))
+    if found is None:
+        raise ValueError(f"{text!r} is not a number of starts per period: write it like 10/1m, with ms, s, m, h or d")
+    count, period_ms = int(found[1]), int(found[2] or 1) * _UNITS[found[3]]
+    if not count or not period_ms:
+        raise ValueError(f"With {text!r}, either nothing could start or everything could: give numbers above 0")
+    return count, period_ms
+
+
+def starts_text(message: admin.Limit) -> str:
+    """Returns the number of starts of a limit, as in "10/1m"; empty if there is none."""
+    if not message.starts:
+        return ""
+    unit = next(unit for unit, ms in _UNITS.items() if message.period_ms % ms == 0)
+    return f"{message.starts}/{message.period_ms // _UNITS[unit]}{unit}"
+
+
+def has_numbers(message: admin.Limit) -> bool:
+    """Returns whether a limit says how many tasks or runs there may be."""
+    return message.HasField("running") or message.starts > 0
+
+
+def when_full(message: admin.Limit) -> WhenFull:
+    """Returns what happens to a run that would exceed a limit."""
+    name = admin.Limit.WhenFull.Name(message.when_full).lower()
+    return next(known for known in get_args(WhenFull) if known == name)

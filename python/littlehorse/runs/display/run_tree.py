@@ -1,0 +1,92 @@
+"""Draws the story of a WfRun as trees: each thread with its steps, and below a step the threads that it started."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from littlehorse.runs.display.spelling import word
+from littlehorse.runs.display.step_tree import draw_step, short_value
+from littlehorse.runs.display.terminal import faint, one_line, problem, status, visible
+from littlehorse.runs.display.tree import Branch
+from littlehorse.runs.story.generated_names import is_internal
+from littlehorse.runs.story.model import Step, Story, Thread, ThreadOrigin
+from littlehorse.values.readers.durations import after, between
+
+_ROLES = {"INTERRUPT": "interrupt handler ", "FAILURE_HANDLER": "failure handler "}
+
+
+class RunTree:
+    """Draws a story. Times are relative to the start of the run."""
+
+    def __init__(self, story: Story, has_all_steps: bool) -> None:
+        """`has_all_steps` False hides steps that do nothing themselves; `folded` is their number after drawing."""
+        self.folded = 0
+        self._story = story
+        self._has_all_steps = has_all_steps
+        self._started: dict[ThreadOrigin, list[Thread]] = defaultdict(list)
+        for thread in story.threads:
+            if thread.origin is not None:
+                self._started[thread.origin].append(thread)
+
+    def trees(self) -> Iterator[Branch]:
+        """Yields a tree for each thread without a parent, then one with the events that no step has claimed."""
+        for thread in self._story.threads:
+            if thread.origin is None:
+                yield self._tree(thread)
+        if self._story.unclaimed_events:
+            tree = Branch("events that no step has taken yet")
+            for event in self._story.unclaimed_events:
+                head = f"{one_line(event.name)} {faint(one_line(event.guid))}"
+                tree.add(f"{head}  {self.clock(event.came)}  {short_value(event.content)}")
+            yield tree
+
+    def clock(self, start: Timestamp, end: Timestamp | None = None) -> str:
+        """Returns the time of a moment relative to the start of the run, and the duration if there is an end."""
+        text = after(self._story.started, start)
+        return text if end is None else f"{text}, took {between(start, end)}"
+
+    def _tree(self, root: Thread) -> Branch:
+        top = Branch("")
+        # Iterative: threads may be nested deeper than Python's recursion limit, see `Branch.render`.
+        pending = [(root, top)]
+        while pending:
+            thread, branch = pending.pop()
+            pending.extend(self._draw_thread(thread, branch))
+        return top
+
+    def _draw_thread(self, thread: Thread, branch: Branch) -> Iterator[tuple[Thread, Branch]]:
+        """Draws a thread in its branch; yields the threads that it started, with their branches."""
+        role = _ROLES.get(thread.role, "")
+        branch.text = f"{role}thread {thread.number} {one_line(thread.title)}  {status(thread.shown_status)}  "
+        branch.text += self.clock(thread.started, thread.ended)
+        failure_messages = {failure.problem.message for step in thread.steps for failure in step.failures}
+        if thread.error is not None and thread.error.message not in failure_messages:
+            branch.add(problem(visible(f"error: {thread.error.told}")))
+        if thread.raised is not None:
+            branch.add(problem(visible(f"raised {thread.raised.told}")))
+        for reason in thread.halted_by:
+            branch.add(f"{word('stopped', 'halted')}: {one_line(reason)}")
+        for variable in thread.variables:
+            branch.add(f"{one_line(variable.name)} = {short_value(variable.value)}")
+        if thread.output is not None:
+            branch.add(f"output: {short_value(thread.output)}")
+        for step in thread.steps:
+            started = self._started[ThreadOrigin(thread.number, step.position)]
+            if step.passes_on and (is_internal(step.node) or self._story.program):
+                yield from ((child, branch.add("")) for child in started)
+                continue
+            if step.passes_on and not started and not self._has_all_steps:
+                self.folded += 1
+                continue
+            below = branch.add(self._step_text(step))
+            draw_step(step, below, self.clock)
+            yield from ((child, below.add("")) for child in started)
+        yield from ((child, branch.add("")) for child in self._started[ThreadOrigin(thread.number, None)])
+
+    def _step_text(self, step: Step) -> str:
+        return (
+            f"[{step.position}] {one_line(step.place)}  {status(step.status)}  {self.clock(step.arrived, step.ended)}"
+        )

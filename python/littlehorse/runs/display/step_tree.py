@@ -1,0 +1,166 @@
+"""Draws the details of a step in the tree of a WfRun: inputs, attempts, results, failures with their tracebacks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from littlehorse.model import VariableValue
+from littlehorse.runs.display.terminal import faint, one_line, problem, status, visible
+from littlehorse.runs.display.tree import Branch
+from littlehorse.runs.display.user_task_log import entry_text
+from littlehorse.runs.story.attempts import equal_attempts
+from littlehorse.runs.story.generated_names import is_internal
+from littlehorse.runs.story.model import (
+    Attempt,
+    AwaitedEvent,
+    AwaitedThreads,
+    ChildRun,
+    Failure,
+    Problem,
+    Sleep,
+    Step,
+    Task,
+    ThrownEvent,
+    UserTask,
+)
+from littlehorse.text.run_ids import run_name
+from littlehorse.values.readers.timestamps import time_text
+from littlehorse.values.readers.variables import value_text
+
+# Longer values are truncated in the tree. JSON contains everything.
+VALUE_LENGTH_MAX = 500
+
+# Formats a moment relative to the start of the run, and the duration if there is an end.
+Clock = Callable[[Timestamp, Timestamp | None], str]
+
+
+def short_value(value: VariableValue) -> str:
+    """Returns a value on one line, truncated if it is very long."""
+    text = value_text(value).replace("\n", "\\n")
+    return visible(text if len(text) <= VALUE_LENGTH_MAX else text[: VALUE_LENGTH_MAX - 1] + "…")
+
+
+def draw_step(step: Step, branch: Branch, clock: Clock) -> None:
+    """Adds all details of a step below its branch."""
+    draw = _DRAWERS.get(type(step.detail))
+    if draw is not None and not is_internal(step.node):
+        draw(step, step.detail, branch, clock)
+    for failure in step.failures:
+        _draw_failure(step, failure, branch)
+    if step.error is not None:
+        branch.add(problem(visible(f"error: {step.error.told}")))
+
+
+def _draw_task(_step: Step, task: Task, branch: Branch, clock: Clock) -> None:
+    withdrawn = "  (withdrawn)" if task.is_withdrawn else ""
+    below = branch.add(f"task {one_line(task.name)} {faint(one_line(task.guid))}  {status(task.status)}{withdrawn}")
+    for input in task.inputs:
+        below.add(f"in {one_line(input.name)} = {short_value(input.value)}")
+    for checkpoint in task.checkpoints:
+        below.add(visible(f"checkpoint {checkpoint.number}: {checkpoint.text}" if checkpoint.time else checkpoint.text))
+    for series in equal_attempts(task.attempts):
+        _draw_attempts(series, below, clock)
+
+
+def _draw_attempts(series: tuple[Attempt, ...], branch: Branch, clock: Clock) -> None:
+    attempt, last = series[0], series[-1]
+    text = f"attempt {attempt.number}" if attempt is last else f"attempts {attempt.number} to {last.number}"
+    text += f"  {status(attempt.status)}"
+    if attempt.started is not None:
+        text += f"  {clock(attempt.started, last.ended)}"
+    if workers := {it.worker for it in series if it.worker}:
+        text += faint(f"  by {one_line(min(workers))}" if len(workers) == 1 else f"  by {len(workers)} workers")
+    if attempt.same_as is not None:
+        text += f"  (the same error as in attempt {attempt.same_as})"
+    below = branch.add(text)
+    if attempt.output is not None:
+        below.add(f"out {short_value(attempt.output)}")
+    if attempt.problem is not None and attempt.same_as is None:
+        below.add(problem(visible(f"{attempt.problem.name}: {attempt.problem.told}")))
+        if attempt.problem.content is not None:
+            below.add(f"content {short_value(attempt.problem.content)}")
+    if attempt.log:
+        below.add(visible(f"log\n{attempt.log}"))
+
+
+def _draw_user_task(_step: Step, task: UserTask, branch: Branch, clock: Clock) -> None:
+    owner = f"  user {task.owner.user}" if task.owner.user else ""
+    owner += f"  group {task.owner.group}" if task.owner.group else ""
+    head = f"user task {one_line(task.form)} {faint(one_line(task.guid))}"
+    below = branch.add(f"{head}  {status(task.status)}{one_line(owner)}")
+    if task.notes:
+        below.add(visible(f"notes: {task.notes}"))
+    for field in task.results:
+        below.add(f"{one_line(field.name)} = {short_value(field.value)}")
+    for entry in task.log:
+        line = below.add(f"{clock(entry.time, None)}  {visible(entry_text(entry))}")
+        if entry.task is not None:
+            _draw_task(_step, entry.task, line, clock)
+
+
+def _draw_awaited_event(step: Step, event: AwaitedEvent, branch: Branch, clock: Clock) -> None:
+    name = one_line(event.name)
+    if event.key is not None:
+        branch.add(f"key = {one_line(event.key)}")
+    if event.is_timed_out:
+        branch.add(f"event {name} did not arrive in time")
+    elif event.guid:
+        text = f"event {name} {faint(one_line(event.guid))}"
+        text += "" if event.came is None else f"  {clock(event.came, None)}"
+        branch.add(text if event.content is None else f"{text}  {short_value(event.content)}")
+    elif step.ended is None:
+        branch.add(f"waits for event {name}")
+
+
+def _draw_thrown_event(_step: Step, event: ThrownEvent, branch: Branch, _clock: Clock) -> None:
+    text = f"threw {one_line(event.name)} {event.number}"
+    branch.add(text if event.content is None else f"{text}  {short_value(event.content)}")
+
+
+def _draw_sleep(_step: Step, sleep: Sleep, branch: Branch, _clock: Clock) -> None:
+    branch.add(f"until {time_text(sleep.until)}")
+
+
+def _draw_threads(_step: Step, awaited: AwaitedThreads, branch: Branch, _clock: Clock) -> None:
+    for thread in awaited.threads:
+        words = thread.state.removeprefix("THREAD_").replace("_", " ").lower()
+        branch.add(f"waits for thread {thread.number}: {words} ({status(thread.status)})")
+
+
+def _draw_child_run(_step: Step, child: ChildRun, branch: Branch, _clock: Clock) -> None:
+    for input in child.inputs:
+        branch.add(f"in {one_line(input.name)} = {short_value(input.value)}")
+    if child.id is not None:
+        of = "" if child.is_awaited else f" of {child.wf_spec}"
+        branch.add(one_line(f"child run {run_name(child.id)}{of}"))
+
+
+def _draw_failure(step: Step, failure: Failure, branch: Branch) -> None:
+    handled = "handled" if failure.is_handled else "not handled"
+    text = f"failure {failure.problem.name} ({handled})"
+    if not _is_repeated(step, failure.problem):
+        text += f": {failure.problem.told}"
+    below = branch.add(problem(visible(text)))
+    if failure.problem.content is not None:
+        below.add(f"content {short_value(failure.problem.content)}")
+
+
+def _is_repeated(step: Step, found: Problem) -> bool:
+    """Returns whether the last attempt of the step's task has this message, which the server repeats as failure."""
+    attempts = step.detail.attempts if isinstance(step.detail, Task) and not is_internal(step.node) else ()
+    last = attempts[-1].problem if attempts else None
+    return last is not None and last.told.endswith(found.told.partition(": ")[2] or found.told)
+
+
+_DRAWERS: dict[type, Callable[[Step, Any, Branch, Clock], None]] = {
+    Task: _draw_task,
+    UserTask: _draw_user_task,
+    AwaitedEvent: _draw_awaited_event,
+    ThrownEvent: _draw_thrown_event,
+    Sleep: _draw_sleep,
+    AwaitedThreads: _draw_threads,
+    ChildRun: _draw_child_run,
+}

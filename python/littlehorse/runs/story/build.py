@@ -1,0 +1,243 @@
+"""Builds the story of a WfRun from the data of the server."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import replace
+
+from littlehorse.definitions.spec_extensions import RAISED_AT
+from littlehorse.model import (
+    LHStatus,
+    NodeRun,
+    ThreadHaltReason,
+    ThreadRun,
+    ThreadType,
+    Variable,
+)
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.function_steps import as_call
+from littlehorse.runs.story.generated_names import is_generated, is_internal, without_edges
+from littlehorse.runs.story.model import (
+    AwaitedThreads,
+    Failure,
+    NamedValue,
+    Problem,
+    Step,
+    Story,
+    Task,
+    Thread,
+    ThreadOrigin,
+    UnclaimedEvent,
+)
+from littlehorse.runs.story.program import Program, thread_title, variable_title
+from littlehorse.runs.story.python_values import raised_in, readable
+from littlehorse.runs.story.run_data import RunData
+from littlehorse.runs.story.step_details import StepDetails, optional, problem, turn_of
+from littlehorse.runs.story.stops import cancellation_of
+
+# Kinds of nodes that do nothing themselves. A NOP node has no kind.
+_PASSING_KINDS = ("entrypoint", "exit", "nop")
+
+
+def describe_run(data: RunData) -> Story:
+    """Returns what happened in the run, in order. Missing data leads to missing parts, not to errors."""
+    run, details = data.run, StepDetails(data)
+    threads = sorted([*run.thread_runs, *data.archived], key=lambda thread: thread.number)
+    nodes: dict[int, list[NodeRun]] = defaultdict(list)
+    for node in sorted(data.nodes, key=lambda node: node.id.position):
+        nodes[node.id.thread_run_number].append(node)
+    variables: dict[int, list[Variable]] = defaultdict(list)
+    for variable in sorted(data.variables, key=lambda variable: variable.id.name):
+        variables[variable.id.thread_run_number].append(variable)
+    parents = {thread.parent_thread_id for thread in threads}
+    threads = [it for it in threads if it.number in parents or not _is_hidden(it, nodes[it.number])]
+    origins = _origins(threads, nodes)
+    described = tuple(
+        _thread(thread, nodes[thread.number], variables[thread.number], origins.get(thread.number), details, data)
+        for thread in threads
+    )
+    statuses = {thread.number: thread.shown_status for thread in described if thread.raised}
+    return Story(
+        id=run.id,
+        wf_spec=run.wf_spec_id,
+        status=LHStatus.Name(run.status),
+        started=run.start_time,
+        # A failed run keeps its end while its rescue waits for a limit.
+        ended=None if run.status == LHStatus.STARTING else optional(run, "end_time"),
+        threads=tuple(_with_awaited(thread, statuses) for thread in described) if statuses else described,
+        unclaimed_events=tuple(
+            UnclaimedEvent(event.id.external_event_def_id.name, event.id.guid, event.created_at, event.content)
+            for event in data.events
+            if not event.claimed
+        ),
+        turn=turn_of(data),
+        cancellation=cancellation_of(run),
+        program=data.program(run.wf_spec_id),
+    )
+
+
+def _is_hidden(thread: ThreadRun, nodes: list[NodeRun]) -> bool:
+    """Returns whether a thread is a generated one without steps of the source, and nothing has gone wrong in it."""
+    is_busy = any(node.HasField("task") and not node.HasField("end_time") for node in nodes)
+    return (
+        is_generated(thread.thread_spec_name)
+        and thread.status not in (LHStatus.ERROR, LHStatus.EXCEPTION)
+        and not is_busy
+        and all(is_internal(node.node_name) for node in nodes)
+        and _raised(thread) is None
+    )
+
+
+def _raised(thread: ThreadRun) -> Problem | None:
+    return raised_in(thread.output) if is_generated(thread.thread_spec_name) else None
+
+
+def _with_awaited(thread: Thread, statuses: dict[int, str]) -> Thread:
+    """Returns a thread whose steps show these statuses for the threads that they wait for."""
+
+    def updated(step: Step) -> Step:
+        if not isinstance(step.detail, AwaitedThreads):
+            return step
+        awaited = (replace(it, status=statuses.get(it.number, it.status)) for it in step.detail.threads)
+        return replace(step, detail=AwaitedThreads(tuple(awaited)))
+
+    return replace(thread, steps=tuple(map(updated, thread.steps)))
+
+
+def _thread(
+    thread: ThreadRun,
+    nodes: list[NodeRun],
+    variables: list[Variable],
+    origin: ThreadOrigin | None,
+    details: StepDetails,
+    data: RunData,
+) -> Thread:
+    program = data.program(thread.wf_spec_id)
+    titles = ((variable_title(program, it.id.name), it.value) for it in variables)
+    steps = [_step(node, details, data.program(node.wf_spec_id)) for node in nodes]
+    # After a migration, the name of a node may belong to another line.
+    if program and steps and not data.run.old_wf_spec_versions and (node := _raising_node(steps[-1], variables)):
+        steps[-1] = replace(steps[-1], frames=program.frames_of(thread.thread_spec_name, node))
+    error = without_edges(thread.error_message) if program else thread.error_message
+    raised = _raised(thread)
+    # The result of a run has the form of its annotation.
+    output = readable(thread.output) if program and thread.number else thread.output
+    return Thread(
+        number=thread.number,
+        name=thread.thread_spec_name,
+        role=ThreadType.Name(thread.type),
+        status=LHStatus.Name(thread.status),
+        started=thread.start_time,
+        ended=optional(thread, "end_time"),
+        error=problem(LHStatus.Name(thread.status), error) if error else None,
+        halted_by=tuple(_halt_text(reason) for reason in thread.halt_reasons),
+        variables=tuple(
+            NamedValue(title, readable(it) if program else it) for title, it in titles if title is not None
+        ),
+        output=output if thread.HasField("output") and raised is None else None,
+        steps=tuple(steps),
+        origin=origin,
+        is_stopped=details.stops.is_stopped(thread),
+        title=thread_title(program, thread.thread_spec_name),
+        raised=raised,
+    )
+
+
+def _raising_node(step: Step, variables: list[Variable]) -> str | None:
+    """Returns the node at which the workflow has raised the failure of an exit, if that came through a `try`."""
+    if step.kind != "exit" or not step.failures:
+        return None
+    found = step.failures[-1].problem
+    texts = (it.value.json_obj for it in variables if is_generated(it.id.name) and RAISED_AT in it.value.json_obj)
+    nodes = {
+        it[RAISED_AT]
+        for it in map(json.loads, texts)
+        if RAISED_AT in it and it.get("name") == found.name and str(it.get("text", "")) in found.message
+    }
+    return str(nodes.pop()) if len(nodes) == 1 else None
+
+
+def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
+    kind = node.WhichOneof("node_type") or "nop"
+    internal = is_internal(node.node_name)
+    shown = without_edges if internal or program else str
+    failures = tuple(
+        Failure(problem(failure.failure_name, shown(failure.message), failure.content), failure.was_properly_handled)
+        for failure in node.failures
+    )
+    failure_messages = {failure.message for failure in node.failures}
+    status = LHStatus.Name(node.status)
+    is_plain = (kind in _PASSING_KINDS and status == "COMPLETED") or (internal and status in ("COMPLETED", "HALTED"))
+    detail, title = details.of(node), node_title(node.node_name)
+    if isinstance(detail, Task):
+        detail = as_call(detail, title)
+    return Step(
+        position=node.id.position,
+        node=node.node_name,
+        kind=kind,
+        status=status,
+        arrived=node.arrival_time,
+        ended=optional(node, "end_time"),
+        detail=detail,
+        failures=failures,
+        error=problem(status, shown(node.error_message))
+        if node.error_message and node.error_message not in failure_messages
+        else None,
+        passes_on=is_plain and not node.error_message and not failures,
+        name=title,
+        frames=() if program is None else program.frames_of(node.thread_spec_name, node.node_name),
+    )
+
+
+def _origins(threads: list[ThreadRun], nodes: dict[int, list[NodeRun]]) -> dict[int, ThreadOrigin]:
+    """Returns the origin of each thread: the step that started it if that is known, else its parent."""
+    origins: dict[int, ThreadOrigin] = {}
+    numbers = {thread.number for thread in threads}
+    for thread_nodes in nodes.values():
+        for node in thread_nodes:
+            for number in threads_of(node):
+                # A thread has a greater number than the one that started it. This check prevents cycles.
+                if node.id.thread_run_number in numbers and number > node.id.thread_run_number:
+                    origins.setdefault(number, ThreadOrigin(node.id.thread_run_number, node.id.position))
+    for thread in threads:
+        if thread.HasField("parent_thread_id") and thread.parent_thread_id in numbers:
+            origins.setdefault(thread.number, ThreadOrigin(thread.parent_thread_id, None))
+    return origins
+
+
+def threads_of(node: NodeRun) -> Iterator[int]:
+    """Yields the threads that this step started, or that handle its failures."""
+    case = node.WhichOneof("node_type")
+    if case == "start_thread" and node.start_thread.HasField("child_thread_id"):
+        yield node.start_thread.child_thread_id
+    if case == "start_multiple_threads":
+        yield from node.start_multiple_threads.child_thread_ids
+    if case == "wait_for_threads":
+        for waiting in node.wait_for_threads.threads:
+            if waiting.HasField("failure_handler_thread_run_id"):
+                yield waiting.failure_handler_thread_run_id
+    for failure in node.failures:
+        if failure.HasField("failure_handler_threadrun_id"):
+            yield failure.failure_handler_threadrun_id
+    yield from node.failure_handler_ids
+
+
+def _halt_text(reason: ThreadHaltReason) -> str:
+    case = reason.WhichOneof("reason")
+    if case == "manual_halt":
+        return "stopped from outside"
+    if case == "parent_halted":
+        return f"its parent, thread {reason.parent_halted.parent_thread_id}, is halted"
+    if case == "interrupted":
+        return f"interrupted, thread {reason.interrupted.interrupt_thread_id} handles it"
+    if case == "pending_interrupt":
+        return f"about to be interrupted by {reason.pending_interrupt.external_event_id.external_event_def_id.name}"
+    if case == "pending_failure":
+        return f"about to handle the failure of node {reason.pending_failure.node_run_position}"
+    if case == "handling_failure":
+        return f"thread {reason.handling_failure.handler_thread_id} handles its failure"
+    if case == "halted_by_parent":
+        return f"its parent stopped waiting at node {reason.halted_by_parent.waiting_node_run_position}"
+    return "unknown reason"

@@ -1,0 +1,77 @@
+"""Follows the failure of a Python workflow through its helpers, branches and child workflows into the task."""
+
+from __future__ import annotations
+
+import json
+
+import grpc
+
+from littlehorse.definitions.spec_extensions import TASK_FRAMES
+from littlehorse.model import ERROR, EXCEPTION
+from littlehorse.runs.story.build import describe_run
+from littlehorse.runs.story.final_failure import FAILED, failure_path, problem_of
+from littlehorse.runs.story.model import ChildRun, Problem, Step, Story, Task
+from littlehorse.runs.story.program import Frame
+from littlehorse.runs.story.run_data import Call, fetch_failed_steps, find_run
+from littlehorse.runs.story.tracebacks import with_frames
+
+# Limit for failures that originate in child runs of child runs.
+_DEPTH_MAX = 20
+
+
+def failure_traceback(call: Call, story: Story) -> str:
+    """Returns the traceback of a failed run as Python prints one; empty if the workflow has no source."""
+    if story.program is None or story.status not in FAILED or story.cancellation is not None:
+        return ""
+    frames: list[Frame] = []
+    problem: Problem | None = None
+    for _ in range(_DEPTH_MAX):
+        steps = list(failure_path(story))
+        if not steps:
+            break
+        own: list[Frame] = []
+        for _, step in steps:
+            # The steps of a branch have the frames of its start, too.
+            is_complete = own and step.frames and step.frames[0].function == own[0].function
+            own = [*step.frames] if is_complete else [*own, *step.frames]
+        frames += own
+        thread, step = steps[-1]
+        # Only the attempt has the traceback of a task.
+        attempts = step.detail.attempts if isinstance(step.detail, Task) else ()
+        problem = (attempts[-1].problem if attempts else None) or problem_of(step) or thread.error or problem
+        child = _failed_child(call, step)
+        if child is None:
+            break
+        story = child
+    if problem is None:
+        return ""
+    return with_frames(problem.name, problem.message, frames, _task_frames(call, story))
+
+
+def _task_frames(call: Call, story: Story) -> str:
+    """Returns the frames of the task whose business exception has ended a run; empty if there are none to read."""
+    if story.status != "EXCEPTION":
+        return ""
+    try:
+        fields = call("GetWfRunHistory", story.id).exception.fields
+    except grpc.RpcError as error:
+        if error.code() not in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED):
+            raise
+        return ""
+    return str(json.loads(fields).get(TASK_FRAMES, "")) if fields.startswith("{") else ""
+
+
+def _failed_child(call: Call, step: Step) -> Story | None:
+    """Returns the story of the child run for which a step has waited, if it failed and the caller may read it."""
+    if not isinstance(step.detail, ChildRun) or not step.detail.is_awaited or step.detail.id is None:
+        return None
+    try:
+        run = find_run(call, step.detail.id)
+        if run is None or run.status not in (ERROR, EXCEPTION):
+            return None
+        story = describe_run(fetch_failed_steps(call, run))
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+            raise
+        return None
+    return None if story.cancellation else story

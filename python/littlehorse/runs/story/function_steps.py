@@ -1,0 +1,59 @@
+"""Shows a step that computes for a Python workflow as the call of a function, without the task that carries it."""
+
+from __future__ import annotations
+
+import json
+from copy import copy
+from dataclasses import replace
+from typing import Any
+
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK
+from littlehorse.model import TaskRun, VariableValue, VarNameAndVal
+from littlehorse.runs.story.generated_names import queue_title
+from littlehorse.runs.story.model import NamedValue, Task
+from littlehorse.runs.story.python_values import readable
+from littlehorse.utils import extract_value, to_variable_value
+
+
+def as_call(task: Task, title: str) -> Task:
+    """Returns a computing task under the title of its step, with arguments and result; any other task as it is."""
+    inputs = {input.name: input.value for input in task.inputs}
+    if not _is_computing(task.name, inputs):
+        return task
+    attempts = tuple(it if it.output is None else replace(it, output=_result(it.output)) for it in task.attempts)
+    return replace(task, name=title, task_def=task.name, inputs=_arguments(**inputs), attempts=attempts)
+
+
+def task_run_as_call(run: TaskRun) -> TaskRun:
+    """Does the same for a TaskRun, whose title is that of its queue."""
+    inputs = {input.var_name: input.value for input in run.input_variables}
+    if not _is_computing(run.task_def_id.name, inputs):
+        return run
+    shown = copy(run)
+    shown.task_def_id.name = queue_title(run.task_def_id.name)
+    del shown.input_variables[:]
+    shown.input_variables.extend(VarNameAndVal(var_name=it.name, value=it.value) for it in _arguments(**inputs))
+    for attempt in shown.attempts:
+        if attempt.HasField("output"):
+            attempt.output.CopyFrom(_result(attempt.output) or VariableValue())
+    return shown
+
+
+def _is_computing(task_def: str, inputs: dict[str, VariableValue]) -> bool:
+    return task_def.endswith(COMPUTING_TASK) and inputs.keys() == {"operation", "values"}
+
+
+def _arguments(operation: VariableValue, values: VariableValue) -> tuple[NamedValue, ...]:
+    given = extract_value(values)
+    if not isinstance(given, list):  # masked
+        return (NamedValue("arguments", values),)
+    keywords = json.loads(operation.str)["keywords"]
+    names = [f"argument {number + 1}" for number in range(len(given) - len(keywords))]
+    return tuple(map(NamedValue, (*names, *keywords), (readable(to_variable_value(it)) for it in given)))
+
+
+def _result(output: VariableValue) -> VariableValue | None:
+    content: Any = extract_value(output)
+    if not isinstance(content, dict):  # masked
+        return output
+    return readable(to_variable_value(content["value"])) if "value" in content else None

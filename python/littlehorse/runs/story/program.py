@@ -1,0 +1,122 @@
+"""The source of a Python workflow, and the names that its nodes, variables and threads have there."""
+
+from __future__ import annotations
+
+import ast
+import textwrap
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.generated_names import handled_step, is_generated, is_node_name
+
+
+@dataclass(frozen=True, slots=True)
+class Function:
+    """The text of the workflow function, or of a helper that it calls."""
+
+    name: str
+    file: str
+    first_line: int
+    lines: tuple[str, ...]
+
+    def frame(self, line: int) -> Frame:
+        """Returns a line of the file as a frame. One outside of the function has no text."""
+        at = line - self.first_line
+        return Frame(self.name, self.file, line, self.lines[at].strip() if 0 <= at < len(self.lines) else "")
+
+
+@dataclass(frozen=True, slots=True)
+class Frame:
+    """A line of the source, as in a traceback. `text` has no indentation."""
+
+    function: str
+    file: str
+    line: int
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    """One version of a Python workflow. The first function is the workflow itself."""
+
+    functions: tuple[Function, ...]
+    frames: Mapping[tuple[str, str], tuple[Frame, ...]]
+    """The calls that lead to each node, the outermost first, by the names of ThreadSpec and node."""
+    variables: Mapping[str, str]
+    """The names that people see, by the stored name, e.g. `book.hotel` for a local of the helper `book`."""
+    threads: Mapping[str, str]
+    """The titles of ThreadSpecs."""
+
+    def frames_of(self, thread: str, node: str) -> tuple[Frame, ...]:
+        """Returns the frames of a node; none if it is unknown."""
+        return self.frames.get((thread, node), ())
+
+    def label(self, thread: str, node: str) -> str:
+        """Returns the title of a step with its lines, e.g. `charge:12`, or `charge:12:40` within a helper."""
+        return ":".join([node_title(node), *(str(frame.line) for frame in self.frames_of(thread, node))])
+
+    def blocks_around(self, frame: Frame) -> tuple[str, ...]:
+        """Returns the first lines of the compound statements that contain a line, the innermost first."""
+        function = next(it for it in self.functions if it.frame(frame.line) == frame)
+        found: list[str] = []
+        depth = None
+        for line in reversed(function.lines[: frame.line - function.first_line + 1]):
+            indent = len(line) - len(line.lstrip())
+            if line.strip() and (depth is None or indent < depth):
+                found.append(line.strip())
+                depth = indent
+        # The first one is the line itself, the last one the function.
+        return tuple(found[1:-1])
+
+    def parameters(self) -> set[str] | None:
+        """Returns the names of the workflow's parameters; None if its text is no function."""
+        try:
+            function = ast.parse(textwrap.dedent("\n".join(self.functions[0].lines))).body[0]
+        except (SyntaxError, ValueError, IndexError):
+            return None
+        if not isinstance(function, ast.AsyncFunctionDef):
+            return None
+        return {it.arg for it in (*function.args.posonlyargs, *function.args.args, *function.args.kwonlyargs)}
+
+
+def program_of(source: WfSpecSource) -> Program | None:
+    """Converts the message; returns None if it has no function. Ignores references to functions that it lacks."""
+    functions = {
+        number: Function(it.name, it.file, it.first_line, tuple(it.text.rstrip("\n").split("\n")))
+        for number, it in enumerate(source.functions)
+    }
+    if not functions:
+        return None
+    return Program(
+        functions=tuple(functions.values()),
+        frames={
+            (thread_name, name): tuple(
+                functions[it.function].frame(it.line) for it in node.frames if it.function in functions
+            )
+            for thread_name, thread in source.threads.items()
+            for name, node in thread.nodes.items()
+        },
+        variables={
+            stored: f"{functions[it.function].name}.{it.name}" if it.function and is_generated(stored) else it.name
+            for stored, it in source.variables.items()
+            if it.function in functions
+        },
+        threads={name: thread.label for name, thread in source.threads.items()},
+    )
+
+
+def thread_title(program: Program | None, name: str) -> str:
+    """Returns the name under which people see a ThreadSpec."""
+    if step := handled_step(name):
+        return f"handler of {step}"
+    title = None if program is None else program.threads.get(name)
+    return title or (name.removeprefix("_").partition("-branch-")[0] if is_generated(name) else name)
+
+
+def variable_title(program: Program | None, name: str) -> str | None:
+    """Returns the name under which people see a variable; None for a temporary one."""
+    if program is None:
+        return None if is_generated(name) or is_node_name(name) else name
+    return program.variables.get(name)

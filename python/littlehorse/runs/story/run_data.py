@@ -1,0 +1,305 @@
+"""Fetches the data of a WfRun from the server: everything for its story, or only its current steps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+import grpc
+
+from littlehorse.connection.admin.admin_pb2 import (
+    GetPermitWaitRequest,
+    GetPermitWaitResponse,
+    GetWfSpecSourceRequest,
+    WfSpecSource,
+)
+from littlehorse.model import (
+    COMPLETED,
+    ERROR,
+    EXCEPTION,
+    FAILURE_HANDLER,
+    HALTED,
+    HALTING,
+    INTERRUPT,
+    RUNNING,
+    STARTING,
+    TASK_SCHEDULED,
+    ExternalEvent,
+    ExternalEventList,
+    InactiveThreadRun,
+    InactiveThreadRunId,
+    ListExternalEventsRequest,
+    ListNodeRunsRequest,
+    ListTaskRunsRequest,
+    ListUserTaskRunRequest,
+    ListVariablesRequest,
+    ListWorkflowEventsRequest,
+    NodeRun,
+    NodeRunId,
+    NodeRunList,
+    TaskDefId,
+    TaskRun,
+    TaskRunList,
+    TaskWorkerGroup,
+    ThreadRun,
+    UserTaskRun,
+    UserTaskRunList,
+    Variable,
+    VariableList,
+    WfRun,
+    WfRunId,
+    WfSpecId,
+    WorkflowEvent,
+    WorkflowEventList,
+)
+from littlehorse.runs.story.model import CheckpointLog
+from littlehorse.runs.story.program import Program, program_of
+from littlehorse.runs.story.python_values import raised_in
+from littlehorse.runs.story.stops import cancellation_of
+
+# Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError.
+Call = Callable[[str, Any], Any]
+
+# Default limit of archived threads. Each costs a call, and a run may have thousands.
+ARCHIVED_THREADS = 100
+# Maximum number of threads whose current steps are fetched. A run may wait in thousands of threads.
+THREADS_MAX = 20
+# The origin of a failure is searched among all steps of a run up to this number, otherwise among the newest ones.
+_LISTED_STEPS_MAX = 3000
+_NEWEST_STEPS = 200
+
+
+@dataclass(slots=True)
+class RunData:
+    """The data of one WfRun. `workers` has the worker group of each TaskDef with waiting tasks, or None."""
+
+    run: WfRun
+    nodes: list[NodeRun] = field(default_factory=list)
+    tasks: list[TaskRun] = field(default_factory=list)
+    user_tasks: list[UserTaskRun] = field(default_factory=list)
+    variables: list[Variable] = field(default_factory=list)
+    events: list[ExternalEvent] = field(default_factory=list)
+    thrown: list[WorkflowEvent] = field(default_factory=list)
+    archived: list[ThreadRun] = field(default_factory=list)
+    workers: dict[str, TaskWorkerGroup | None] = field(default_factory=dict)
+    # What waits for limits, by task guid; that of the run itself has an empty one.
+    permit_waits: dict[str, GetPermitWaitResponse] = field(default_factory=dict)
+    # By task guid; only after `fetch_checkpoints`.
+    checkpoints: dict[str, tuple[CheckpointLog, ...]] = field(default_factory=dict)
+    # Number of older archived threads that were not fetched.
+    left_out: int = 0
+    # The sources of a Python workflow, by major version and revision. A migrated run has several.
+    programs: dict[tuple[int, int], Program | None] = field(default_factory=dict)
+
+    def program(self, version: WfSpecId) -> Program | None:
+        """Returns the source of a version, if it has one that was fetched."""
+        return self.programs.get((version.major_version, version.revision))
+
+
+def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHIVED_THREADS) -> RunData:
+    """Fetches all data of a WfRun, with the newest of its archived threads."""
+    run: WfRun = call("GetWfRun", wf_run_id)
+    data = RunData(
+        run,
+        nodes=list_node_runs(call, wf_run_id),
+        tasks=_all(call, "ListTaskRuns", ListTaskRunsRequest(wf_run_id=wf_run_id), TaskRunList()),
+        user_tasks=_all(call, "ListUserTaskRuns", ListUserTaskRunRequest(wf_run_id=wf_run_id), UserTaskRunList()),
+        variables=_all(call, "ListVariables", ListVariablesRequest(wf_run_id=wf_run_id), VariableList()),
+        events=_all(call, "ListExternalEvents", ListExternalEventsRequest(wf_run_id=wf_run_id), ExternalEventList()),
+        thrown=_all(call, "ListWorkflowEvents", ListWorkflowEventsRequest(wf_run_id=wf_run_id), WorkflowEventList()),
+    )
+    present = {thread.number for thread in run.thread_runs}
+    archived = sorted({node.id.thread_run_number for node in data.nodes} - present)
+    data.left_out = max(0, len(archived) - archived_threads)
+    data.archived = [_archived_thread(call, run, number) for number in archived[data.left_out :]]
+    _fetch_workers(call, data)
+    fetch_permit_waits(call, data)
+    return with_programs(call, data)
+
+
+def with_programs(call: Call, data: RunData) -> RunData:
+    """Adds the source of each version that the run and the fetched steps have."""
+    for id in (data.run.wf_spec_id, *(node.wf_spec_id for node in data.nodes)):
+        if (id.major_version, id.revision) not in data.programs:
+            data.programs[id.major_version, id.revision] = fetch_program(call, id)
+    return data
+
+
+def fetch_program(call: Call, id: WfSpecId) -> Program | None:
+    """Fetches the source of a version as a Program; None if `fetch_source` finds none."""
+    source = fetch_source(call, id)
+    return None if source is None else program_of(source)
+
+
+def fetch_source(call: Call, id: WfSpecId) -> WfSpecSource | None:
+    """Fetches the source of a version; None if the server has none, or the caller may not read it."""
+    absent = grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED
+    try:
+        source: WfSpecSource = call("GetWfSpecSource", GetWfSpecSourceRequest(wf_spec_id=id))
+        return source
+    except grpc.RpcError as error:
+        if error.code() not in absent:
+            raise
+        return None
+
+
+def fetch_failed_steps(call: Call, run: WfRun) -> RunData:
+    """Fetches the current steps with their source. Of a Python workflow that has failed, fetches earlier steps too:
+    it may have raised their failure again."""
+    data = with_programs(call, fetch_current_steps(call, run))
+    if data.program(run.wf_spec_id) is None or run.status not in (ERROR, EXCEPTION):
+        return data
+    if count_steps(run) <= _LISTED_STEPS_MAX:
+        data.nodes = list_node_runs(call, run.id)
+    else:
+        data.nodes = fetch_newest_steps(call, run, _NEWEST_STEPS).nodes
+    data.variables = _all(call, "ListVariables", ListVariablesRequest(wf_run_id=run.id), VariableList())
+    tasks = [it for it in data.nodes if it.failures and it.task.HasField("task_run_id")]
+    for node in sorted(tasks, key=lambda it: it.arrival_time.ToNanoseconds())[-THREADS_MAX:]:
+        data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
+    present = {thread.number for thread in run.thread_runs}
+    failed = sorted({node.id.thread_run_number for node in data.nodes if node.failures} - present)
+    data.archived = [_archived_thread(call, run, number) for number in failed[-THREADS_MAX:]]
+    return with_programs(call, data)
+
+
+def count_steps(run: WfRun) -> int:
+    """Returns the least number of steps that a run has. Each archived thread has a first and a last one."""
+    archived = max(0, run.greatest_threadrun_number + 1 - len(run.thread_runs))
+    return sum(thread.current_node_position + 1 for thread in run.thread_runs) + 2 * archived
+
+
+def list_node_runs(call: Call, wf_run_id: WfRunId) -> list[NodeRun]:
+    """Fetches all NodeRuns of a WfRun."""
+    return _all(call, "ListNodeRuns", ListNodeRunsRequest(wf_run_id=wf_run_id), NodeRunList())
+
+
+def find_run(call: Call, wf_run_id: WfRunId) -> WfRun | None:
+    """Fetches a WfRun; returns None if it was deleted."""
+    try:
+        run: WfRun = call("GetWfRun", wf_run_id)
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.NOT_FOUND:
+            raise
+        return None
+    return run
+
+
+def fetch_current_steps(call: Call, run: WfRun) -> RunData:
+    """Fetches the current steps of all threads and what they wait for. The cost is independent of the run's history."""
+    data = RunData(run)
+    threads = [thread for thread in run.thread_runs if thread.status in (RUNNING, HALTING, HALTED)]
+    if run.status in (ERROR, EXCEPTION):
+        threads = _failed_threads(run)
+    if cancellation_of(run) is not None:
+        threads = [thread for thread in run.thread_runs if thread.number == 0 or thread.status == HALTING]
+    for thread in threads[:THREADS_MAX]:
+        position = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=thread.current_node_position)
+        node: NodeRun = call("GetNodeRun", position)
+        data.nodes.append(node)
+        if node.task.HasField("task_run_id"):
+            data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
+        if node.user_task.HasField("user_task_run_id"):
+            data.user_tasks += _list_if_permitted(call, "GetUserTaskRun", node.user_task.user_task_run_id)
+    _fetch_workers(call, data)
+    fetch_permit_waits(call, data)
+    return data
+
+
+def fetch_newest_steps(call: Call, run: WfRun, most: int) -> RunData:
+    """Fetches the current steps, what they wait for, and about `most` steps before them. For runs with very many steps:
+    the cost is independent of their number."""
+    data = fetch_current_steps(call, run)
+    known = {(node.id.thread_run_number, node.id.position) for node in data.nodes}
+    # The first failed threads have the cause of a failure, and the newest running ones the reasons for waiting.
+    failed = [it for it in run.thread_runs if it.status in (ERROR, EXCEPTION)] if run.status != RUNNING else []
+    notable = (it for it in run.thread_runs if it.status != COMPLETED or it.number == 0 or raised_in(it.output))
+    others = sorted(notable, key=lambda thread: (thread.status != RUNNING, -thread.number))
+    threads = list({it.number: it for it in (*failed, *others)}.values())[:THREADS_MAX]
+    for thread in threads:
+        first = max(0, thread.current_node_position + 1 - most // len(threads))
+        for position in range(first, thread.current_node_position + 1):
+            if (thread.number, position) in known:
+                continue
+            id = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=position)
+            node: NodeRun = call("GetNodeRun", id)
+            data.nodes.append(node)
+            if node.task.HasField("task_run_id"):
+                data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
+    return data
+
+
+def _failed_threads(run: WfRun) -> list[ThreadRun]:
+    """Returns the thread whose failure ended the run, then its handler if that has failed, and so on."""
+    failed = [thread for thread in run.thread_runs if thread.status in (ERROR, EXCEPTION)]
+    found = failed[:1]
+    for thread in failed[1:]:
+        failure, last = thread.failure_being_handled, found[-1]
+        is_interrupt = thread.type == INTERRUPT and thread.parent_thread_id == last.number
+        is_handler = thread.type == FAILURE_HANDLER and failure.thread_run_number == last.number
+        if is_interrupt or (is_handler and failure.node_run_position == last.current_node_position):
+            found.append(thread)
+    return found
+
+
+def _fetch_workers(call: Call, data: RunData) -> None:
+    """Fetches the workers of the TaskDefs whose tasks wait in a queue."""
+    waiting = {task.task_def_id.name for task in data.tasks if task.status == TASK_SCHEDULED}
+    for name in sorted(waiting):
+        try:
+            for group in _list_if_permitted(call, "GetTaskWorkerGroup", TaskDefId(name=name)):
+                data.workers[name] = group
+        except grpc.RpcError as error:
+            if error.code() is not grpc.StatusCode.NOT_FOUND:
+                raise
+            data.workers[name] = None
+
+
+def fetch_permit_waits(call: Call, data: RunData) -> None:
+    """Fetches for which limits the run and its waiting tasks wait."""
+    waiting = [task.id.task_guid for task in data.tasks if task.status == TASK_SCHEDULED][:THREADS_MAX]
+    for guid in [""] if data.run.status == STARTING else waiting:
+        request = GetPermitWaitRequest(wf_run_id=data.run.id, task_guid=guid)
+        try:
+            found = _list_if_permitted(call, "GetPermitWait", request)
+            # A rescued child has no request of its own while an ancestor waits for its turn (04/L-7).
+            while not guid and found and not found[0].HasField("limit_use"):
+                if not request.wf_run_id.HasField("parent_wf_run_id"):
+                    break
+                request = GetPermitWaitRequest(wf_run_id=request.wf_run_id.parent_wf_run_id)
+                found = _list_if_permitted(call, "GetPermitWait", request)
+        except grpc.RpcError as error:
+            # Older servers have no limits, and the run may have been deleted.
+            if error.code() in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.NOT_FOUND):
+                return
+            raise
+        if found and found[0].HasField("limit_use"):
+            data.permit_waits[guid] = found[0]
+
+
+def _list_if_permitted(call: Call, rpc: str, request: Any) -> list[Any]:
+    """Returns the response in a list; an empty list if the caller lacks the right for this part of the run (08/A-7)."""
+    try:
+        return [call(rpc, request)]
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+            raise
+        return []
+
+
+def _all(call: Call, rpc: str, request: Any, found: Any) -> list[Any]:
+    """Returns the results of all pages."""
+    while True:
+        page = call(rpc, request)
+        found.results.extend(page.results)
+        if not page.HasField("bookmark"):
+            return list(found.results)
+        request.bookmark = page.bookmark
+
+
+def _archived_thread(call: Call, run: WfRun, number: int) -> ThreadRun:
+    inactive: InactiveThreadRun = call(
+        "GetInactiveThreadRun", InactiveThreadRunId(wf_run_id=run.id, thread_run_number=number)
+    )
+    return inactive.thread_run

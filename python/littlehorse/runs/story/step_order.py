@@ -1,0 +1,55 @@
+"""Finds the steps of a ThreadSpec, and those that follow a step."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container
+
+from littlehorse.model import ThreadSpec
+from littlehorse.runs.story.generated_names import is_internal
+
+_NO_STEPS = ("entrypoint", "exit", "nop")
+_NUMBER = re.compile(r"\d+(?=-)")
+
+
+def steps_of(thread: ThreadSpec) -> list[str]:
+    """Returns the nodes other than ENTRYPOINT, EXIT, NOP and internal ones, in the order of the program."""
+    names = nodes_in_order(thread)
+    return [it for it in names if thread.nodes[it].WhichOneof("node") not in _NO_STEPS and not is_internal(it)]
+
+
+def nodes_in_order(thread: ThreadSpec) -> list[str]:
+    """Returns the names of all nodes in the order of the program. The first node of a loop is its start.
+
+    The builder numbers its nodes in this order. Those of a Python workflow are ordered along the edges.
+    """
+    names = sorted(thread.nodes, key=lambda name: (int(found[0]) if (found := _NUMBER.match(name)) else 1 << 31, name))
+    if not any(map(is_internal, names)):
+        return names
+    finished: list[str] = []
+    seen: set[str] = set()
+    pending = [(name, False) for name in names if thread.nodes[name].HasField("entrypoint")]
+    while pending:
+        name, is_left = pending.pop()
+        if is_left:
+            finished.append(name)
+        elif name not in seen:
+            seen.add(name)
+            pending += [(name, True), *((edge.sink_node_name, False) for edge in thread.nodes[name].outgoing_edges)]
+    return [*reversed(finished), *(name for name in names if name not in seen)]
+
+
+def reachable(thread: ThreadSpec, start: str, ends: Container[str] = ()) -> set[str]:
+    """Returns the nodes that a thread can reach from `start` without leaving one of `ends`."""
+    found, pending = {start}, [start]
+    while pending:
+        if (node := pending.pop()) not in ends:
+            sinks = {edge.sink_node_name for edge in thread.nodes[node].outgoing_edges} - found
+            found |= sinks
+            pending += sinks
+    return found
+
+
+def next_steps(thread: ThreadSpec, start: str, steps: Container[str]) -> list[str]:
+    """Returns the first of these steps on each path from `start`, which may be one of them."""
+    return sorted(node for node in reachable(thread, start, steps) if node in steps)

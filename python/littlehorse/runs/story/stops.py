@@ -1,0 +1,65 @@
+"""Tells from a WfRun whether it was cancelled, and which of its threads and tasks a stop has reached."""
+
+from __future__ import annotations
+
+from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTING, RUNNING, TASK_PENDING, TaskRun, ThreadRun, WfRun
+from littlehorse.runs.story.model import Cancellation
+
+# Starts of the server's messages (03/E-710, 04/L-7). The name of the failure is not enough: a workflow may raise an
+# exception with the same name, and so does the parent of a cancelled run.
+_CANCELLED = "The WfRun was cancelled"
+_REPLACED = "A newer run has taken the place of this one: "
+
+
+def cancellation_of(run: WfRun) -> Cancellation | None:
+    """Returns how the run was cancelled or replaced; None if it was not."""
+    message = run.thread_runs[0].error_message if run.status == EXCEPTION and run.thread_runs else ""
+    if message.startswith(_CANCELLED):
+        details = message.removeprefix(_CANCELLED)
+        return Cancellation("cancelled", details if ": " in details else details.removesuffix("."))
+    if message.startswith(_REPLACED):
+        return Cancellation("replaced", f" by a newer run: {message.removeprefix(_REPLACED).removesuffix('.')}")
+    return None
+
+
+class Stops:
+    """The stops of a run."""
+
+    def __init__(self, run: WfRun) -> None:
+        self._threads = {thread.number: thread for thread in run.thread_runs}
+        self._is_cancelled = cancellation_of(run) is not None
+
+    def is_stopped(self, thread: ThreadRun) -> bool:
+        """Returns whether a client has stopped the thread, or one above it."""
+        return self._has_reason(thread, "manual_halt")
+
+    def is_withdrawn(self, task: TaskRun) -> bool:
+        """Returns whether the next attempt of a task is not handed out (04/TW-15a). Other PENDING ones are retries."""
+        if task.status != TASK_PENDING:
+            return False
+        if self._is_cancelled or len(task.attempts) == 1:
+            return True
+        is_reminder = task.source.HasField("user_task_trigger")
+        node = (task.source.user_task_trigger if is_reminder else task.source.task_node).node_run_id
+        thread = self._threads.get(node.thread_run_number, self._threads.get(0))
+        if thread is None:
+            return False
+        # A retry keeps its thread at the node, and from halting.
+        if not is_reminder and (
+            thread.status not in (RUNNING, HALTING) or thread.current_node_position != node.position
+        ):
+            return True
+        # A reminder outlives its thread.
+        while thread.number and thread.status in (COMPLETED, ERROR, EXCEPTION):
+            thread = self._threads.get(thread.parent_thread_id, self._threads[0])
+        return self._has_reason(thread, "manual_halt", "halted_by_parent")
+
+    def _has_reason(self, thread: ThreadRun, *kinds: str) -> bool:
+        for reason in thread.halt_reasons:
+            above = reason.parent_halted.parent_thread_id
+            is_inherited = reason.HasField("parent_halted") and above < thread.number and above in self._threads
+            if reason.WhichOneof("reason") in kinds or (
+                is_inherited and self._has_reason(self._threads[above], *kinds)
+            ):
+                return True
+        return False

@@ -1,0 +1,83 @@
+"""Shortens the tracebacks of tasks to what is relevant to their author, and adds the frames of the workflow."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from itertools import dropwhile
+from typing import TYPE_CHECKING
+
+from littlehorse.runs.story.generated_names import with_titles
+
+if TYPE_CHECKING:
+    from littlehorse.runs.story.program import Frame
+
+_BEGIN = "Traceback (most recent call last):"
+_FRAME = re.compile(r'\s*(?:\| +)?File "(?P<file>[^"]+)", line \d+')
+# Modules that call a task function: this SDK, wherever it is installed, and the threads and event loops of Python.
+_CALLERS = re.compile(
+    r"[/\\](?:littlehorse[/\\]worker|(?:site-packages|python)[/\\]littlehorse|asyncio|concurrent[/\\]futures)[/\\]\w+\.py$"
+)
+# The server prepends this text to the error of a task's last attempt. The name of the step already implies it.
+_SERVERS_PREFIX = "Task execution failed: "
+# Pydantic adds this line to each invalid field.
+_LINK = "For further information visit "
+_REASON_LENGTH_MAX = 500
+"""Maximum number of characters of a reason, which is part of sentences, tables and notifications."""
+
+
+def reason_of(message: str) -> str:
+    """Returns the reason of an error text as one line of limited length."""
+    text = whole_reason_of(message)
+    return text if len(text) <= _REASON_LENGTH_MAX else f"{text[:_REASON_LENGTH_MAX]}…"
+
+
+def whole_reason_of(message: str) -> str:
+    """Returns the reason of an error text as one line. Of a traceback, it is the last exception with all its lines."""
+    lines = message.strip().splitlines()
+    frames = [at for at, line in enumerate(lines) if _FRAME.match(line) or line.endswith(_BEGIN)]
+    if frames:
+        lines = list(dropwhile(lambda line: line.startswith(" "), lines[frames[-1] + 1 :])) or lines[-1:]
+    words = (line.strip() for line in lines)
+    text = " ".join(each for each in words if each and not each.startswith(_LINK)).removeprefix(_SERVERS_PREFIX)
+    return with_titles(text)
+
+
+def with_frames(name: str, message: str, frames: Iterable[Frame], task_frames: str = "") -> str:
+    """Returns a failure as a traceback that begins with these frames, and continues with those of the task.
+
+    The message of a technical error has these; for a business exception, they are `task_frames`.
+    """
+    own = [f'  File "{it.file}", line {it.line}, in {it.function}\n    {it.text}' for it in frames]
+    lines = own_part(message.removeprefix(_SERVERS_PREFIX)).splitlines()
+    # Python prints the causes of an exception before its own traceback.
+    begin = max((at for at, line in enumerate(lines) if line == _BEGIN), default=None)
+    if begin is None:
+        text = "\n".join(lines)
+        # The message of a technical error begins with the class of its exception.
+        parts = [text] if name == "TASK_FAILURE" and text else filter(None, (name, text))
+        return "\n".join([_BEGIN, *own, *task_frames.splitlines(), ": ".join(parts)])
+    return "\n".join([*lines[: begin + 1], *own, *lines[begin + 1 :]])
+
+
+def own_part(text: str) -> str:
+    """Removes from each traceback in the text the frames before the author's own function.
+
+    Text without a Python traceback stays unchanged. So does a traceback that consists only of such frames: the error
+    then comes from a conversion, and its last line names the reason.
+    """
+    lines: list[str] = []
+    is_before_own = False
+    for line in text.strip().splitlines():
+        frame = _FRAME.match(line)
+        if line.strip(" |+").startswith(_BEGIN):
+            is_before_own = True
+        elif is_before_own and frame is not None:
+            is_before_own = _CALLERS.search(frame["file"]) is not None
+        elif is_before_own and not line.startswith("  "):
+            is_before_own = False  # the last line of a traceback, which contains the error itself
+            if lines and lines[-1].strip(" |+").startswith(_BEGIN):
+                lines.pop()
+        if not is_before_own or line.strip(" |+").startswith(_BEGIN):
+            lines.append(line)
+    return "\n".join(lines)

@@ -1,0 +1,203 @@
+"""Describes why a WfRun waits, in one sentence for each reason."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Literal
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from littlehorse.runs.story.final_failure import FAILED, failure_path, final_failure, problem_of
+from littlehorse.runs.story.model import (
+    AwaitedEvent,
+    AwaitedThreads,
+    ChildRun,
+    Condition,
+    Sleep,
+    Step,
+    Story,
+    Task,
+    Thread,
+    Turn,
+    UserTask,
+)
+from littlehorse.runs.story.tracebacks import reason_of
+from littlehorse.text.run_ids import run_name
+
+Kind = Literal[
+    "no worker", "queue", "worker", "retry", "event", "person", "sleep", "run", "threads", "condition", "task to end",
+    "resume", "failure", "turn", "withdrawn",
+]  # fmt: skip
+_ACTIVE = ("STARTING", "RUNNING", "HALTING")
+
+
+@dataclass(frozen=True, slots=True)
+class WaitReason:
+    """A reason why a thread waits, or the failure that ended the run.
+
+    `subject` is the name of the cause: a TaskDef, an event, a form, a child run. `words` is a sentence without a full
+    stop; `moment` belongs to its end. `task_def` names the queue of a task, which differs from `subject` for a function
+    of a Python workflow. `since` is when the state that `words` describes began; None if the run does not record
+    that, as for a stop.
+    """
+
+    kind: Kind
+    subject: str
+    words: str
+    thread: int
+    position: int
+    since: Timestamp | None
+    moment: Timestamp | None = None
+    task_def: str = ""
+
+    def sentence(self, write: Callable[[Timestamp], str]) -> str:
+        """Returns the sentence; `write` formats the time at its end."""
+        return self.words if self.moment is None else f"{self.words} {write(self.moment)}"
+
+
+def wait_reasons(story: Story) -> tuple[WaitReason, ...]:
+    """Returns why the run waits, by thread; nothing if it has completed or is about to continue.
+
+    Threads that only wait for other threads are omitted if those have reasons of their own.
+    """
+    if story.status == "COMPLETED":
+        return ()
+    if story.status in FAILED:
+        return tuple(_failures(story))
+    if story.turn is not None and story.status == "STARTING":
+        words = f"it waits for its turn: {_turn(story.turn, 'run')}"
+        # A rescue waits for a limit, too.
+        has_begun = any(step.failures for thread in story.threads for step in thread.steps)
+        return (WaitReason("turn", story.turn.limit, words, 0, 0, None if has_begun else story.started),)
+    found = [wait for thread in story.threads for wait in _of_thread(thread)]
+    others = [wait for wait in found if wait.kind != "threads"]
+    return tuple(others or found)
+
+
+def _of_thread(thread: Thread) -> Iterator[WaitReason]:
+    step = thread.steps[-1] if thread.steps else None
+    if thread.status == "HALTED" and "stopped from outside" in thread.halted_by:
+        words = f"thread {thread.number} is stopped until it is resumed"
+        yield WaitReason("resume", thread.title, words, thread.number, 0 if step is None else step.position, None)
+    if step is not None and isinstance(step.detail, Task) and step.detail.is_withdrawn:
+        # The run does not wait for the task of a thread that has lost a race.
+        if thread.is_stopped:
+            words = f"task {step.detail.name} is withdrawn until the run is resumed"
+            yield WaitReason("withdrawn", step.detail.name, words, thread.number, step.position, None)
+        return
+    if thread.status not in _ACTIVE or step is None or step.ended is not None:
+        return
+    if thread.status == "HALTING" and isinstance(step.detail, Task):
+        name = step.detail.name
+        words = f"thread {thread.number} stops when its task {name} has ended"
+        yield WaitReason("task to end", name, words, thread.number, step.position, None)
+        return
+    found = _of_step(step)
+    if found is not None:
+        kind, subject, words, moment = found
+        queue = (step.detail.task_def or step.detail.name) if isinstance(step.detail, Task) else ""
+        yield WaitReason(kind, subject, words, thread.number, step.position, _since(step), moment, queue)
+
+
+def _since(step: Step) -> Timestamp | None:
+    """Returns when a step began to wait for what it waits for now."""
+    if isinstance(step.detail, UserTask):
+        return next((entry.time for entry in reversed(step.detail.log) if entry.kind == "assigned"), step.arrived)
+    if not isinstance(step.detail, Task):
+        return step.arrived
+    started = [attempt for attempt in step.detail.attempts if attempt.started is not None]
+    if not started:
+        return step.arrived
+    # The end of the pause before a further attempt is not part of the story.
+    return {"TASK_RUNNING": started[-1].started, "TASK_PENDING": started[-1].ended}.get(step.detail.status)
+
+
+def _of_step(step: Step) -> tuple[Kind, str, str, Timestamp | None] | None:
+    match step.detail:
+        case Task():
+            return _of_task(step.detail)
+        case UserTask(form=form, owner=owner):
+            return "person", form, f"user task {form} waits for {_person(owner.user, owner.group)}", None
+        case AwaitedEvent(name=name, key=key):
+            return "event", name, f"it waits for event {name}" + ("" if key is None else f" with key {key}"), None
+        case Sleep(until=until):
+            return "sleep", step.name, "it sleeps until", until
+        case ChildRun(id=id, is_awaited=True) if id is not None:
+            return "run", run_name(id), f"it waits for child run {run_name(id)}", None
+        case AwaitedThreads(threads=threads):
+            numbers = [str(thread.number) for thread in threads if thread.state == "THREAD_IN_PROGRESS"]
+            return "threads", ", ".join(numbers), f"it waits for thread {', '.join(numbers)}", None
+        case Condition():
+            return "condition", step.name, f"it waits until the condition of {step.place} holds", None
+    return None
+
+
+def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
+    name = task.name
+    last = task.attempts[-1] if task.attempts else None
+    if task.status == "TASK_RUNNING" and last is not None:
+        return "worker", name, f"{name} has been running since", last.started
+    if task.status == "TASK_PENDING" and last is not None:
+        times = "once" if last.number == 1 else f"{last.number} times"
+        return "retry", name, f"{name} failed {times}; the next attempt follows after a pause", None
+    if task.status != "TASK_SCHEDULED":
+        return None
+    if task.turn is not None:
+        return "turn", name, f"{name} waits for its turn: {_turn(task.turn, 'task')}", None
+    if task.workers is None:
+        return "queue", name, f"{name} waits for a worker", None
+    if not task.workers:
+        return "no worker", name, f"no worker polls {name}", None
+    latest = max((worker.heard_of for worker in task.workers), key=lambda time: time.ToNanoseconds())
+    # The contract has no call with which a worker leaves, so one that has stopped is listed for up to 90 s (04/TW-28).
+    return "queue", name, f"{name} waits for a worker; its workers are busy or have stopped, last heartbeat at", latest
+
+
+def _turn(turn: Turn, noun: str) -> str:
+    """Returns what a task or run waits for, e.g. "3 tasks of customer 4711 run, 12 wait before it"."""
+    count = turn.starts if turn.waits_for_period else turn.running
+    those = f"{count} {noun}{'' if count == 1 else 's'}" + (f" of {turn.by} {turn.value}" if turn.by else "")
+    if turn.waits_for_period:
+        state = f"started in the period of limit {turn.limit}"
+    elif noun == "run":
+        state = "is active" if count == 1 else "are active"
+    else:
+        state = "runs" if count == 1 else "run"
+    before = f"{turn.before} wait{'s' if turn.before == 1 else ''} before it" if turn.before else "it is the next"
+    return f"{those} {state}, {before}"
+
+
+def _person(user: str, group: str) -> str:
+    if user:
+        return user
+    return f"someone in group {group}" if group else "an assignment to a user or a group"
+
+
+def _failures(story: Story) -> Iterator[WaitReason]:
+    """Yields the failure that ended the run."""
+    failure = final_failure(story)
+    if failure is None:
+        return
+    problem, step = failure.problem, failure.step
+    thread = failure.thread
+    if story.program is not None:
+        *_, (thread, step) = failure_path(story)
+        problem = problem_of(step) or problem
+    text = "" if problem is None else reason_of(problem.message)
+    words = f"it failed at {step.place}" + (f": {text}" if text else "")
+    if story.cancellation is not None:
+        words = f"it was {story.cancellation.name} at {step.place}{story.cancellation.details}{_remaining_work(story)}"
+    yield WaitReason("failure", step.name, words, thread.number, step.position, story.ended)
+
+
+def _remaining_work(story: Story) -> str:
+    """Names the tasks of a cancelled run that workers still have, as the end of a sentence."""
+    names = tasks_with_workers(story)
+    return f"; a worker still has {', '.join(names)}" if names else ""
+
+
+def tasks_with_workers(story: Story) -> list[str]:
+    """Returns the names of the tasks that workers execute now."""
+    current = (thread.steps[-1].detail for thread in story.threads if thread.steps)
+    return sorted({task.name for task in current if isinstance(task, Task) and task.status == "TASK_RUNNING"})

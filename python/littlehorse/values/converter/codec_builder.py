@@ -1,0 +1,296 @@
+"""Creates the codec of an annotation, recursively from the codecs of its parts."""
+
+from __future__ import annotations
+
+import collections.abc
+import dataclasses
+import inspect
+import types
+import typing
+from collections.abc import Callable
+from datetime import datetime
+from enum import Enum
+from functools import lru_cache
+from typing import Any, TypeVar, get_args, get_origin, get_type_hints, is_typeddict
+
+from littlehorse.lh_struct import fields_of, is_lh_struct
+from littlehorse.model.common_enums_pb2 import VariableType
+from littlehorse.model.object_id_pb2 import WfRunId
+from littlehorse.utils import unwrap_annotation
+from littlehorse.values.converter.codec import (
+    TEXTS,
+    BytesCodec,
+    ChoiceCodec,
+    DatetimeCodec,
+    FloatCodec,
+    JsonCodec,
+    TypeCodec,
+    UnsupportedAnnotation,
+    WfRunIdCodec,
+    enum_codec,
+)
+from littlehorse.values.converter.containers import DictCodec, ListCodec, TupleCodec
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.converter.records import ObjectCodec, PydanticCodec, RecordCodec, StructCodec
+from littlehorse.values.converter.unions import UnionCodec
+
+SEPARATE_MEMBERS = 'give each type a field of its own, or each record a tag such as `kind: Literal["refund"]`'
+"""The way out of a union whose members look the same."""
+
+_SINGLE_VALUES: dict[Any, TypeCodec] = {
+    str: JsonCodec(VariableType.STR, str),
+    int: JsonCodec(VariableType.INT, int),
+    bool: JsonCodec(VariableType.BOOL, bool),
+    float: FloatCodec(),
+    bytes: BytesCodec(),
+    datetime: DatetimeCodec(),
+    WfRunId: WfRunIdCodec(),
+    **{codec.kind: codec for codec in TEXTS},
+}
+_ANYTHING = JsonCodec(VariableType.JSON_OBJ)
+_LISTS: dict[Any, Callable[[Any], Any]] = {
+    list: list,
+    set: set,
+    frozenset: frozenset,
+    collections.abc.Sequence: list,
+    collections.abc.MutableSequence: list,
+    collections.abc.Collection: list,
+    collections.abc.Iterable: list,
+    collections.abc.Set: set,
+    collections.abc.MutableSet: set,
+}
+_DICTS = (dict, collections.abc.Mapping, collections.abc.MutableMapping)
+_MARKS = (typing.Required, typing.NotRequired, typing.Final)
+_VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
+
+
+@lru_cache(maxsize=1024)
+def _cached_codec(annotation: Any) -> TypeCodec:
+    return _Builder().build(annotation)
+
+
+def codec_for(annotation: Any) -> TypeCodec:
+    """Returns the codec of an annotation. Raises UnsupportedAnnotation, which names the unsupported field."""
+    try:
+        return _cached_codec(annotation)
+    except TypeError:  # the metadata of Annotated is not hashable
+        return _Builder().build(annotation)
+    except RecursionError:
+        raise UnsupportedAnnotation(f"Type {annotation} not supported: only a class can contain itself") from None
+
+
+class _Builder:
+    """Builds one codec with all its parts. Classes may refer to themselves."""
+
+    def __init__(self) -> None:
+        self._classes: dict[Any, TypeCodec] = {}
+        self._path: list[str] = []
+        self._unions: list[tuple[tuple[str, ...], UnionCodec]] = []
+
+    def build(self, annotation: Any) -> TypeCodec:
+        """Returns the codec of a whole annotation."""
+        codec = self.codec(annotation)
+        for path, union in self._unions:  # checked last, because it requires the fields of all classes
+            if union.is_ambiguous():
+                reason = "this union is not supported: values of two of its types can look the same"
+                raise UnsupportedAnnotation(f"{reason}; {SEPARATE_MEMBERS}", path)
+        return codec
+
+    def codec(self, annotation: Any) -> TypeCodec:
+        """Returns the codec of a nested annotation, where `Any` and `object` are supported, too."""
+        plain = unwrapped(annotation)
+        origin, arguments = get_origin(plain), get_args(plain)
+        if plain is Any or plain is object or plain is types.NoneType:
+            return _ANYTHING
+        if isinstance(plain, collections.abc.Hashable) and plain in _SINGLE_VALUES:
+            return _SINGLE_VALUES[plain]
+        if origin in (typing.Union, types.UnionType):
+            return self._union(arguments)
+        if origin is typing.Literal:
+            return _literal(arguments)
+        kind = origin or plain
+        if kind in _LISTS or kind in _DICTS or kind is tuple:
+            return self._container(kind, arguments)
+        if isinstance(kind, type):
+            return self._class(plain, kind, arguments)
+        raise UnsupportedAnnotation(f"Type {plain} not supported")
+
+    def _union(self, arguments: tuple[Any, ...]) -> TypeCodec:
+        members = [self.codec(argument) for argument in arguments if argument is not types.NoneType]
+        if _ANYTHING in members:
+            return _ANYTHING
+        union = UnionCodec(members)
+        self._unions.append((tuple(self._path), union))
+        return union
+
+    def _container(self, kind: Any, arguments: tuple[Any, ...]) -> TypeCodec:
+        if kind in _DICTS:
+            key, value = arguments or (str, Any)
+            return DictCodec(_SINGLE_VALUES[str] if key is Any else self.codec(key), self.codec(value))
+        if kind is tuple and arguments and arguments[-1] is not Ellipsis:
+            return TupleCodec(tuple, [self.codec(argument) for argument in arguments], len(arguments))
+        return ListCodec(self.codec(arguments[0]) if arguments else _ANYTHING, _LISTS.get(kind, tuple))
+
+    def _class(self, plain: Any, kind: type, arguments: tuple[Any, ...]) -> TypeCodec:
+        if plain not in self._classes:
+            if issubclass(kind, Enum):
+                return enum_codec(kind)
+            if is_lh_struct(kind):
+                return self._with_fields(plain, _struct_class(kind), {})
+            if is_pydantic_model(kind):
+                return self._with_fields(plain, PydanticCodec(kind), {})
+            if issubclass(kind, tuple) and hasattr(kind, "_fields"):
+                return self._named_tuple(kind)
+            if not (is_typeddict(kind) or dataclasses.is_dataclass(kind)):
+                raise UnsupportedAnnotation(f"Type {plain} not supported")
+            self._with_fields(plain, _record(kind), _type_arguments(kind, arguments))
+        return self._classes[plain]
+
+    def _named_tuple(self, kind: Any) -> TypeCodec:
+        """Returns the codec of a NamedTuple, which is represented by an array, as in other JSON libraries."""
+        required = len(kind._fields) - len(kind._field_defaults)
+        codec = self._classes[kind] = TupleCodec(lambda values: kind(*values), [], required)
+        hints = hints_of(kind)
+        codec.elements += [self._field(name, hints.get(name, Any)) for name in kind._fields]
+        return codec
+
+    def _with_fields(self, plain: Any, codec: ObjectCodec, type_arguments: dict[Any, Any]) -> TypeCodec:
+        """Adds the fields of a class after registering its codec, because fields may refer to the class itself."""
+        self._classes[plain] = codec
+        hints = hints_of(codec.kind)
+        for name in _field_names(codec.kind, hints):
+            annotation = _substitute(hints.get(name, Any), type_arguments)
+            if isinstance(codec, (PydanticCodec, StructCodec)):
+                codec.fields[name] = self._field_with_own_rules(name, annotation)
+            else:
+                codec.fields[name] = self._field(name, annotation)
+        return codec
+
+    def _field(self, name: str, annotation: Any) -> TypeCodec:
+        self._path.append(name)
+        try:
+            return self.codec(annotation)
+        except UnsupportedAnnotation as error:
+            raise error.inside(name) from error.__cause__
+        finally:
+            self._path.pop()
+
+    def _field_with_own_rules(self, name: str, annotation: Any) -> TypeCodec:
+        """Returns the codec of a field that pydantic or the StructDef checks. Its type may be unsupported here."""
+        count = len(self._unions)
+        try:
+            return self._field(name, annotation)
+        except UnsupportedAnnotation:
+            return _ANYTHING
+        finally:
+            del self._unions[count:]
+
+
+def unwrapped(annotation: Any) -> Any:
+    """Returns the type inside Annotated, Optional, NewType, type aliases and field qualifiers."""
+    while True:
+        plain = unwrap_annotation(annotation)
+        if isinstance(plain, typing.NewType):
+            plain = plain.__supertype__
+        elif type(plain).__name__ == "TypeAliasType":  # `type X = ...`, of Python 3.12 or typing_extensions
+            plain = plain.__value__
+        elif get_origin(plain) in _MARKS:
+            plain = get_args(plain)[0]
+        elif isinstance(plain, TypeVar):
+            plain = plain.__bound__ or Any
+        if plain is annotation:
+            return plain
+        annotation = plain
+
+
+def _literal(values: tuple[Any, ...]) -> TypeCodec:
+    """Returns the codec of a Literal. One with values of several types is a union."""
+    by_type: dict[type, list[tuple[Any, Any]]] = {}
+    for value in values:
+        if value is not None:
+            data = value.value if isinstance(value, Enum) else value
+            by_type.setdefault(type(data), []).append((data, value))
+    codecs: list[TypeCodec] = [ChoiceCodec(f"Literal{list(values)}", members) for members in by_type.values()]
+    return codecs[0] if len(codecs) == 1 else UnionCodec(codecs)
+
+
+def hints_of(kind: type) -> dict[str, Any]:
+    """Returns the resolved annotations of a class. Raises UnsupportedAnnotation if a name is undefined at run time."""
+    names = {kind.__name__: kind, "typing": typing}  # for classes in functions, and for `make_dataclass`
+    try:
+        return get_type_hints(kind, localns=names, include_extras=True)
+    except Exception as error:  # evaluating annotations can raise anything
+        raise UnsupportedAnnotation(
+            f"Type {kind} not supported: its annotations cannot be read at run time ({error})"
+        ) from error
+
+
+def _field_names(kind: Any, hints: dict[str, Any]) -> list[str]:
+    """Returns the names of the fields that are converted, in order."""
+    if is_lh_struct(kind):
+        return [field.python_name for field in fields_of(kind)]
+    if is_pydantic_model(kind):
+        return list(kind.model_fields)
+    if is_typeddict(kind):
+        return list(hints)
+    return [field.name for field in dataclasses.fields(kind)]
+
+
+def _type_arguments(kind: Any, arguments: tuple[Any, ...]) -> dict[Any, Any]:
+    """Returns the types that replace the type variables of a generic class and its bases."""
+    known = dict(zip(getattr(kind, "__parameters__", ()), arguments, strict=False))
+    for base in getattr(kind, "__orig_bases__", ()):
+        base_arguments = tuple(_substitute(argument, known) for argument in get_args(base))
+        if get_origin(base) not in (None, typing.Generic):
+            known = _type_arguments(get_origin(base), base_arguments) | known
+    return known
+
+
+def _substitute(annotation: Any, known: dict[Any, Any]) -> Any:
+    """Returns the annotation with its type variables replaced."""
+    if isinstance(annotation, TypeVar):
+        return known.get(annotation, annotation)
+    parameters = getattr(annotation, "__parameters__", ())
+    if isinstance(annotation, type) and not get_origin(annotation):  # a generic class without its arguments
+        return annotation
+    return annotation[tuple(known.get(each, each) for each in parameters)] if parameters and known else annotation
+
+
+def _record(kind: Any) -> RecordCodec:
+    """Returns the codec of a dataclass or a TypedDict, without its fields."""
+    if is_typeddict(kind):
+        record = RecordCodec(kind, dict, keeps_unknown=True)
+        record.required = kind.__required_keys__
+        return record
+    fields = dataclasses.fields(kind)
+    init_fields = [field.name for field in fields if field.init]
+    computed = [field.name for field in fields if not field.init]
+    parameters = inspect.signature(kind).parameters.values()
+    needed = frozenset(each.name for each in parameters if each.default is each.empty and each.kind not in _VARIADIC)
+    if unknown := needed - set(init_fields):
+        raise UnsupportedAnnotation(
+            f"Type {kind} not supported: its constructor needs {sorted(unknown)}, which is not a field"
+        )
+
+    def make(values: dict[str, Any]) -> Any:
+        instance = kind(**{name: values[name] for name in init_fields if name in values})
+        for name in computed:
+            if name in values:
+                object.__setattr__(instance, name, values[name])  # works for frozen dataclasses, too
+        return instance
+
+    record = RecordCodec(kind, make)
+    record.required = needed
+    return record
+
+
+def _struct_class(kind: Any) -> StructCodec:
+    """Returns the codec of a struct class, without its fields. It creates instances like `deserialize_struct`."""
+
+    def make(values: dict[str, Any]) -> Any:
+        instance = object.__new__(kind)
+        for field in fields_of(kind):
+            setattr(instance, field.python_name, values.get(field.python_name, field.default_or_none))
+        return instance
+
+    return StructCodec(kind, make)

@@ -1,0 +1,150 @@
+"""Sends events to a run or to a correlation key, and lists those that a run has thrown."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from starlette.responses import Response
+
+from littlehorse.client.catalog.descriptions import time_text
+from littlehorse.client.catalog.schemas import to_json
+from littlehorse.client.errors import Conflict, NotAllowed
+from littlehorse.client.events import SentEvent
+from littlehorse.model import (
+    CorrelatedEventId,
+    ExternalEventDefId,
+    ExternalEventId,
+    ListWorkflowEventsRequest,
+    PutCorrelatedEventRequest,
+    PutExternalEventRequest,
+    VariableValue,
+)
+from littlehorse.values.converter.json_schema import record_schema
+from littlehorse.web.api import response_schemas as schemas
+from littlehorse.web.api.bodies import process
+from littlehorse.web.api.connection import CallerConnection
+from littlehorse.web.api.interfaces import EventInterface
+from littlehorse.web.api.operation import KEY_HEADER, Call, Operation
+from littlehorse.web.api.repetitions import differs
+from littlehorse.web.api.responses import Problem, json_response
+
+
+async def send_to_key(
+    connection: CallerConnection, name: str, key: str, content: VariableValue
+) -> tuple[SentEvent, bool]:
+    """Sends a correlated event. Also returns whether it was dropped because its key has one with other content."""
+    definition, rpcs = ExternalEventDefId(name=name), connection.rpcs
+    request = PutCorrelatedEventRequest(key=key, external_event_def_id=definition, content=content)
+    try:
+        return SentEvent.to_key(await connection.call(rpcs.PutCorrelatedEvent, request), is_new=True), False
+    except Conflict:  # only a duplicate key has this status (05/E-46)
+        id = CorrelatedEventId(key=key, external_event_def_id=definition)
+        earlier = await connection.read(rpcs.GetCorrelatedEvent, id)
+        return SentEvent.to_key(earlier, is_new=False), earlier is not None and differs(content, earlier.content)
+
+
+def _response(sent: SentEvent) -> Response:
+    content = {"is_new": bool(sent), "is_taken": sent.is_taken, "runs": sent.runs}
+    return json_response(content, 201 if sent else 200)
+
+
+async def _content(call: Call, event: EventInterface, fields: dict[str, Any]) -> VariableValue:
+    return await process(call.body, lambda: event.read_content(fields.get("content")))
+
+
+async def _post_to_key(call: Call) -> Response:
+    name, fields = call.path["event"], await call.fields()
+
+    async def send(event: EventInterface) -> tuple[SentEvent, bool]:
+        return await send_to_key(call.connection, name, fields["key"], await _content(call, event, fields))
+
+    sent, is_dropped = await call.services.events.use(call.connection, name, send)
+    if is_dropped:
+        raise Problem(409, f"This key already has an event {name} with other content, which remains")
+    return _response(sent)
+
+
+async def _post_to_run(call: Call) -> Response:
+    connection, rpcs, fields = call.connection, call.connection.rpcs, await call.fields()
+    run, definition, guid = call.run_id, ExternalEventDefId(name=call.path["event"]), call.key_id
+    with suppress(NotAllowed):  # the caller may have the right to send events only
+        await connection.call(rpcs.GetWfRun, run)  # the server would keep an event for a mistyped id
+
+    async def send(event: EventInterface) -> SentEvent:
+        content = await _content(call, event, fields)
+        request = PutExternalEventRequest(wf_run_id=run, external_event_def_id=definition, guid=guid, content=content)
+        try:
+            return SentEvent.to_run(await connection.call(rpcs.PutExternalEvent, request), is_new=True)
+        except Conflict:  # only a duplicate guid has this status (05/E-13)
+            id = ExternalEventId(wf_run_id=run, external_event_def_id=definition, guid=guid)
+            earlier = await connection.read(rpcs.GetExternalEvent, id)
+        if earlier is not None and differs(content, earlier.content):
+            raise Problem(422, f"This {KEY_HEADER} has already sent an event with other content")
+        return SentEvent.to_run(earlier, is_new=False)
+
+    return _response(await call.services.events.use(connection, definition.name, send))
+
+
+async def _list_thrown(call: Call) -> Response:
+    connection = call.connection
+    await connection.call(connection.rpcs.GetWfRun, call.run_id)  # the list of an unknown run is empty
+    request = ListWorkflowEventsRequest(
+        wf_run_id=call.run_id,
+        limit=call.query.get("limit", schemas.PAGE_SIZE),
+        bookmark=schemas.bookmark_in(call.query),
+    )
+    page = await connection.call(connection.rpcs.ListWorkflowEvents, request)
+    events = [
+        {
+            "name": event.id.workflow_event_def_id.name,
+            "number": event.id.number,
+            "content": to_json(event.content),
+            "time": time_text(event.created_at),
+        }
+        for event in page.results
+    ]
+    return json_response({"events": events, **schemas.next_page(page.bookmark)})
+
+
+_CONTENT = {"description": "The content, of the type that the event declares"}
+_THROWN = schemas.object_of({"name": schemas.TEXT, "number": {"type": "integer"}, "content": {}, "time": schemas.TIME})
+_SENT = schemas.object_of(
+    {
+        "is_new": schemas.BOOLEAN,
+        "is_taken": {"type": ["boolean", "null"], "description": "Whether a run has taken it yet; null if unknown"},
+        "runs": schemas.array_of(schemas.TEXT),
+    }
+)
+_RESPONSES = {201: ("The event is stored", _SENT), 200: ("The event was sent before", _SENT)}
+
+OPERATIONS = [
+    Operation(
+        "POST",
+        "/runs/{run}/events/{event}",
+        "send_event_to_run",
+        "Send an event to a run, which takes it now or when it reaches the step",
+        _post_to_run,
+        _RESPONSES,
+        body=record_schema({"content": _CONTENT}),
+        has_key=True,
+    ),
+    Operation(
+        "POST",
+        "/events/{event}",
+        "send_event_to_key",
+        "Send an event to the runs that wait for a key, now or later; 409 if the key has another one",
+        _post_to_key,
+        _RESPONSES,
+        body=record_schema({"key": schemas.NAME, "content": _CONTENT}, ["key"]),
+    ),
+    Operation(
+        "GET",
+        "/runs/{run}/events",
+        "list_thrown_events",
+        "List the events that a run has thrown, by name and number",
+        _list_thrown,
+        {200: ("A page of events", schemas.page_of("events", _THROWN))},
+        query=schemas.PAGE,
+    ),
+]

@@ -1,0 +1,35 @@
+"""Recognises a key that is used again with other values, whose sender would take the first request for its own."""
+
+from __future__ import annotations
+
+from littlehorse.client.catalog.schemas import to_json
+from littlehorse.model import VariableValue
+
+_MASK = VariableValue(str="*****")
+
+
+def differs(sent: VariableValue, stored: VariableValue) -> bool:
+    """Returns whether the server certainly did not make `stored` of `sent`.
+
+    It masks values, also within structs, and replaces null by defaults.
+    """
+    case = sent.WhichOneof("value")
+    if case is None or stored == _MASK:
+        return False
+    if case != stored.WhichOneof("value"):
+        return bool(to_json(sent) != to_json(stored))
+    if case == "struct":
+        fields = stored.struct.struct.fields
+        given = sent.struct.struct.fields.items()
+        return any(name not in fields or differs(field.value, fields[name].value) for name, field in given)
+    if case == "array":
+        pairs = zip(sent.array.items, stored.array.items, strict=False)
+        return len(sent.array.items) != len(stored.array.items) or any(differs(*pair) for pair in pairs)
+    if case == "map":
+        ours, theirs = _entries(sent), _entries(stored)
+        return ours.keys() != theirs.keys() or any(differs(item, theirs[key]) for key, item in ours.items())
+    return bool(to_json(sent) != to_json(stored))
+
+
+def _entries(value: VariableValue) -> dict[object, VariableValue]:
+    return {to_json(each.key): each.value for each in value.map.entries}

@@ -1,0 +1,248 @@
+"""Serves the status, result, steps and cancellation of a run, and searches for runs."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from datetime import datetime
+from functools import partial
+from typing import Any
+
+from google.protobuf.timestamp_pb2 import Timestamp
+from starlette.responses import Response, StreamingResponse
+
+from littlehorse.client.asynchronous.run import AsyncRun
+from littlehorse.client.asynchronous.run_end import read_at_end
+from littlehorse.client.catalog.catalog import Catalog
+from littlehorse.client.catalog.descriptions import outcome, summary, time_text
+from littlehorse.client.catalog.schemas import jsonable
+from littlehorse.client.errors import InvalidRequest, NotFound
+from littlehorse.client.failures import failure_of
+from littlehorse.client.run_events import ENDED_ID, STREAM_HEADERS, event_stream
+from littlehorse.client.waiting import ENDS, poll_delay
+from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest
+from littlehorse.durable.values.signature import RESULT
+from littlehorse.model import COMPLETED, SearchWfRunRequest, VariableMatch, WfRun, WfRunId
+from littlehorse.runs.story import describe_run, wait_reasons
+from littlehorse.runs.story.run_data import fetch_failed_steps
+from littlehorse.values.converter.json_schema import record_schema
+from littlehorse.web.api import response_schemas as schemas
+from littlehorse.web.api.connection import CallerConnection
+from littlehorse.web.api.interfaces import WorkflowInterface, is_wrapper, signature_in, unwrapped
+from littlehorse.web.api.operation import Call, Operation, read_parameter
+from littlehorse.web.api.responses import Problem, json_response
+
+REASONS_MAX = 20
+"""Maximum number of reasons in a response. A run may wait in thousands of threads."""
+
+FOLLOWERS_MAX = 256
+"""Maximum number of event streams. They must leave half of the connections of the web process to other requests."""
+
+MASK = "*****"
+_VARIABLE = "var."
+_RUN = schemas.reference("Run")
+
+
+async def wait_for_end(connection: CallerConnection, run: WfRun, seconds: float) -> WfRun:
+    """Returns the run when it has ended, or as it is after this time."""
+    began = time.monotonic()
+    while run.status not in ENDS and (remaining := began + seconds - time.monotonic()) > 0:
+        next_check = time.monotonic() + min(poll_delay(began), remaining)
+        run = await read_at_end(connection, run.id, remaining)
+        if run.status not in ENDS:
+            await asyncio.sleep(next_check - time.monotonic())
+    return run
+
+
+async def state_of(connection: CallerConnection, run: WfRun) -> dict[str, Any]:
+    """Describes a run with its result, its failure, or what it waits for."""
+    state = summary(run)
+    if run.status == COMPLETED:
+        return state | await _result_of(connection, run)
+    story = describe_run(await connection.fetch_with(partial(fetch_failed_steps, run=run)))
+    reasons = wait_reasons(story)
+    state["reasons"] = [
+        {"kind": each.kind, "subject": each.subject, "text": each.sentence(time_text)} for each in reasons[:REASONS_MAX]
+    ]
+    if len(reasons) > REASONS_MAX:
+        state["omitted_reasons"] = len(reasons) - REASONS_MAX
+    if run.status in ENDS:
+        failure = failure_of(story)
+        state["failure"] = {"name": failure.name, "message": failure.message, "content": jsonable(failure.content)}
+    return state
+
+
+async def _result_of(connection: CallerConnection, run: WfRun) -> dict[str, Any]:
+    found = await outcome(connection, run)
+    result = found.pop("output", None)
+    # A result can also have this text.
+    if result == MASK and (await connection.call_admin("GetWfRunHistory", run.id)).has_masked_output:
+        return {"is_masked": True}
+    if is_wrapper(result):
+        source = await Catalog(connection).source_of(run.wf_spec_id)
+        result = unwrapped(result) if RESULT in signature_in(source).get("wrapped", ()) else result
+    return {"result": result, **found}
+
+
+async def _fetch(call: Call) -> WfRun:
+    """Returns the run of the path, after the time that the caller wants to wait."""
+    run: WfRun = await call.connection.call(call.connection.rpcs.GetWfRun, call.run_id)
+    if call.path.get("workflow", run.wf_spec_id.name) != run.wf_spec_id.name:
+        raise Problem(404, f"Run {call.path['run']} is one of {run.wf_spec_id.name}, not of {call.path['workflow']}")
+    return await wait_for_end(call.connection, run, call.query.get("wait", 0))
+
+
+async def _status(call: Call) -> Response:
+    return json_response(await state_of(call.connection, await _fetch(call)))
+
+
+async def _result(call: Call) -> Response:
+    state = await state_of(call.connection, run := await _fetch(call))
+    if "failure" in state:
+        raise Problem(409, state["failure"]["message"], run=state["run"], failure=state["failure"])
+    return json_response(state, 200 if run.status == COMPLETED else 202)
+
+
+def _typed_result(operation: Operation, workflow: WorkflowInterface) -> Operation:
+    completed = operation.responses[200][0], schemas.run_schema(workflow.result_schema)
+    return replace(operation, responses={**operation.responses, 200: completed})
+
+
+async def _follow(call: Call) -> Response:
+    run, services = await _fetch(call), call.services
+    last_id = call.request.headers.get("last-event-id", "")
+    if last_id == ENDED_ID:
+        return Response(status_code=204)  # a browser does not reconnect after this status
+    if services.followers >= FOLLOWERS_MAX:
+        raise Problem(503, f"{FOLLOWERS_MAX} runs are already being followed", {"Retry-After": "5"})
+
+    async def events() -> AsyncIterator[str]:
+        services.followers += 1
+        try:
+            async for text in event_stream(AsyncRun(call.connection, run.id), last_id):
+                yield text
+        finally:
+            services.followers -= 1
+
+    return StreamingResponse(events(), headers={name.decode(): text.decode() for name, text in STREAM_HEADERS})
+
+
+async def _cancel(call: Call) -> Response:
+    request = CancelWfRunRequest(wf_run_id=call.run_id, **await call.fields())
+    return json_response(summary(await call.connection.call_admin("CancelWfRun", request)))
+
+
+async def _search(call: Call) -> Response:
+    query, connection = call.query, call.connection
+
+    async def search(workflow: WorkflowInterface) -> Any:
+        request = SearchWfRunRequest(
+            wf_spec_name=workflow.id.name,
+            status=query.get("status"),
+            earliest_start=_timestamp(query.get("earliest")),
+            latest_start=_timestamp(query.get("latest")),
+            limit=query.get("limit", schemas.PAGE_SIZE),
+            bookmark=schemas.bookmark_in(query),
+            variable_filters=[_match(workflow, name, query[name]) for name in query if name.startswith(_VARIABLE)],
+        )
+        return await connection.call(connection.rpcs.SearchWfRun, request)
+
+    page = await call.services.workflows.use(connection, call.path["workflow"], search)
+    runs = await asyncio.gather(*(_summary_if_present(connection, id) for id in page.results))
+    return json_response({"runs": [run for run in runs if run is not None], **schemas.next_page(page.bookmark)})
+
+
+def _timestamp(text: str | None) -> Timestamp | None:
+    if text is None:
+        return None
+    # Times in the first and last hours of the calendar may be outside it in UTC.
+    milliseconds = min(max(round(datetime.fromisoformat(text).timestamp() * 1000), 0), 253402300799999)
+    return Timestamp(seconds=milliseconds // 1000, nanos=milliseconds % 1000 * 10**6)
+
+
+def _match(workflow: WorkflowInterface, parameter: str, text: str) -> VariableMatch:
+    name = parameter.removeprefix(_VARIABLE)
+    if name not in workflow.filters:
+        known = ", ".join(workflow.filters) or "none"
+        raise InvalidRequest(f"A search of {workflow.id.name} cannot name the variable {name!r}; it can name: {known}")
+    content = read_parameter(parameter, text, workflow.filters[name])
+    return VariableMatch(var_name=name, value=workflow.value_of(name, content))
+
+
+async def _summary_if_present(connection: CallerConnection, id: WfRunId) -> dict[str, Any] | None:
+    try:
+        return summary(await connection.call(connection.rpcs.GetWfRun, id))
+    except NotFound:  # deleted since the search
+        return None
+
+
+def _typed_search(operation: Operation, workflow: WorkflowInterface) -> Operation:
+    filters = {_VARIABLE + name: schema for name, schema in workflow.filters.items()}
+    return replace(operation, query={**operation.query, **filters})
+
+
+OPERATIONS = [
+    Operation(
+        "GET",
+        "/workflows/{workflow}/runs",
+        "search",
+        "Search for runs, the oldest first",
+        _search,
+        {200: ("A page of runs, without results and reasons", schemas.page_of("runs", _RUN))},
+        query={
+            "status": schemas.STATUS,
+            "earliest": schemas.described(schemas.TIME, "Only runs that started at or after this time"),
+            "latest": schemas.described(schemas.TIME, "Only runs that started at or before this time"),
+            **schemas.PAGE,
+        },
+        query_prefix=_VARIABLE,
+        typed=_typed_search,
+    ),
+    Operation(
+        "GET",
+        "/workflows/{workflow}/runs/{run}/result",
+        "result",
+        "Get the result of a run; 409 if it has failed",
+        _result,
+        {200: ("The run has completed", _RUN), 202: ("The run has not ended", _RUN)},
+        query=schemas.WAIT,
+        typed=_typed_result,
+    ),
+    Operation(
+        "GET",
+        "/runs/{run}",
+        "get_run",
+        "Get the status of a run, with its result, its failure, or what it waits for",
+        _status,
+        {200: ("The run", _RUN)},
+        query=schemas.WAIT,
+    ),
+    Operation(
+        "GET",
+        "/runs/{run}/follow",
+        "follow_run",
+        "Follow the steps of a run and the progress of its tasks",
+        _follow,
+        {
+            200: ("Server-sent events `step`, `progress`, `problem` and `end`", None),
+            204: ("`Last-Event-ID` is that of the event `end`", None),
+        },
+        media_type="text/event-stream",
+    ),
+    Operation(
+        "POST",
+        "/runs/{run}/cancel",
+        "cancel_run",
+        "Cancel a run with its child runs; 409 if it has already ended in another way",
+        _cancel,
+        {200: ("The run, which is RUNNING as long as its `finally` blocks run", _RUN)},
+        body=record_schema(
+            {
+                "reason": {"type": "string", "maxLength": 250},
+                "force": schemas.described(schemas.BOOLEAN, "Ends the run without its `finally` blocks"),
+            }
+        ),
+    ),
+]

@@ -1,0 +1,157 @@
+"""Serves user tasks through the RPCs of the inbox, so that the right `inbox` is enough for a user's own tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any
+
+from google.protobuf.timestamp_pb2 import Timestamp
+from starlette.responses import Response
+
+from littlehorse.client import AsyncUserTask
+from littlehorse.client.catalog.descriptions import describe_user_task, field_type, time_text
+from littlehorse.client.catalog.schemas import from_json, schema_of, to_json
+from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask, SearchInboxRequest
+from littlehorse.model import UserTaskRunId, VariableValue
+from littlehorse.text.run_ids import run_name
+from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.converter.json_schema import Schema, or_null, record_schema
+from littlehorse.web.api import response_schemas as schemas
+from littlehorse.web.api.operation import Call, Operation
+from littlehorse.web.api.readers import reader_of
+from littlehorse.web.api.responses import json_response
+
+_LISTS = {
+    "open": SearchInboxRequest.OPEN,
+    "mine": SearchInboxRequest.MINE,
+    "available": SearchInboxRequest.AVAILABLE,
+    "done": SearchInboxRequest.DONE,
+}
+
+
+def _describe(call: Call, found: InboxTask) -> dict[str, Any]:
+    described = describe_user_task(AsyncUserTask(call.connection, found.task, found.form))
+    described |= {
+        "form": found.task.user_task_def_id.name,  # the form may have been deleted
+        "run": run_name(found.task.id.wf_run_id),
+        "workflow": found.wf_spec_name,
+        "title": {each.name: to_json(each.value) for each in found.title_values},
+    }
+    if found.HasField("deadline"):
+        described["deadline"] = time_text(Timestamp(seconds=found.deadline.due_ms // 1000))
+    return described
+
+
+async def _search(call: Call) -> Response:
+    query = call.query
+    request = SearchInboxRequest(
+        list=_LISTS[query.get("list", "open")],
+        user_id=query.get("user", ""),
+        groups=[query["group"]] if "group" in query else [],
+        text=query.get("text", ""),
+        limit=query.get("limit", schemas.PAGE_SIZE),
+        bookmark=schemas.bookmark_in(query) or b"",
+    )
+    page = await call.connection.call_admin("SearchInbox", request)
+    tasks = [
+        {name: value for name, value in _describe(call, found).items() if name not in _DETAILS} for found in page.tasks
+    ]
+    content = {"user_tasks": tasks, "matches": page.matches, "missing_shards": list(page.missing_shards)}
+    return json_response(content | schemas.next_page(page.bookmark))
+
+
+def _id(call: Call) -> UserTaskRunId:
+    return UserTaskRunId(wf_run_id=call.run_id, user_task_guid=call.path["task"])
+
+
+async def _get(call: Call) -> Response:
+    return json_response(_describe(call, await call.connection.call_admin("GetInboxTask", _id(call))))
+
+
+async def _read_answers(call: Call, answers: Mapping[str, Any]) -> dict[str, VariableValue]:
+    """Converts answers to the types of their fields. The server checks that the required ones are present."""
+    found: InboxTask = await call.connection.call_admin("GetInboxTask", _id(call))
+    types = {field.name: field_type(field) for field in AsyncUserTask(call.connection, found.task, found.form).fields}
+    schema = record_schema({name: or_null(schema_of(each, {}, is_exact=True)) for name, each in types.items()})
+    try:
+        checked = reader_of(schema)(answers)
+    except ValueMismatch as mismatch:
+        raise mismatch.inside("answers") from None
+    return {name: from_json(value, types[name], name, {}) for name, value in checked.items() if value is not None}
+
+
+async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response:
+    fields = await call.fields()
+    request = ChangeInboxTaskRequest(
+        id=_id(call),
+        action=action,
+        user_id=fields.get("user", ""),
+        results=await _read_answers(call, fields["answers"]) if "answers" in fields else None,
+        comment=fields.get("comment", ""),
+    )
+    await call.connection.call_admin("ChangeInboxTask", request)
+    return Response(status_code=204)
+
+
+_USER = schemas.described(schemas.NAME, "By default the caller. Required if the server does not authenticate callers.")
+_ANSWERS = {"answers": {"type": "object", "description": "Values by field, as in `answers_schema` of the task"}}
+_DETAILS: dict[str, Schema] = {"answers_schema": {"type": "object"}, "saved_answers": {"type": "object"}}
+_SUMMARY: dict[str, Schema] = {
+    "user_task": schemas.described(schemas.TEXT, "RUN/TASK, as in its path"),
+    **dict.fromkeys(("run", "workflow", "form", "user", "group", "notes"), schemas.TEXT),
+    "status": {"type": "string", "enum": ["UNASSIGNED", "ASSIGNED", "DONE", "CANCELLED"]},
+    "since": schemas.TIME,
+    "title": schemas.described({"type": "object"}, "Up to four inputs of the run"),
+}
+_DEADLINE = {"deadline": schemas.described(schemas.TIME, "When the task is cancelled or reassigned")}
+_PAGE = schemas.page_of(
+    "user_tasks",
+    schemas.object_of(_SUMMARY, _DEADLINE),
+    matches=schemas.described({"type": "integer"}, "Number of tasks on all pages"),
+    missing_shards=schemas.described(schemas.array_of({"type": "integer"}), "If there are any, tasks are missing"),
+)
+
+
+def _change_operation(verb: str, summary: str, required: dict[str, Schema]) -> Operation:
+    return Operation(
+        "POST",
+        f"/user-tasks/{{run}}/{{task}}/{verb}",
+        f"{verb}_user_task",
+        summary,
+        partial(_change, getattr(ChangeInboxTaskRequest, verb.upper())),
+        {204: ("Done", None)},
+        body=record_schema({"user": _USER, **required}, required),
+    )
+
+
+OPERATIONS = [
+    Operation(
+        "GET",
+        "/user-tasks",
+        "search_user_tasks",
+        "List the tasks of a user and of their groups, the most urgent first",
+        _search,
+        {200: ("A page of tasks, with the first 1,000 characters of their notes", _PAGE)},
+        query={
+            "list": {"type": "string", "enum": list(_LISTS), "default": "open"},
+            "user": schemas.described(schemas.NAME, "By default the caller"),
+            "group": schemas.described(schemas.NAME, "Of the available tasks, only those of this group"),
+            "text": {"type": "string", "maxLength": 200, "description": "Words that must all occur in a task"},
+            **schemas.PAGE,
+        },
+    ),
+    Operation(
+        "GET",
+        "/user-tasks/{run}/{task}",
+        "get_user_task",
+        "Get a user task with its form",
+        _get,
+        {200: ("The task", schemas.object_of(_SUMMARY | _DETAILS, _DEADLINE))},
+    ),
+    _change_operation("claim", "Take a task; 409 if another user has it", {}),
+    _change_operation("release", "Return a task to its group", {}),
+    _change_operation("save", "Take a task, and replace its draft", _ANSWERS),
+    _change_operation("complete", "Take a task, and complete it; the same request may be repeated", _ANSWERS),
+    _change_operation("comment", "Add a comment to a task", {"comment": {"type": "string", "minLength": 1}}),
+]

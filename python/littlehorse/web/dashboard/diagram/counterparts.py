@@ -1,0 +1,69 @@
+"""Finds the nodes of a thread's present version at which its steps before a migration are drawn."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from littlehorse.model import NodeRun, StartMultipleThreadsRun, StartThreadRun, WfSpec
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.generated_names import is_internal, visible_kind
+from littlehorse.runs.story.program import thread_title
+from littlehorse.runs.story.step_order import nodes_in_order
+from littlehorse.web.dashboard.diagram.python_flow import report_name
+from littlehorse.web.dashboard.diagram.scene import Plan
+from littlehorse.web.dashboard.json_view import version
+from littlehorse.web.dashboard.server_client import ServerClient
+
+
+class Counterparts:
+    """The nodes of `plan` for those of other versions. They have the same title and kind, and are equally many."""
+
+    def __init__(self, client: ServerClient, plan: Plan) -> None:
+        self._client, self._plan = client, plan
+        self._found: dict[tuple[str, str], dict[str, str]] = {}
+
+    def node_of(self, step: NodeRun) -> str | None:
+        """Returns the node for a step of any version; None if there is none, or the step's version was deleted."""
+        if step.wf_spec_id == self._plan.wf_spec.id:
+            return step.node_name
+        if step.HasField("entrypoint"):
+            return self._plan.flow[0].nodes[0]
+        key = version(step.wf_spec_id), step.thread_spec_name
+        if key not in self._found:
+            old = _alike(self._client.wf_spec(step.wf_spec_id), step.thread_spec_name)
+            new = _alike(self._plan.wf_spec, self._plan.name)
+            self._found[key] = {
+                name: new[alike][at]
+                for alike, names in old.items()
+                for at, name in enumerate(names)
+                if len(new[alike]) == len(names)
+            }
+        return self._found[key].get(step.node_name)
+
+
+def start_of(step: NodeRun) -> StartThreadRun | StartMultipleThreadsRun | None:
+    """Returns the part of a step that names the threads that it starts; None for a step of another kind."""
+    if step.HasField("start_thread"):
+        return step.start_thread
+    return step.start_multiple_threads if step.HasField("start_multiple_threads") else None
+
+
+def is_drawn(step: NodeRun) -> bool:
+    """Returns whether a step has a card or lanes of its own."""
+    if (start := start_of(step)) is not None:
+        return start.thread_spec_name != report_name(step.thread_spec_name)
+    return visible_kind(step) not in ("entrypoint", "exit", "nop")
+
+
+def _alike(spec: WfSpec, thread: str) -> dict[tuple[str, str], list[str]]:
+    """Returns the nodes of a thread that may be steps, by title and kind, in order."""
+    found: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for name in nodes_in_order(spec.thread_specs[thread]) if thread in spec.thread_specs else ():
+        node = spec.thread_specs[thread].nodes[name]
+        kind = node.WhichOneof("node") or "nop"
+        if is_internal(name) and kind in ("start_thread", "start_multiple_threads"):
+            # The name of such a node has only the function around it.
+            found[thread_title(None, getattr(node, kind).thread_spec_name), kind].append(name)
+        elif not is_internal(name) and kind not in ("exit", "nop"):
+            found[node_title(name), kind].append(name)
+    return found

@@ -1,0 +1,141 @@
+"""Finds the way that one ThreadRun has taken through the items of its flow."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from littlehorse.model import HALTED, LHStatus, NodeRun, ThreadRun
+from littlehorse.runs.story.generated_names import is_python
+from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard.diagram.counterparts import Counterparts, is_drawn
+from littlehorse.web.dashboard.diagram.failures import Failures
+from littlehorse.web.dashboard.diagram.flow import Item
+from littlehorse.web.dashboard.diagram.progress import Progress
+from littlehorse.web.dashboard.diagram.rounds import of_earlier_rounds
+from littlehorse.web.dashboard.diagram.scene import Plan
+from littlehorse.web.dashboard.json_view import to_milliseconds, version
+from littlehorse.web.dashboard.server_client import ServerClient
+
+# A step has this many of its latest visits to choose from.
+_POSITIONS_MAX = 100
+
+
+class Trail:
+    """The steps of a thread, by the nodes of the version that the thread has now.
+
+    With `is_handled`, a thread or run above it has continued after its failure.
+    """
+
+    def __init__(
+        self, client: ServerClient, progress: Progress, thread: ThreadRun, plan: Plan, is_handled: bool
+    ) -> None:
+        self._is_handled = is_handled
+        self.progress, self.thread, self._plan = progress, thread, plan
+        self.steps = progress.steps(thread)
+        self.removed: dict[tuple[str, str], list[NodeRun]] = defaultdict(list)
+        """The steps before a migration that the present version lacks, by their version and node."""
+        self.last: Item | None = None
+        """The latest item that the thread has reached."""
+        self._visits: dict[str, list[NodeRun]] = defaultdict(list)
+        self._moves: dict[str, set[str]] = defaultdict(set)
+        counterparts = Counterparts(client, plan)
+        item_of = {node: item for item in plan.flow for node in item.nodes}
+        # Each pair of consecutive items, whether the first has failed, and whether the way between them is unknown.
+        moves: set[tuple[Item, Item, bool, bool]] = set()
+        has_failed = is_inferred = False
+        in_order: list[tuple[Item, NodeRun]] = []
+        for step in self.steps:
+            name, is_earlier = counterparts.node_of(step), step.wf_spec_id != thread.wf_spec_id
+            if name in item_of:
+                self._visits[name].append(step)
+                in_order.append((item_of[name], step))
+                if self.last is not None and (self.last is not item_of[name] or name == self.last.nodes[0]):
+                    moves.add((self.last, item_of[name], has_failed, is_inferred))
+                self.last, has_failed = item_of[name], bool(step.failures)
+                is_inferred = is_earlier or is_python(plan.wf_spec)
+            elif is_earlier and is_drawn(step):
+                self.removed[version(step.wf_spec_id), step.node_name].append(step)
+        self._reached = set(self._visits)
+        for source, target, has_failed, is_inferred in moves:
+            links = _certain_links(plan, source, target, has_failed) if is_inferred else []
+            for one, other in links or [(source, target)]:
+                self._reached.update(one.nodes[:1], other.nodes[:1])
+                for node in one.nodes:
+                    self._moves[node].update(other.nodes)
+        self._earlier = of_earlier_rounds(plan, [it for it in in_order if it[0].kind == "step"])
+        self.failures = Failures(progress, thread, self.steps)
+
+    def visits(self, nodes: Iterable[str]) -> list[NodeRun]:
+        """Returns the steps at these nodes, in order."""
+        return sorted((it for node in nodes for it in self._visits.get(node, ())), key=lambda it: it.id.position)
+
+    def has_reached(self, item: Item) -> bool:
+        """Returns whether the thread has been at an item."""
+        return any(node in self._reached for node in item.nodes)
+
+    def has_moved(self, sources: Iterable[str], targets: Iterable[str]) -> bool:
+        """Returns whether the thread has gone straight from one of the sources to one of the targets."""
+        wanted = set(targets)
+        return any(not wanted.isdisjoint(self._moves.get(node, ())) for node in sources)
+
+    def has_left(self, item: Item) -> bool:
+        """Returns whether the thread has gone on from an item."""
+        return any(self._moves.get(node) for node in item.nodes)
+
+    def place(self, visits: Sequence[NodeRun]) -> dict[str, Any]:
+        """Returns the data with which the page selects one of these steps."""
+        positions = [it.id.position for it in visits[-_POSITIONS_MAX:]]
+        return {"run": run_name(self.progress.run.id), "thread": self.thread.number, "positions": positions}
+
+    def state(self, visits: Sequence[NodeRun]) -> dict[str, Any]:
+        """Describes the visits of a step by the latest one, or by the one that has ended the thread."""
+        if not visits:
+            return {"status": ""}
+        shown = next((it for it in visits if it is self.failures.cause), visits[-1])
+        if self._plan.is_listener and any(it.failure_name == "cancelled" for it in shown.failures):
+            # The end of the workflow cancels the wait of an `@on` handler. That is not a failure.
+            return {"status": "HALTED", "visits": len(visits), "place": self.place(visits)}
+        is_open = not shown.HasField("end_time")
+        status = "HALTED" if is_open and self.thread.status == HALTED else LHStatus.Name(shown.status)
+        failures = sum(bool(it.failures) for it in visits)
+        notes = [f"{failures:,} failed"] if failures and not shown.failures else []
+        # A thread that has ended before a migration keeps its version.
+        if shown.wf_spec_id != self.thread.wf_spec_id or shown.wf_spec_id != self.progress.run.wf_spec_id:
+            notes.append(f"in {version(shown.wf_spec_id)}")
+        if shown.wf_spec_id == self.thread.wf_spec_id and shown.node_name in self._earlier:
+            notes.append("earlier round")
+        if self.thread.status == HALTED and status != "HALTED" and not shown.failures and shown is self.steps[-1]:
+            notes.append("then stopped")
+        return {
+            "status": status,
+            "isHandled": self.failures.is_handled(shown) or (self._is_handled and bool(shown.failures)),
+            "took": None if is_open else to_milliseconds(shown.end_time) - to_milliseconds(shown.arrival_time),
+            "visits": sum(it.node_name == shown.node_name for it in visits),
+            "isPartial": len(self.steps) <= self.thread.current_node_position,
+            "note": ", ".join(notes),
+            "place": self.place(visits),
+        }
+
+
+def _certain_links(plan: Plan, source: Item, target: Item, has_failed: bool) -> list[tuple[Item, Item]]:
+    """Returns the links that are on every way from one step to the next.
+
+    A Python workflow does not record its decisions (03/E-1004), and those before a migration have no counterparts.
+    """
+    first = [it for it, is_failure in plan.ways[source] if is_failure == has_failed]
+
+    def way(starts: list[Item], without: tuple[Item, Item] | None = None) -> list[tuple[Item, Item]]:
+        pending, seen = [[(source, it)] for it in starts], set()
+        for links in pending:
+            item = links[-1][1]
+            if links[-1] != without and item is target:
+                return links
+            if links[-1] != without and item not in seen and item.kind != "step":
+                seen.add(item)
+                pending += [[*links, (item, it)] for it, _ in plan.ways[item]]
+        return []
+
+    starts = first if way(first) else [it for it, _ in plan.ways[source]]
+    return [link for link in way(starts) if not way(starts, link)]

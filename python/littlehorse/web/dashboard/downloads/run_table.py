@@ -1,0 +1,109 @@
+"""Creates the list of runs as a table for spreadsheets."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Any
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse, WfRunRow
+from littlehorse.model import ERROR, EXCEPTION, LHStatus, SearchWfRunRequest, VariableValue
+from littlehorse.runs.story import describe_run
+from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard.downloads.csv_table import Cell, csv_table
+from littlehorse.web.dashboard.json_view import to_milliseconds, value_text, version
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.rows import title_variables, wait_reason_rows
+from littlehorse.web.dashboard.run_pages import run_data_of
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views.runs import passes, request_of
+
+ROWS_MAX = 10_000
+SECONDS_MAX = 10.0
+_PAGE = 1000
+_HEAD = ("run", "workflow", "version", "status", "started (UTC)", "ended (UTC)", "seconds", "failed at", "error")
+
+
+def create_run_table(client: ServerClient, query: Query) -> str:
+    """Returns the runs that match the filters of the page "Runs" as CSV, the newest first.
+
+    Each variable that is part of a title, or is one of the `columns`, has a column. If there are too many runs, the
+    last row says so.
+    """
+    search = request_of(client, query)
+    names = query.names("columns")
+    rows: list[dict[str, Cell]] = []
+    deadline = time.monotonic() + SECONDS_MAX
+    is_complete = True
+    for row in _rows(client, search):
+        if len(rows) == ROWS_MAX or time.monotonic() > deadline:
+            is_complete = False
+            break
+        cells = _cells(client, row, query, names)
+        if cells is not None:
+            rows.append(cells)
+    head = list(dict.fromkeys([*_HEAD, *(name for cells in rows for name in cells)]))
+    table = [[cells.get(name) for name in head] for cells in rows]
+    if not is_complete:
+        table.append(
+            [f"Older runs are missing: this file has the newest {len(rows):,}. Filter by time for the others."]
+        )
+    return csv_table(head, table)
+
+
+def _rows(client: ServerClient, search: SearchWfRunRequest) -> Iterator[WfRunRow]:
+    request = SearchWfRunRequest()
+    request.CopyFrom(search)
+    request.limit = _PAGE
+    while True:
+        page: ListWfRunsResponse = client.call_admin("ListWfRuns", request)
+        yield from page.rows
+        if not page.HasField("bookmark"):
+            return
+        request.bookmark = page.bookmark
+
+
+def _cells(client: ServerClient, row: WfRunRow, query: Query, names: list[str]) -> dict[str, Cell] | None:
+    """Returns the cells of a run by the name of their column; None if it does not match the filters."""
+    run = row.wf_run
+    failure: dict[str, Any] = {}
+    if run.status in (ERROR, EXCEPTION):
+        failure = next(iter(wait_reason_rows(describe_run(run_data_of(row)))), {})
+    if not passes(failure, query):
+        return None
+    ended = run.end_time if run.HasField("end_time") else None
+    cells: dict[str, Cell] = {
+        "run": run_name(run.id),
+        "workflow": run.wf_spec_id.name,
+        # A version such as 0.10 is no number.
+        "version": f"v{version(run.wf_spec_id)}",
+        "status": LHStatus.Name(run.status).lower(),
+        "started (UTC)": _time(run.start_time),
+        "ended (UTC)": None if ended is None else _time(ended),
+        "seconds": None if ended is None else (to_milliseconds(ended) - to_milliseconds(run.start_time)) / 1000,
+        "failed at": failure.get("subject"),
+        "error": failure.get("text"),
+    }
+    titles = [variable.var_def.name for variable in title_variables(client.wf_spec(run.wf_spec_id))]
+    values = {variable.id.name: variable.value for variable in row.variables if variable.id.thread_run_number == 0}
+    return cells | {_column(name): _value(values[name]) for name in dict.fromkeys([*titles, *names]) if name in values}
+
+
+def _column(name: str) -> str:
+    """Returns the name of the column of a variable, which may have the name of another column."""
+    return f"{name} (value)" if name in _HEAD else name
+
+
+def _value(value: VariableValue) -> Cell:
+    case = value.WhichOneof("value")
+    if case in ("int", "double"):
+        number: int | float = getattr(value, case)
+        return number
+    return None if case is None else value_text(value)
+
+
+def _time(moment: Timestamp) -> datetime:
+    return datetime.fromtimestamp(to_milliseconds(moment) / 1000, UTC)

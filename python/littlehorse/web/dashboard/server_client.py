@@ -1,0 +1,190 @@
+"""Calls the server as a client of the public contract."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterator
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import grpc
+from google.protobuf.message import Message
+
+from littlehorse.connection.admin.client import is_admin_rpc
+from littlehorse.model import (
+    TaskDefId,
+    TaskWorkerGroup,
+    WfSpec,
+    WfSpecId,
+)
+from littlehorse.runs.story.program import Program
+from littlehorse.runs.story.run_data import fetch_program
+from littlehorse.web.dashboard.json_view import to_milliseconds
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.response_cache import ExpiringCache
+from littlehorse.web.dashboard.server_channel import ServerChannel
+from littlehorse.web_settings.address import ServerTarget
+
+if TYPE_CHECKING:
+    from littlehorse.web.dashboard.diagram.scene import Plan
+    from littlehorse.web.dashboard.search.recent_runs import RecentRun
+    from littlehorse.web.dashboard.timeline.recording import Recording
+
+CALL_SECONDS = 15.0
+# More than there usually are, because a search reads the latest version of each workflow.
+_DEFINITIONS_CACHED = 1000
+# A version never changes, but its number can be reused after it was deleted.
+_DEFINITION_SECONDS = 10.0
+# The list of workflows and the chart of the start page show when each was created. It takes a few bytes instead of a
+# whole definition, but a call for each version. A reused number has its old time for some minutes.
+_CREATION_TIMES_CACHED = 5000
+_CREATION_TIME_SECONDS = 600.0
+# Lets all rows of a page share one request.
+_WORKERS_SECONDS = 1.0
+_TENANT_LENGTH_MAX = 250
+# The server accepts 16 KiB of headers, and the others of a call take more than 512 bytes.
+_TOKEN_LENGTH_MAX = (16 << 10) - 512
+# The times of 100,000 steps take some 3 MB.
+_RECORDINGS_CACHED = 10
+# Ids of a workflow are built in the same way for a long time.
+_RUN_EXAMPLES_CACHED = 5000
+_RUN_EXAMPLES_SECONDS = 600.0
+# The tenant of calls that name none (08/T-1).
+DEFAULT_TENANT = "default"
+
+
+T = TypeVar("T")
+
+
+class ServerClient:
+    """Calls RPCs by name in one tenant, and caches definitions. The first call connects.
+
+    Each user has a client of their own, so that cached data respects their rights. `token` returns the user's token;
+    without it, calls are anonymous. Clients of one user for several tenants share a `channel`. `tenant` defaults to
+    that of the target.
+    """
+
+    def __init__(
+        self,
+        target: ServerTarget,
+        token: Callable[[], str] | None = None,
+        tenant: str = "",
+        channel: ServerChannel | None = None,
+    ) -> None:
+        self._target = target
+        self._token = token
+        self._channel = channel or ServerChannel(target)
+        self.tenant = tenant or target.tenant or DEFAULT_TENANT
+        self._wf_specs: ExpiringCache[tuple[str, int, int], WfSpec] = ExpiringCache(
+            _DEFINITIONS_CACHED, _DEFINITION_SECONDS
+        )
+        self._programs: ExpiringCache[tuple[str, int, int], Program | None] = ExpiringCache(
+            _DEFINITIONS_CACHED, _DEFINITION_SECONDS
+        )
+        self._creation_times: ExpiringCache[tuple[str, int, int], int] = ExpiringCache(
+            _CREATION_TIMES_CACHED, _CREATION_TIME_SECONDS
+        )
+        self._workers: ExpiringCache[str, TaskWorkerGroup | None] = ExpiringCache(_DEFINITIONS_CACHED, _WORKERS_SECONDS)
+        self.recordings: ExpiringCache[tuple[bytes, int], Recording] = ExpiringCache(_RECORDINGS_CACHED)
+        """The times of the steps of the latest runs, for `littlehorse.web.dashboard.timeline`."""
+        self.run_examples: ExpiringCache[str, list[RecentRun]] = ExpiringCache(
+            _RUN_EXAMPLES_CACHED, _RUN_EXAMPLES_SECONDS
+        )
+        """A recent run of each workflow, for the search box."""
+        self.diagram_plans: ExpiringCache[Hashable, Plan] = ExpiringCache(_DEFINITIONS_CACHED)
+        """The structure of the ThreadSpecs that diagrams have shown."""
+        self.branch_statuses: ExpiringCache[tuple[bytes, int], dict[int, str]] = ExpiringCache(_RECORDINGS_CACHED)
+        """The statuses of the archived branches of the latest runs, as far as diagrams have examined them."""
+
+    @property
+    def address(self) -> str:
+        """HOST:PORT of the server."""
+        return self._target.address
+
+    def call(self, rpc: str, request: Any) -> Any:
+        """Calls an RPC; returns its response. Raises grpc.RpcError."""
+        if is_admin_rpc(rpc):
+            return self.call_admin(rpc, request)
+        return getattr(self._channel.connect()[1], rpc)(request, timeout=CALL_SECONDS, metadata=self._metadata())
+
+    def call_with_metadata(self, rpc: str, request: Any) -> tuple[Any, dict[str, str | bytes]]:
+        """Calls an RPC; returns its response and the initial metadata."""
+        method = getattr(self._channel.connect()[1], rpc)
+        reply, call = method.with_call(request, timeout=CALL_SECONDS, metadata=self._metadata())
+        return reply, dict(call.initial_metadata())
+
+    def call_admin(self, rpc: str, request: Message) -> Any:
+        """Calls an administrative RPC; returns its response. Raises grpc.RpcError."""
+        return self._channel.connect()[2].call(rpc, request, CALL_SECONDS, self._metadata())
+
+    def find(self, rpc: str, request: Any) -> Any:
+        """Calls an RPC; returns its response, or None if the object does not exist."""
+        try:
+            return self.call(rpc, request)
+        except grpc.RpcError as error:
+            if error.code() is not grpc.StatusCode.NOT_FOUND:
+                raise
+            return None
+
+    def list_if_permitted(self, read: Callable[[], T]) -> list[T]:
+        """Returns the result of `read` in a list; an empty list if the user may not read this part (08/A-7)."""
+        try:
+            return [read()]
+        except grpc.RpcError as error:
+            if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+                raise
+            return []
+
+    def results(self, rpc: str, request: Any, most: int) -> Iterator[Any]:
+        """Yields up to `most` results of a search or list, page by page."""
+        remaining = most
+        while remaining > 0:
+            request.limit = min(remaining, 1000)
+            page = self.call(rpc, request)
+            yield from page.results
+            remaining -= len(page.results)
+            if not page.HasField("bookmark"):
+                return
+            request.bookmark = page.bookmark
+
+    def wf_spec(self, id: WfSpecId) -> WfSpec:
+        """Returns a version of a workflow. If it was deleted, which its runs survive, it has no threads."""
+        key = (id.name, id.major_version, id.revision)
+        return self._wf_specs.get(key, lambda: self.find("GetWfSpec", id) or WfSpec(id=id))
+
+    def program(self, id: WfSpecId) -> Program | None:
+        """Returns the source of a version of a Python workflow; None for other workflows."""
+        return self._programs.get((id.name, id.major_version, id.revision), lambda: fetch_program(self.call, id))
+
+    def created_ms(self, id: WfSpecId) -> int:
+        """Returns when a version of a workflow was created, in ms since the epoch; 0 if it was deleted."""
+        key = (id.name, id.major_version, id.revision)
+        return self._creation_times.get(
+            key, lambda: to_milliseconds((self.find("GetWfSpec", id) or WfSpec()).created_at)
+        )
+
+    def workers(self, task_def: str) -> TaskWorkerGroup | None:
+        """Returns the workers of a task; None if there has never been one."""
+        return self._workers.get(task_def, lambda: self.find("GetTaskWorkerGroup", TaskDefId(name=task_def)))
+
+    def in_tenant(self, tenant: str) -> ServerClient:
+        """Returns a client of this user for another tenant, on the same channel. Raises RequestError."""
+        if not (tenant.isascii() and tenant.isprintable() and len(tenant) <= _TENANT_LENGTH_MAX):
+            raise RequestError(400, "no tenant", f"{tenant[:100]!r} is not a tenant.")
+        return ServerClient(self._target, self._token, tenant, self._channel)
+
+    def close(self) -> None:
+        """Closes the channel, for all tenants."""
+        self._channel.close()
+
+    def _metadata(self) -> tuple[tuple[str, str], ...]:
+        """Returns the tenant and the token of the user. Raises RequestError."""
+        tenant = ("tenantid", self.tenant)
+        if self._token is None:
+            return (tenant,)
+        token = self._token()
+        if len(token) > _TOKEN_LENGTH_MAX:
+            problem = (
+                f"Your token has {len(token):,} characters, and the server accepts {_TOKEN_LENGTH_MAX:,}. "
+                "Ask your administrator to let the provider put fewer groups into it."
+            )
+            raise RequestError(401, "UNAUTHENTICATED", problem)
+        return (tenant, ("authorization", f"Bearer {token}"))

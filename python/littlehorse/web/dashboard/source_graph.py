@@ -1,0 +1,48 @@
+"""Converts a Python workflow to the data of its page, which has the steps of the source only."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from littlehorse.model import ThreadSpec
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.program import Frame, Program
+from littlehorse.runs.story.step_order import steps_of
+
+
+def source_of(program: Program | None) -> list[dict[str, Any]]:
+    """Returns the functions with their lines, the workflow first."""
+    return [
+        {"name": it.name, "file": it.file, "firstLine": it.first_line, "lines": it.lines}
+        for it in (() if program is None else program.functions)
+    ]
+
+
+def lines_of(program: Program | None, frames: Iterable[Frame]) -> list[list[int]]:
+    """Returns the number of the function and the line of each frame that this version of the source has."""
+    functions = () if program is None else program.functions
+    return [[at, frame.line] for frame in frames for at, it in enumerate(functions) if it.frame(frame.line) == frame]
+
+
+def python_nodes(name: str, spec: ThreadSpec, program: Program | None) -> list[dict[str, Any]]:
+    """Describes the steps of a thread."""
+    described = []
+    for node_name in steps_of(spec):
+        node = spec.nodes[node_name]
+        frames = () if program is None else program.frames_of(name, node_name)
+        facts = [[f"line {frame.line}", frame.text] for frame in frames]
+        facts += [["retries", str(node.task.retries)]] if node.task.retries else []
+        facts += [["timeout", f"{node.task.timeout_seconds} s"]] if node.task.timeout_seconds else []
+        described.append(
+            {
+                "name": node_name,
+                "kind": node.WhichOneof("node") or "nop",
+                "title": node_title(node_name),
+                "lines": lines_of(program, frames),
+                "facts": facts,
+                "handlers": [],
+                "edges": [],
+            }
+        )
+    return described

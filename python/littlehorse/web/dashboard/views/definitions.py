@@ -1,0 +1,85 @@
+"""The page "Definitions": all registered definitions, by kind."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from google.protobuf import json_format
+
+from littlehorse.model import (
+    ExternalEventDefId,
+    SearchExternalEventDefRequest,
+    SearchStructDefRequest,
+    SearchTaskDefRequest,
+    SearchUserTaskDefRequest,
+    SearchWfSpecRequest,
+    SearchWorkflowEventDefRequest,
+    StructDefId,
+    TaskDefId,
+    UserTaskDefId,
+    WfSpecId,
+    WorkflowEventDefId,
+)
+from littlehorse.web.dashboard.gaps import first_results
+from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, to_json_value
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.server_client import ServerClient
+
+MOST = 5000
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """A kind of definition: its RPCs and its id. `versions` are the fields of the id that contain the version."""
+
+    search: str
+    request: Any
+    get: str
+    id: Any
+    versions: tuple[str, ...] = ()
+
+
+KINDS = {
+    "workflow": Kind("SearchWfSpec", SearchWfSpecRequest, "GetWfSpec", WfSpecId, ("major_version", "revision")),
+    "task": Kind("SearchTaskDef", SearchTaskDefRequest, "GetTaskDef", TaskDefId),
+    "form": Kind("SearchUserTaskDef", SearchUserTaskDefRequest, "GetUserTaskDef", UserTaskDefId, ("version",)),
+    "event": Kind("SearchExternalEventDef", SearchExternalEventDefRequest, "GetExternalEventDef", ExternalEventDefId),
+    "thrown-event": Kind(
+        "SearchWorkflowEventDef", SearchWorkflowEventDefRequest, "GetWorkflowEventDef", WorkflowEventDefId
+    ),
+    "struct": Kind("SearchStructDef", SearchStructDefRequest, "GetStructDef", StructDefId, ("version",)),
+}
+
+
+def view(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Lists definitions whose names begin with `prefix`, of all kinds or of `kind`, with all versions of each."""
+    selected = query.text("kind")
+    found: list[dict[str, Any]] = []
+    for name, kind in KINDS.items():
+        if selected and selected != name:
+            continue
+        request = kind.request(prefix=query.text("prefix")) if query.text("prefix") else kind.request()
+        versions: dict[str, list[str]] = {}
+        for id in first_results(client, kind.search, request, MOST, f"{name} definitions"):
+            versions.setdefault(id.name, []).append(_version(kind, id))
+        found += [{"kind": name, "name": key, "versions": list_[::-1]} for key, list_ in versions.items()]
+    return {"definitions": found}
+
+
+def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the definition `name` of `kind` in `version`, in protobuf's JSON format."""
+    kind = KINDS.get(query.required_text("kind"))
+    if kind is None:
+        raise RequestError(404, "NOT_FOUND", "There is no such kind of definition.")
+    numbers = query.text("version").split(".") if kind.versions else []
+    if len(numbers) != len(kind.versions) or not all(number.isdecimal() and len(number) < 10 for number in numbers):
+        raise RequestError(400, "no version", "This kind of definition has other versions.")
+    id = kind.id(name=query.required_text("name"), **dict(zip(kind.versions, map(int, numbers), strict=True)))
+    reply = client.call(kind.get, id)
+    return {"text": to_json_value(json_format.MessageToJson(reply, indent=2, ensure_ascii=False), DETAIL_TEXT_MAX)}
+
+
+def _version(kind: Kind, id: Any) -> str:
+    return ".".join(str(getattr(id, field)) for field in kind.versions)

@@ -1,0 +1,175 @@
+"""The page "Inbox": user tasks, for people without knowledge of workflows."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterator
+from typing import Any
+
+from google.protobuf.empty_pb2 import Empty
+
+from littlehorse.connection.admin.admin_pb2 import (
+    CallerProfile,
+    InboxDeadline,
+    InboxTask,
+    SearchInboxRequest,
+    SearchInboxResponse,
+)
+from littlehorse.model import ACLResource, Principal, UserTaskRun, UserTaskRunId, UserTaskRunStatus, VariableType
+from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard.json_view import FORM_TEXT_MAX, LIST_TEXT_MAX, to_json_value, to_milliseconds
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.rows import title_value
+from littlehorse.web.dashboard.server_client import ServerClient
+
+# Tasks per page: a few screens of a phone.
+TASKS_MAX = 25
+_LISTS = {
+    "open": SearchInboxRequest.OPEN,
+    "mine": SearchInboxRequest.MINE,
+    "free": SearchInboxRequest.AVAILABLE,
+    "done": SearchInboxRequest.DONE,
+}
+
+
+def view_profile(client: ServerClient, _query: Query) -> dict[str, Any]:
+    """Returns the user of the page and their rights. A clerk has none beyond user tasks, and sees only the inbox."""
+    profile: CallerProfile = client.call_admin("GetCallerProfile", Empty())
+    principal: Principal = client.call("Whoami", Empty())
+    # The rights in a tenant replace the global ones (08/A-1).
+    acls = principal.per_tenant_acls.get(client.tenant, principal.global_acls).acls
+    resources = {resource for acl in acls for resource in acl.resources}
+    return {
+        "user": profile.user_id,
+        "name": profile.display_name,
+        "isClerk": bool(profile.user_id) and resources <= {ACLResource.ACL_USER_TASK},
+        "mayReadAll": profile.may_read_all_tasks,
+        "mayActForOthers": profile.may_act_for_others,
+        "mayReadRuns": profile.may_read_runs,
+        "tokenGroups": list(profile.token_groups),
+        "hasOmittedGroups": profile.has_omitted_groups,
+    }
+
+
+def view(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns a page of each `list` of `user` (default: mine, free and done), the most urgent task first.
+
+    `group` limits the unassigned tasks, and `text` all of them. `matches` and `next` belong to the first list; `after`
+    is the `next` of its previous page.
+    """
+    names = list(dict.fromkeys(query.all("list"))) or ["mine", "free", "done"]
+    pages = [_search(client, query, name, "" if index else query.text("after")) for index, name in enumerate(names)]
+    first = pages[0]
+    return {name: [_task(task) for task in page.tasks] for name, page in zip(names, pages, strict=True)} | {
+        "counts": {"mine": first.mine, "free": first.available},
+        "matches": first.matches,
+        "next": base64.urlsafe_b64encode(first.bookmark).decode(),
+        "groups": sorted(group.name for group in first.groups),
+        "isPartial": any(page.missing_shards for page in pages),
+    }
+
+
+def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns one task with its form, the saved answers, comments and history."""
+    id = UserTaskRunId(wf_run_id=query.run_id("run"), user_task_guid=query.required_text("task"))
+    found: InboxTask = client.call_admin("GetInboxTask", id)
+    task = found.task
+    return _task(found) | {
+        "notes": to_json_value(task.notes),
+        "fields": [
+            {
+                "name": field.name,
+                "title": field.display_name or field.name,
+                "help": field.description,
+                "type": VariableType.Name(field.type),
+                "isRequired": field.required,
+                "value": to_json_value(task.results[field.name], FORM_TEXT_MAX) if field.name in task.results else None,
+            }
+            for field in found.form.fields
+        ],
+        "comments": _comments(task),
+        "history": _history(task),
+    }
+
+
+def _search(client: ServerClient, query: Query, name: str, after: str) -> SearchInboxResponse:
+    if name not in _LISTS:
+        raise RequestError(400, "no list", f"{name[:50]!r} is not a list of the inbox: {', '.join(_LISTS)}.")
+    try:
+        bookmark = base64.b64decode(after, altchars=b"-_", validate=True)
+    except ValueError as error:
+        raise RequestError(400, "no place", "This link names no page of the list. Choose a list above.") from error
+    request = SearchInboxRequest(
+        list=_LISTS[name],
+        user_id=query.text("user"),
+        groups=query.all("group"),
+        text=query.text("text"),
+        limit=TASKS_MAX,
+        bookmark=bookmark,
+    )
+    found: SearchInboxResponse = client.call_admin("SearchInbox", request)
+    return found
+
+
+def _task(found: InboxTask) -> dict[str, Any]:
+    task = found.task
+    return {
+        "run": run_name(task.id.wf_run_id),
+        "task": task.id.user_task_guid,
+        "title": task.user_task_def_id.name,
+        "description": found.form.description,
+        "status": UserTaskRunStatus.Name(task.status),
+        "user": task.user_id,
+        "group": task.user_group,
+        "since": to_milliseconds(task.scheduled_time),
+        "deadline": _deadline(found.deadline) if found.HasField("deadline") else None,
+        "hint": task.notes if len(task.notes) <= LIST_TEXT_MAX else f"{task.notes[:LIST_TEXT_MAX]}…",
+        "about": [title_value(it.name, it.value) for it in found.title_values],
+    }
+
+
+def _deadline(deadline: InboxDeadline) -> dict[str, Any]:
+    """Returns the time of a deadline, and what the task does then."""
+    passes = f"goes to {deadline.next_owner}" if deadline.next_owner else "passes to another person"
+    return {"at": deadline.due_ms, "what": "is cancelled" if deadline.cancels else passes}
+
+
+def _comments(task: UserTaskRun) -> list[dict[str, Any]]:
+    """Returns the present comments. The server stores only the events that changed them (06/U-45)."""
+    comments: dict[int, dict[str, Any]] = {}
+    for event in task.events:
+        case = event.WhichOneof("event")
+        if case == "comment_deleted":
+            comments.pop(event.comment_deleted.user_comment_id, None)
+        elif case in ("comment_added", "comment_edited"):
+            comment = getattr(event, case)
+            comments[comment.user_comment_id] = {
+                "by": comment.user_id,
+                "text": to_json_value(comment.comment),
+                "time": to_milliseconds(event.time),
+                "isEdited": case == "comment_edited",
+            }
+    return list(comments.values())
+
+
+def _history(task: UserTaskRun) -> list[dict[str, Any]]:
+    return [
+        {"time": to_milliseconds(event.time), "text": text} for event in task.events for text in _history_texts(event)
+    ]
+
+
+def _history_texts(event: Any) -> Iterator[str]:
+    case = event.WhichOneof("event")
+    if case == "assigned":
+        assigned = event.assigned
+        if assigned.new_user_id:
+            yield f"assigned to {assigned.new_user_id}"
+        else:
+            yield f"offered to {assigned.new_user_group}"
+    elif case == "saved":
+        yield f"saved by {event.saved.user_id}"
+    elif case == "completed":
+        yield "done"
+    elif case == "cancelled":
+        yield "cancelled"

@@ -1,0 +1,155 @@
+"""The start page "Now": current failures, queues without workers, and waiting runs."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from typing import Any
+
+from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, FailureCount
+from littlehorse.model import ERROR, EXCEPTION, HALTED, RUNNING, LHStatus, SearchWfRunRequest, WfSpecId
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard.gaps import first_of, note_gap, note_unexamined
+from littlehorse.web.dashboard.incidents import (
+    Incident,
+    Version,
+    VersionShare,
+    incidents_of,
+    is_current,
+    ranked,
+    version_share,
+)
+from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.run_pages import fetch_page, first_day_ms
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views import repairs, servers
+from littlehorse.web.dashboard.views.limits import name_limits
+from littlehorse.web.dashboard.views.tasks import abandoned
+
+DAYS = 7
+# Maximum number of causes in a list.
+CAUSES_MAX = 50
+_OLDEST = 5
+_RECENT = 8
+# If child runs are among the latest runs, this many are read to find their parents.
+_RECENT_WITH_CHILDREN = 100
+
+
+def view(client: ServerClient, _query: Query) -> dict[str, Any]:
+    """Returns failures by cause, queues without workers, broken servers, the oldest waiting runs and the latest runs.
+
+    `known` has the failures whose cause was acknowledged. `exceptions` has the runs that ended with an exception of the
+    workflow, which is a result and no incident. `failed` counts neither, nor the `parents` of a cause: runs that failed
+    only because their child did. `share` belongs to the first of the `failures`.
+    """
+    first_day = first_day_ms(DAYS)
+    counted: CountWfRunsResponse = client.call_admin(
+        "CountWfRuns", CountWfRunsRequest(earliest_ms=first_day, by_cause=True)
+    )
+    note_unexamined(counted.failures_left_out)
+    now = time.time_ns() // 1_000_000
+    incidents = incidents_of(ranked(counted.failures, now))
+    errors = [it for it in incidents if it.cause.status == ERROR]
+    failures = [it for it in errors if not it.cause.HasField("acknowledged_ms")]
+    known = [it for it in errors if it.cause.HasField("acknowledged_ms")]
+    exceptions = [it for it in incidents if it.cause.status == EXCEPTION]
+    queues = client.list_if_permitted(lambda: abandoned(client))
+    if not queues:
+        note_gap("You may not see task queues, so queues without a worker are not included.")
+    waiting, recent = _waiting(client), _recent(client)
+    name_limits(client, waiting + recent)
+    versions = failing_versions(counted)
+
+    def row(incident: Incident) -> dict[str, Any]:
+        cause = incident.cause
+        return cause_row(cause) | {
+            "isCurrent": is_current(cause, now),
+            "parents": [cause_row(parent) for parent in incident.parents],
+            "versions": sorted(versions.get((cause.wf_spec, cause.step), ())),
+        }
+
+    return {
+        "failed": sum(part.runs.get("ERROR", 0) for part in (*counted.counts, *counted.late_failures))
+        - sum(it.cause.runs for it in known)
+        - sum(parent.runs for it in errors for parent in it.parents),
+        "failures": [row(it) for it in first_of(failures, CAUSES_MAX, "causes of failures")],
+        "share": _share(client, failures[0].cause, counted, first_day) if failures else None,
+        "known": [row(it) for it in known],
+        "exceptions": [row(it) for it in first_of(exceptions, CAUSES_MAX, "causes of exceptions")],
+        "leftOut": counted.failures_left_out,
+        "days": DAYS,
+        "servers": servers.urgent(client),
+        "repairs": repairs.unfinished(client),
+        "queues": [queue for found in queues for queue in found],
+        "halted": fetch_page(client, SearchWfRunRequest(status=HALTED), _OLDEST).rows,
+        "waiting": waiting,
+        "recent": recent,
+    }
+
+
+def failing_versions(counted: CountWfRunsResponse) -> dict[tuple[str, str], set[str]]:
+    """Returns the versions whose runs have failed at each step, by workflow and title of the step."""
+    found = defaultdict(set)
+    for part in (*counted.counts, *counted.late_failures):
+        for at in part.standing:
+            if at.status in (ERROR, EXCEPTION):
+                found[part.wf_spec, node_title(at.node)].add(f"{part.major_version}.{part.revision}")
+    return found
+
+
+def _share(
+    client: ServerClient, cause: FailureCount, counted: CountWfRunsResponse, first_day: int
+) -> dict[str, Any] | None:
+    """Returns how many runs have failed with this cause since the version with which it began, if there is one."""
+
+    def id_of(number: Version) -> WfSpecId:
+        return WfSpecId(name=cause.wf_spec, major_version=number[0], revision=number[1])
+
+    def read() -> VersionShare | None:
+        return version_share(cause, counted, first_day, lambda number: client.created_ms(id_of(number)))
+
+    share = next(iter(client.list_if_permitted(read)), None)
+    if share is None:
+        return None
+    return {
+        "version": version(id_of(share.version)),
+        "failed": share.failed,
+        "runs": share.runs,
+        "isExact": share.is_exact,
+    }
+
+
+def _recent(client: ServerClient) -> list[dict[str, Any]]:
+    """Returns the latest runs. Child runs are folded into their parent's line, so they do not count."""
+    runs = fetch_page(client, SearchWfRunRequest(), _RECENT).runs
+    if any(run.found.wf_run.id.HasField("parent_wf_run_id") for run in runs):
+        runs = fetch_page(client, SearchWfRunRequest(), _RECENT_WITH_CHILDREN).runs
+    roots = [run_name(run.found.wf_run.id).partition("_")[0] for run in runs]
+    shown = list(dict.fromkeys(roots))[:_RECENT]
+    return [run.row() for run, root in zip(runs, roots, strict=True) if root in shown]
+
+
+def _waiting(client: ServerClient) -> list[dict[str, Any]]:
+    """Returns the oldest runs that are still running."""
+    return fetch_page(client, SearchWfRunRequest(status=RUNNING), _OLDEST, newest_first=False).rows
+
+
+def cause_row(found: FailureCount) -> dict[str, Any]:
+    """Returns the runs that failed at the same step for the same reason, with the last of them as a sample."""
+    return {
+        "workflow": found.wf_spec,
+        "status": LHStatus.Name(found.status),
+        "step": found.step,
+        "failure": found.failure_name,
+        "text": to_json_value(found.last_message, LIST_TEXT_MAX),
+        "cause": found.cause,
+        "count": found.runs,
+        "first": found.first_ms,
+        "last": found.last_ms,
+        "sample": found.last_run,
+        "acknowledged": {"at": found.acknowledged_ms, "by": found.acknowledged_by}
+        if found.HasField("acknowledged_ms")
+        else None,
+    }

@@ -1,0 +1,44 @@
+"""Passes the progress of a run's tasks to its page. The request of a page waits until there is some."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from littlehorse.client.following import place_of
+from littlehorse.connection.admin.admin_pb2 import FollowWfRunRequest, FollowWfRunResponse, TaskProgress
+from littlehorse.web.dashboard.json_view import value_text
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.server_client import ServerClient
+
+# Less than the timeout of the page and of a call to the server.
+WAIT_MS = 10_000
+
+
+def fetch_progress(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the progress after the position `after`, and whether the run may have changed since then."""
+    try:
+        position = bytes.fromhex(query.text("after"))
+    except ValueError as error:
+        raise RequestError(400, "no position", "after is not a position.") from error
+    request = FollowWfRunRequest(wf_run_id=query.run_id(), position=position, wait_ms=WAIT_MS)
+    found: FollowWfRunResponse = client.call_admin("FollowWfRun", request)
+    return {
+        "position": found.position.hex(),
+        "hasChanged": found.has_changed,
+        "progress": [_row(message) for message in found.progress],
+    }
+
+
+def _row(message: TaskProgress) -> dict[str, Any]:
+    """Returns a message. Text continues on its line, any other value has one of its own."""
+    thread, position = place_of(message)
+    is_text = message.value.HasField("str")
+    return {
+        "thread": thread,
+        "position": position,
+        "task": message.task_def_name,
+        "attempt": message.attempt_number,
+        "text": value_text(message.value) + ("" if is_text else "\n") if message.HasField("value") else "",
+        "fraction": message.fraction if message.HasField("fraction") else None,
+    }

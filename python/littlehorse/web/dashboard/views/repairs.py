@@ -1,0 +1,92 @@
+"""The page "Repairs": changes of many runs by the server, with the result for each run, and a preview."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from littlehorse.connection.admin.admin_pb2 import GetRepairRequest, ListRepairsRequest, ListRepairsResponse, Repair
+from littlehorse.connection.admin.repair_outcome import is_incomplete
+from littlehorse.model import SearchWfRunRequest
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.web.dashboard.gaps import first_of
+from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.run_pages import ListedRun, fetch_page
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views.runs import matching, request_of
+
+# Maximum number of repairs and runs per page; `lh repairs list` shows all.
+MOST = 50
+_AT_ONCE = 100
+# A preview should count all runs, so more are examined than for a list.
+LOOKED_AT_MAX = 1000
+
+
+def view(client: ServerClient, _query: Query) -> dict[str, Any]:
+    """Lists the latest repairs, without the results for each run."""
+    found: ListRepairsResponse = client.call_admin("ListRepairs", ListRepairsRequest(brief=True))
+    return {"repairs": [_repair(repair) for repair in first_of(found.repairs, MOST, "repairs")]}
+
+
+def unfinished(client: ServerClient) -> list[dict[str, Any]]:
+    """Lists the repairs that are not done, however many later ones are."""
+    found: ListRepairsResponse = client.call_admin("ListRepairs", ListRepairsRequest(brief=True))
+    return first_of([it for it in map(_repair, found.repairs) if it["state"] != "done"], MOST, "repairs in progress")
+
+
+def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the repair `id` with its progress and the results for the latest runs, or `all`, the last one first."""
+    request = GetRepairRequest(id=query.required_text("id"), all_results=bool(query.text("all")))
+    found: Repair = client.call_admin("GetRepair", request)
+    results = [
+        {name: to_json_value(getattr(run, name), LIST_TEXT_MAX) for name in ("run", "result", "text")}
+        | ({"isPending": True} if run.is_pending else {})
+        for run in reversed(found.results)
+    ]
+    return _repair(found) | {"told": results}
+
+
+def view_plan(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Previews the runs that a repair with these filters would change: their number, and the newest of them.
+
+    `isMore` is True if not all runs were examined.
+    """
+    query.required_text("workflow")
+    search = search_of(client, query)
+    found: list[ListedRun] = []
+    examined, bookmark = 0, ""
+    while True:
+        page = fetch_page(client, search, _AT_ONCE, bookmark)
+        examined, bookmark = examined + page.examined, page.bookmark
+        found += matching(page.runs, query)
+        if not bookmark or examined >= LOOKED_AT_MAX:
+            return {"count": len(found), "isMore": bool(bookmark), "rows": [run.row() for run in found[:MOST]]}
+
+
+def search_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
+    """Returns the search of a repair. Raises RequestError for a filter that the server would ignore."""
+    if query.text("error"):
+        text = "A repair cannot select runs by a part of their error. Select them in the list, or repair a cause."
+        raise RequestError(400, "bad request", text)
+    return request_of(client, query)
+
+
+def _repair(found: Repair) -> dict[str, Any]:
+    numbers = {name: getattr(found, name) for name in ("rate", "good", "same", "other", "refused", "pending")}
+    return numbers | {
+        "id": found.id,
+        "created": found.created_ms,
+        "workflow": found.wf_spec,
+        "does": found.does,
+        "skips": found.skips,
+        "state": found.state,
+        "isIncomplete": is_incomplete(found),
+        "isEndedEarly": found.is_ended_early,
+        "step": node_title(found.node),
+        "cause": found.cause,
+        "plan": found.plan,
+        "from": node_title(found.step),
+        "variables": list(found.variables),
+        "open": len(found.watched),
+    }

@@ -1,0 +1,207 @@
+"""The page of one run: its status, the reason why it waits or failed, its steps and its data."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from littlehorse.model import (
+    ExternalEventDef,
+    ExternalEventDefId,
+    InactiveThreadRunId,
+    LHStatus,
+    ListVariablesRequest,
+    NodeRun,
+    NodeRunId,
+    SearchWfRunRequest,
+    VariableDef,
+    WfRun,
+)
+from littlehorse.runs.display.run_tree import RunTree
+from littlehorse.runs.display.spelling import spelled
+from littlehorse.runs.story import RunData, describe_run, fetch_newest_steps, fetch_run_data
+from littlehorse.runs.story.attempts import equal_attempts
+from littlehorse.runs.story.checkpoints import fetch_checkpoints
+from littlehorse.runs.story.failure_trace import failure_traceback
+from littlehorse.runs.story.generated_names import is_internal, with_titles
+from littlehorse.runs.story.model import Problem, Step, Task, Thread
+from littlehorse.runs.story.positions import positions
+from littlehorse.runs.story.program import Program
+from littlehorse.runs.story.run_data import count_steps, with_programs
+from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard.gaps import first_results
+from littlehorse.web.dashboard.graph import type_name, workflow
+from littlehorse.web.dashboard.json_view import (
+    DETAIL_TEXT_MAX,
+    FORM_TEXT_MAX,
+    LIST_TEXT_MAX,
+    to_json_value,
+    to_milliseconds,
+)
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.rows import key_values, wait_reason_rows
+from littlehorse.web.dashboard.run_inputs import inputs_of_run
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.source_graph import lines_of
+from littlehorse.web.dashboard.views.run_history import run_history
+
+# Of a run with more steps, the page has only the newest ones, except in the timeline.
+STEPS_MAX = 3000
+NEWEST_STEPS = 30
+_VARIABLES_MAX = 1000
+_WAITS_MAX = 20
+_CHILDREN_MAX = 50
+
+
+def view(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the run with its threads, its steps without details, its workflow and the possible actions."""
+    data, left_out = _fetch(client, query)
+    run = data.run
+    story = describe_run(data)
+    waits, program = wait_reason_rows(story), story.program
+    return {
+        "id": run_name(run.id),
+        "parent": run_name(run.id.parent_wf_run_id) if run.id.HasField("parent_wf_run_id") else None,
+        "workflow": workflow(client.wf_spec(run.wf_spec_id), program),
+        "status": story.status,
+        "started": to_milliseconds(story.started),
+        "ended": to_json_value(story.ended),
+        "result": to_json_value(next((it.output for it in story.threads if it.number == 0), None), DETAIL_TEXT_MAX),
+        "about": key_values(client, run),
+        "stands": [_with_event_type(client, wait) for wait in waits[:_WAITS_MAX]],
+        "others": max(0, len(waits) - _WAITS_MAX),
+        "threads": [_thread(thread, program) for thread in story.threads],
+        "positions": [
+            {"thread": it.thread, "position": it.position, "state": it.state, "lines": lines_of(program, it.frames)}
+            for it in positions(story)
+        ],
+        "traceback": to_json_value(failure_traceback(client.call, story), DETAIL_TEXT_MAX),
+        "events": to_json_value(story.unclaimed_events, LIST_TEXT_MAX),
+        "children": _children(client, run),
+        **run_history(client, run.id),
+        "stepsLeftOut": left_out,
+        "threadsLeftOut": data.left_out,
+    }
+
+
+def _fetch(client: ServerClient, query: Query) -> tuple[RunData, int]:
+    """Returns the data of the run `id`, and the number of its older steps that are left out."""
+    run: WfRun = client.call("GetWfRun", query.run_id())
+    steps = count_steps(run)
+    if steps <= STEPS_MAX:
+        return fetch_run_data(client.call, run.id), 0
+    data = fetch_newest_steps(client.call, run, NEWEST_STEPS)
+    data.variables += client.results("ListVariables", ListVariablesRequest(wf_run_id=run.id), _VARIABLES_MAX)
+    return with_programs(client.call, data), steps - len(data.nodes)
+
+
+def view_text(client: ServerClient, query: Query) -> dict[str, str]:
+    """Returns the whole history as `lh describe` formats it, to read, search or share it."""
+    story = describe_run(_fetch(client, query)[0])
+    with spelled(is_current=True):
+        text = "\n".join(tree.render() for tree in RunTree(story, has_all_steps=False).trees())
+    return {"text": to_json_value(text, DETAIL_TEXT_MAX)}
+
+
+def view_inputs(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the inputs of the run `id` for the form that starts another one like it."""
+    found = inputs_of_run(client, query.run_id())
+    values = [{"name": name, "value": to_json_value(value, FORM_TEXT_MAX)} for name, value in found.values.items()]
+    return {"values": values, "unknown": found.unknown}
+
+
+def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns all details of the step `position` of `thread` in the run `id`."""
+    id = query.run_id()
+    run: WfRun = client.call("GetWfRun", id)
+    node_run_id = NodeRunId(
+        wf_run_id=id, thread_run_number=query.number("thread", 0), position=query.number("position", 0)
+    )
+    node: NodeRun = client.call("GetNodeRun", node_run_id)
+    data = RunData(run, nodes=[node])
+    if node_run_id.thread_run_number not in {thread.number for thread in run.thread_runs}:
+        archived = InactiveThreadRunId(wf_run_id=id, thread_run_number=node_run_id.thread_run_number)
+        data.archived.append(client.call("GetInactiveThreadRun", archived).thread_run)
+    if node.task.HasField("task_run_id"):
+        data.tasks.append(client.call("GetTaskRun", node.task.task_run_id))
+    if node.user_task.HasField("user_task_run_id"):
+        # A step that failed on arrival refers to a task that was never created (06/U-20).
+        task = client.find("GetUserTaskRun", node.user_task.user_task_run_id)
+        data.user_tasks += [] if task is None else [task]
+    if node.external_event.HasField("external_event_id"):
+        data.events.append(client.call("GetExternalEvent", node.external_event.external_event_id))
+    if node.throw_event.HasField("workflow_event_id"):
+        data.thrown.append(client.call("GetWorkflowEvent", node.throw_event.workflow_event_id))
+    fetch_checkpoints(client.call, data)
+    [step] = [step for thread in describe_run(with_programs(client.call, data)).threads for step in thread.steps]
+    failures = tuple(replace(it, problem=_with_titles(it.problem)) for it in step.failures)
+    step = replace(step, failures=failures, error=step.error and _with_titles(step.error))
+    details: dict[str, Any] = to_json_value(step, DETAIL_TEXT_MAX)
+    # The task of an internal step is not part of the source.
+    details |= {"kind": "nop", "detail": None} if is_internal(step.node) else {}
+    attempts = step.detail.attempts if isinstance(step.detail, Task) else ()
+    return details | {"title": step.name, "series": [len(it) for it in equal_attempts(attempts)]}
+
+
+def _with_titles(problem: Problem) -> Problem:
+    """Returns a problem whose full message has titles in place of the names of nodes."""
+    return replace(problem, message=with_titles(problem.message))
+
+
+def _thread(thread: Thread, program: Program | None) -> dict[str, Any]:
+    return {
+        "number": thread.number,
+        "name": thread.name,
+        "title": thread.title,
+        "role": thread.role,
+        "status": thread.shown_status,
+        "started": to_milliseconds(thread.started),
+        "ended": to_json_value(thread.ended),
+        "error": to_json_value(_with_titles(thread.error) if thread.error else thread.raised, LIST_TEXT_MAX),
+        "haltedBy": list(thread.halted_by),
+        "origin": to_json_value(thread.origin),
+        "variables": to_json_value(thread.variables, DETAIL_TEXT_MAX),
+        "steps": [_step(step) | {"lines": lines_of(program, step.frames)} for step in thread.steps],
+    }
+
+
+def _step(step: Step) -> dict[str, Any]:
+    """Returns the data of a step that lists, diagrams and timelines show."""
+    problem = step.failures[-1].problem if step.failures else step.error
+    return {
+        "position": step.position,
+        "node": step.node,
+        "title": step.detail.name if isinstance(step.detail, Task) and not step.frames else step.name,
+        "kind": "nop" if is_internal(step.node) else step.kind,
+        "status": step.status,
+        "arrived": to_milliseconds(step.arrived),
+        "ended": to_json_value(step.ended),
+        "attempts": len(step.detail.attempts) if isinstance(step.detail, Task) else 0,
+        "passesOn": step.passes_on,
+        "isHandled": bool(step.failures) and step.failures[-1].is_handled,
+        "problem": None
+        if problem is None
+        else {"name": problem.name, "text": to_json_value(problem.told, LIST_TEXT_MAX)},
+    }
+
+
+def _with_event_type(client: ServerClient, wait: dict[str, Any]) -> dict[str, Any]:
+    """Adds the type of an awaited event, for the form that sends the event."""
+    if wait["kind"] != "event":
+        return wait
+    definition: ExternalEventDef = client.call("GetExternalEventDef", ExternalEventDefId(name=wait["subject"]))
+    declared = definition.type_information.return_type
+    has_type = declared.WhichOneof("defined_type") is not None
+    return wait | {"carries": type_name(VariableDef(type_def=declared)) if has_type else ""}
+
+
+def _children(client: ServerClient, run: WfRun) -> list[dict[str, Any]]:
+    """Returns the child runs, the oldest first."""
+    found = []
+    search = SearchWfRunRequest(parent_wf_run_id=run.id)
+    for id in first_results(client, "SearchWfRun", search, _CHILDREN_MAX, "child runs"):
+        child: WfRun | None = client.find("GetWfRun", id)
+        if child is not None:
+            status = LHStatus.Name(child.status)
+            found.append({"id": run_name(child.id), "workflow": child.wf_spec_id.name, "status": status})
+    return found

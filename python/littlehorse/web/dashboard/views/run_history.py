@@ -1,0 +1,69 @@
+"""How a run was at an earlier step, and how users have corrected it: other values, and runs that repeat it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from littlehorse.connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
+from littlehorse.model import NodeRunId, WfRunId
+from littlehorse.runs.story.corrections import describe_tasks
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.generated_names import is_generated, is_internal
+from littlehorse.runs.story.program import variable_title
+from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_json_value
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.server_client import ServerClient
+
+
+def run_history(client: ServerClient, wf_run_id: WfRunId) -> dict[str, Any]:
+    """Returns the corrections of a run, the oldest first, its origin if it is a rerun, its reruns and its trace."""
+    history: WfRunHistory = client.call_admin("GetWfRunHistory", wf_run_id)
+    origin = history.origin
+    return {
+        "corrections": [
+            {
+                "name": it.name,
+                "thread": it.thread_run_number,
+                "before": to_json_value(it.before, LIST_TEXT_MAX),
+                "value": to_json_value(it.value, LIST_TEXT_MAX),
+                "time": to_json_value(it.time),
+                "principal": it.principal,
+                "tasks": describe_tasks(it),
+            }
+            for it in history.corrections
+        ],
+        "origin": {"run": run_name(origin.wf_run_id), "step": node_title(origin.node_name)}
+        if history.HasField("origin")
+        else None,
+        "reruns": [run_name(id) for id in history.reruns],
+        "trace": {"id": history.trace_id, "url": history.trace_url or None} if history.trace_id else None,
+    }
+
+
+def view_moment(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns how the run `id` was when `thread` entered the step `position`: variables, and where its threads were."""
+    step = NodeRunId(
+        wf_run_id=query.run_id(),
+        thread_run_number=query.number("thread", 0),
+        position=query.number("position", 0),
+    )
+    moment: WfRunMoment = client.call_admin("GetWfRunMoment", step)
+    program = client.program(client.call("GetNodeRun", step).wf_spec_id)
+    return {
+        "variables": [
+            {
+                "name": name,
+                "thread": variable.id.thread_run_number,
+                "value": to_json_value(variable.value, DETAIL_TEXT_MAX),
+            }
+            for variable in moment.variables
+            if (name := variable_title(program, variable.id.name)) is not None
+        ],
+        "places": [
+            {"thread": place.thread_run_number, "position": place.position, "title": node_title(place.node_name)}
+            for place in moment.places
+            if not is_internal(place.node_name)
+        ],
+        "unknown": [name for name in moment.unknown_variables if not is_generated(name)],
+    }

@@ -1,0 +1,126 @@
+"""The page "Runs": a list of all runs, the newest first, with filters."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from littlehorse.model import ERROR, GetLatestWfSpecRequest, SearchWfRunRequest, WfSpecId
+from littlehorse.web.dashboard.graph import inputs_of
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.run_pages import ListedRun, fetch_page, run_counts, status_named, version_named
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.typed_value import typed_value
+from littlehorse.web.dashboard.views.limits import name_limits
+
+ROWS = 50
+# The server cannot filter by error. This many runs are examined per request to find matching ones.
+LOOKED_AT_MAX = 200
+# A page whose child runs are folded is filled up to this number of lines.
+LINES_MIN = 15
+
+
+def view(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the runs that match the filters, and the position of the next page.
+
+    Filters: `workflow`, its `version`, `status`, `since` and `until` (milliseconds), `parent`, `var.NAME`; `step` and
+    `cause` as on the start page; `error`, a part of the error text. `columns` has names of variables whose values the
+    rows contain. With `folded`, the page shows a run and its children as one line, and may need more rows. `before` is
+    `next` of the previous page. `total` is the number of runs, if it is known without a search.
+    """
+    search = request_of(client, query)
+    rows: list[dict[str, Any]] = []
+    examined, bookmark, columns = 0, query.text("before"), query.names("columns")
+    while True:
+        page = fetch_page(client, search, ROWS, bookmark)
+        examined += page.examined
+        bookmark = page.bookmark
+        rows += [run.row(columns) for run in matching(page.runs, query)]
+        if not bookmark or _fill_a_page(rows, query) or examined >= LOOKED_AT_MAX:
+            break
+    name_limits(client, rows)
+    return {
+        "rows": rows,
+        "next": bookmark or None,
+        "until": page.until if bookmark else None,
+        "lookedAt": examined,
+        "total": _total(client, query),
+    }
+
+
+def _fill_a_page(rows: list[dict[str, Any]], query: Query) -> bool:
+    roots = {row["id"].partition("_")[0] for row in rows}
+    return len(rows) >= ROWS and (not query.text("folded") or len(roots) >= min(LINES_MIN, ROWS))
+
+
+def request_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
+    """Returns the search for these filters, except for `step`, `cause` and `error`."""
+    request = SearchWfRunRequest(wf_spec_name=query.text("workflow"))
+    if query.text("status"):
+        request.status = status_named(query.text("status"))
+    elif query.text("error"):
+        request.status = ERROR
+    if query.text("parent"):
+        request.parent_wf_run_id.CopyFrom(query.run_id("parent"))
+    for name, moment in (("since", request.earliest_start), ("until", request.latest_start)):
+        milliseconds = query.number(name)
+        if milliseconds is not None:
+            moment.FromMilliseconds(milliseconds)
+    if query.text("version"):
+        id = version_named(query.text("workflow"), query.text("version"))
+        request.wf_spec_major_version, request.wf_spec_revision = id.major_version, id.revision
+    values = query.with_prefix("var")
+    if values:
+        _add_variables(client, request, values)
+    return request
+
+
+def _total(client: ServerClient, query: Query) -> int | None:
+    uncounted = ("version", "since", "until", "parent", "step", "cause", "error")
+    if any(query.text(name) for name in uncounted) or query.with_prefix("var"):
+        return None
+    status = query.text("status")
+    return sum(
+        runs
+        for row in run_counts(client, 0, query.text("workflow"))
+        for name, runs in row.runs.items()
+        if status in ("", name)
+    )
+
+
+def _folded(text: str) -> str:
+    """Returns a text without case, and with one space for each run of white space, as a browser shows it."""
+    return " ".join(text.casefold().split())
+
+
+def matching(runs: list[ListedRun], query: Query) -> list[ListedRun]:
+    """Returns the runs that match the filters `step`, `cause` and `error`."""
+    if not any(map(query.text, ("step", "cause", "error"))):
+        return runs
+    return [run for run in runs if passes(next(iter(run.waits()), {}), query)]
+
+
+def passes(wait: dict[str, Any], query: Query) -> bool:
+    """Returns whether the first reason of a run matches the filters of `matching`. `error` ignores case."""
+    step, cause, error = map(query.text, ("step", "cause", "error"))
+    return (
+        step in ("", wait.get("subject"))
+        and cause in ("", wait.get("cause"))
+        and (not error or _folded(error) in _folded(f"{wait.get('failure', '')} {wait.get('text', '')}"))
+    )
+
+
+def _add_variables(client: ServerClient, request: SearchWfRunRequest, values: dict[str, str]) -> None:
+    """Adds filters by variables. The version in the request declares their types, by default the latest one."""
+    if not request.wf_spec_name:
+        raise RequestError(400, "no workflow", "Choose a workflow to search by its values.")
+    if request.HasField("wf_spec_major_version"):
+        major, revision = request.wf_spec_major_version, request.wf_spec_revision
+        spec = client.wf_spec(WfSpecId(name=request.wf_spec_name, major_version=major, revision=revision))
+    else:
+        spec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=request.wf_spec_name))
+    declared = {variable.var_def.name: variable.var_def for variable in inputs_of(spec)}
+    for name, text in sorted(values.items()):
+        if name not in declared:
+            raise RequestError(400, "no variable", f"Workflow {request.wf_spec_name} has no variable {name[:100]!r}.")
+        request.variable_filters.add(var_name=name, value=typed_value(text, declared[name], name))

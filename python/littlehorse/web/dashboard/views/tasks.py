@@ -1,0 +1,126 @@
+"""The page "Tasks": task queues, their workers, and the limits that let tasks wait."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any
+
+from littlehorse.connection.admin.admin_pb2 import ListOldestTasksResponse, SumTaskMetricsResponse
+from littlehorse.model import (
+    TASK_SCHEDULED,
+    CountTaskRunRequest,
+    ListTaskMetricsRequest,
+    SearchTaskDefRequest,
+    SearchTaskRunRequest,
+    SearchWfSpecRequest,
+    TaskDef,
+    TaskDefId,
+    TaskMetrics,
+)
+from littlehorse.runs.story.generated_names import queue_title
+from littlehorse.web.dashboard.gaps import first_results
+from littlehorse.web.dashboard.graph import type_name
+from littlehorse.web.dashboard.json_view import to_milliseconds
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views import limits
+
+# Maximum number of TaskDefs per page. Each costs one or two calls.
+TASK_DEFS_MAX = 500
+_USED_BY_MAX = 200
+
+
+def view(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Lists all queues with the results of the last hour, and all limits.
+
+    For the task `name` it adds inputs and workflows, for the limit `limit` what runs and waits by value.
+    """
+    name, limit = query.text("name"), query.text("limit")
+    found = queues(client)
+    metrics: SumTaskMetricsResponse = client.call_admin("SumTaskMetrics", ListTaskMetricsRequest())
+    for queue in found:
+        queue["lately"] = _recent_results(metrics.sums.get(queue["name"], TaskMetrics()))
+    return {
+        "queues": found,
+        "task": _task(client, name) if name else None,
+        "limits": limits.limits(client),
+        "values": limits.values(client, limit) if limit else [],
+    }
+
+
+def queues(client: ServerClient) -> list[dict[str, Any]]:
+    """Returns for each TaskDef the number of waiting tasks, the age of the oldest, and the workers."""
+    return [_queue(client, name, waiting) for name, waiting in _lengths(client)]
+
+
+def abandoned(client: ServerClient) -> list[dict[str, Any]]:
+    """Returns the queues with waiting tasks but without workers. The others cost only one call each."""
+    return [
+        _queue(client, name, waiting) for name, waiting in _lengths(client) if waiting and not _workers(client, name)
+    ]
+
+
+def _lengths(client: ServerClient) -> Iterator[tuple[str, int]]:
+    """Yields the number of waiting tasks by TaskDef."""
+    for id in first_results(client, "SearchTaskDef", SearchTaskDefRequest(), TASK_DEFS_MAX, "task queues"):
+        request = CountTaskRunRequest(task_def_name=id.name, status=TASK_SCHEDULED)
+        yield id.name, client.call("CountTaskRun", request).value
+
+
+def _queue(client: ServerClient, name: str, waiting: int) -> dict[str, Any]:
+    return {
+        "name": name,
+        "title": queue_title(name),
+        "waiting": waiting,
+        "oldest": _oldest(client, name) if waiting else None,
+        "workers": _workers(client, name),
+    }
+
+
+def _oldest(client: ServerClient, name: str) -> int | None:
+    """Returns when the oldest waiting task was scheduled."""
+    request = SearchTaskRunRequest(task_def_name=name, status=TASK_SCHEDULED, limit=1)
+    found: ListOldestTasksResponse = client.call_admin("ListOldestTasks", request)
+    return found.rows[0].scheduled_ms if found.rows else None
+
+
+def _workers(client: ServerClient, name: str) -> list[dict[str, Any]]:
+    group = client.workers(name)
+    if group is None:
+        return []
+    return [
+        {"id": name, "heardOf": to_milliseconds(worker.latest_heartbeat)}
+        for name, worker in sorted(group.task_workers.items())
+    ]
+
+
+def _recent_results(metrics: TaskMetrics) -> dict[str, int | None]:
+    """Returns the attempts that ended within the last hour, with their average waiting and execution times in ms."""
+    sums: Counter[str] = Counter()
+    for field, timing in metrics.ListFields():
+        sums[field.name] = timing.count
+        sums[f"{field.name} ms"] = timing.total_latency_ms
+    ended = [sums[f"taskattempt_running_to_{end}"] for end in ("success", "error", "exception")]
+    worked = sum(sums[f"taskattempt_running_to_{end} ms"] for end in ("success", "error", "exception"))
+    started = sums["taskattempt_scheduled_to_running"]
+    return {
+        # A business exception is a result, as it is for runs.
+        "done": ended[0] + ended[2],
+        "failed": ended[1],
+        "waited": round(sums["taskattempt_scheduled_to_running ms"] / started) if started else None,
+        "worked": round(worked / sum(ended)) if sum(ended) else None,
+    }
+
+
+def _task(client: ServerClient, name: str) -> dict[str, Any]:
+    definition: TaskDef = client.call("GetTaskDef", TaskDefId(name=name))
+    search = SearchWfSpecRequest(task_def_name=name)
+    workflows = first_results(client, "SearchWfSpec", search, _USED_BY_MAX, "workflow versions that use this task")
+    return {
+        "name": name,
+        "description": definition.description,
+        "created": to_milliseconds(definition.created_at),
+        "inputs": [{"name": variable.name, "type": type_name(variable)} for variable in definition.input_vars],
+        "workflows": sorted({id.name for id in workflows}),
+    }

@@ -1,0 +1,99 @@
+"""The page "Workflows": a list, and for each workflow its versions, differences, diagram and schedules."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any
+
+from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
+from littlehorse.model import SearchWfSpecRequest, WfSpecId
+from littlehorse.web.dashboard.gaps import first_results, note_gap
+from littlehorse.web.dashboard.graph import workflow
+from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, version
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.response import RequestError
+from littlehorse.web.dashboard.run_pages import run_counts
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.versions import changes
+
+VERSIONS_MAX = 5000
+# Failures within this number of days are counted.
+DAYS = 7
+_SCHEDULES_MAX = 100
+# Maximum number of next starts, of all workflows together.
+_STARTS_MAX = 10
+
+
+def view(client: ServerClient, _query: Query) -> dict[str, Any]:
+    """Lists all workflows by name, with their running and recently failed runs, and the next scheduled starts."""
+    latest: dict[str, WfSpecId] = {}
+    counts: dict[str, int] = {}
+    # The server returns versions in ascending order.
+    for id in first_results(client, "SearchWfSpec", SearchWfSpecRequest(), VERSIONS_MAX, "workflow versions"):
+        latest[id.name] = id
+        counts[id.name] = counts.get(id.name, 0) + 1
+    runs: dict[str, Counter[str]] = {name: Counter() for name in latest}
+    for days, statuses in ((0, ("RUNNING",)), (DAYS, ("ERROR",))):
+        for part in run_counts(client, days, with_late_failures=days > 0):
+            found = {status: part.runs.get(status, 0) for status in statuses}
+            runs.setdefault(part.workflow, Counter()).update(found)
+    return {
+        "days": DAYS,
+        "workflows": [
+            {
+                "name": name,
+                "version": version(id),
+                "versions": counts[name],
+                "created": client.created_ms(id),
+                "running": runs[name]["RUNNING"],
+                "failed": runs[name]["ERROR"],
+            }
+            for name, id in sorted(latest.items())
+        ],
+        "schedules": _schedules(client, _STARTS_MAX),
+    }
+
+
+def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
+    """Returns the workflow `name` in `version`, by default the latest one."""
+    name, selected = query.required_text("name"), query.text("version")
+    ids = first_results(client, "SearchWfSpec", SearchWfSpecRequest(name=name), VERSIONS_MAX, "versions")
+    chosen = [id for id in ids if version(id) == selected] if selected else ids[-1:]
+    if not chosen:
+        raise RequestError(404, "NOT_FOUND", f"There is no workflow {name[:100]} {selected[:20]}".rstrip() + ".")
+    position = ids.index(chosen[0])
+    previous = ids[position - 1] if position else None
+    schedules = _schedules(client, _SCHEDULES_MAX + 1, name)
+    if len(schedules) > _SCHEDULES_MAX:
+        note_gap(f"Only the {_SCHEDULES_MAX} schedules that start next are included.")
+    return {
+        "workflow": workflow(client.wf_spec(chosen[0]), client.program(chosen[0])),
+        "versions": [version(id) for id in reversed(ids)],
+        "before": None if previous is None else version(previous),
+        "changes": [] if previous is None else changes(client, previous, chosen[0]),
+        "schedules": schedules[:_SCHEDULES_MAX],
+    }
+
+
+def _schedules(client: ServerClient, most: int, workflow: str = "") -> list[dict[str, Any]]:
+    """Returns the schedules of one workflow, or of all, ordered by their next start."""
+    request = ListSchedulesRequest(wf_spec=workflow, limit=most)
+    found: ListSchedulesResponse = client.call_admin("ListSchedules", request)
+    return [_schedule(row) for row in found.schedules]
+
+
+def _schedule(row: Schedule) -> dict[str, Any]:
+    """Returns a schedule. `next` is the time of its next start, `problem` the reason why its latest start failed."""
+    schedule = row.schedule
+    inputs = sorted(schedule.variables.items())
+    problem = (
+        {"at": row.refused_ms, "text": to_json_value(row.reason, LIST_TEXT_MAX)} if row.HasField("reason") else None
+    )
+    return {
+        "id": schedule.id.id,
+        "workflow": schedule.wf_spec_id.name,
+        "cron": schedule.cron_expression,
+        "next": row.next_ms or None,
+        "inputs": [{"name": name, "value": to_json_value(value, LIST_TEXT_MAX)} for name, value in inputs],
+        "problem": problem,
+    }

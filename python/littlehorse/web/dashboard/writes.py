@@ -1,0 +1,209 @@
+"""Executes changes: forwards requests of the contract, which the page sends in protobuf's JSON format."""
+
+from __future__ import annotations
+
+import json
+import logging
+from typing import Any
+
+from google.protobuf import json_format, symbol_database
+from google.protobuf.json_format import MessageToDict
+from google.protobuf.struct_pb2 import Struct
+
+from littlehorse.connection.admin.admin_pb2 import (
+    AcknowledgeCauseRequest,
+    CancelWfRunRequest,
+    ChangeInboxTaskRequest,
+    ChangeRepairRequest,
+    CreateRepairRequest,
+    DeleteNotificationChannelRequest,
+    DeleteSavedViewRequest,
+    PutNotificationChannelRequest,
+    PutSavedViewRequest,
+    RerunWfRunRequest,
+    SetVariableRequest,
+    TestNotificationChannelRequest,
+)
+from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
+from littlehorse.model import GetLatestWfSpecRequest, RescueThreadRunRequest, WfSpec, service_pb2
+from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.rescue_target import rescue_target
+from littlehorse.web.dashboard.forms import FORMS, FormInput, changed_values
+from littlehorse.web.dashboard.graph import inputs_of
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.response import RequestError, as_json
+from littlehorse.web.dashboard.run_pages import version_named
+from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.views.repairs import search_of
+
+logger = logging.getLogger(__name__)
+
+# The RPCs that pages use. A page that needs another one must add it here.
+RPCS = (
+    "AssignUserTaskRun",
+    "CompleteUserTaskRun",
+    "DeleteCorrelatedEvent",
+    "DeleteScheduledWfRun",
+    "PutCorrelatedEvent",
+    "PutExternalEvent",
+    "PutUserTaskRunComment",
+    "RescueThreadRun",
+    "ResumeWfRun",
+    "RunWf",
+    "SaveUserTaskRunProgress",
+    "ScheduleWf",
+    "StopWfRun",
+)
+# The same for administrative RPCs, with their requests.
+ADMIN_RPCS = {
+    "AcknowledgeCause": AcknowledgeCauseRequest,
+    "CancelWfRun": CancelWfRunRequest,
+    "ChangeInboxTask": ChangeInboxTaskRequest,
+    "DeleteNotificationChannel": DeleteNotificationChannelRequest,
+    "DeleteSavedView": DeleteSavedViewRequest,
+    "PutNotificationChannel": PutNotificationChannelRequest,
+    "PutSavedView": PutSavedViewRequest,
+    "TestNotificationChannel": TestNotificationChannelRequest,
+}
+# Forms of administrative RPCs, with their requests.
+ADMIN_FORMS = {
+    "RerunWfRun": RerunWfRunRequest,
+    "SetVariable": SetVariableRequest,
+}
+_METHODS = service_pb2.DESCRIPTOR.services_by_name["LittleHorse"].methods_by_name
+# The log contains the ids of changed objects, but no contents.
+_LOG_LENGTH_MAX = 200
+# Fields of repairs, which have no message in the contract.
+_LOGGED_FIELDS = ("id", "wf_spec", "does", "state", "runs")
+
+
+def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
+    """Calls the RPC and returns its response as JSON. Raises RequestError for an invalid request, and grpc.RpcError."""
+    if rpc in ("CreateRepair", "ChangeRepair"):
+        request = repair_of(client, body) if rpc == "CreateRepair" else _parse(body, Struct())
+        # Filters may contain masked values, so they are not logged.
+        summary = " ".join(
+            f"{name}={value}" for name, value in MessageToDict(request).items() if name in _LOGGED_FIELDS
+        )
+        logger.info("%s asks for %s of %s", user, rpc, ascii(summary)[1:-1][:_LOG_LENGTH_MAX])
+        kind = CreateRepairRequest if rpc == "CreateRepair" else ChangeRepairRequest
+        try:
+            reply = client.call_admin(rpc, from_struct(request, kind, is_strict=True))
+        except InvalidStruct as error:
+            raise RequestError(400, "INVALID_ARGUMENT", str(error)) from error
+        return as_json(MessageToDict(to_struct(reply)))
+    if rpc in ADMIN_RPCS:
+        change = _parse(body, ADMIN_RPCS[rpc]())
+        logger.info("%s asks for %s of %s", user, rpc, _object_of(change))
+        return as_json(MessageToDict(client.call_admin(rpc, change)))
+    if rpc not in RPCS:
+        raise RequestError(404, "not found", f"The dashboard cannot call {rpc[:50]!r}.")
+    request = _parse(body, _message(rpc))
+    if rpc == "RescueThreadRun" and not request.skip_current_node:
+        request = _at_failed_child(client, request)
+    logger.info("%s asks for %s of %s", user, rpc, _object_of(request))
+    reply = client.call(rpc, request)
+    return as_json(MessageToDict(reply))
+
+
+def _at_failed_child(client: ServerClient, request: RescueThreadRunRequest) -> RescueThreadRunRequest:
+    """Redirects a retry to the child run in which the failure began, if any. Its parent would fail again at once."""
+    run, thread = rescue_target(client.call, request.wf_run_id)
+    return request if run == request.wf_run_id else RescueThreadRunRequest(wf_run_id=run, thread_run_number=thread)
+
+
+def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
+    """Submits a form: `request` in protobuf's JSON format, with the fields of `FormInput`. Raises like `write`."""
+    if rpc not in FORMS:
+        raise RequestError(404, "not found", f"There is no form for {rpc[:50]!r}.")
+    try:
+        content = json.loads(body)
+        form = FormInput.from_json(content)
+        request = ADMIN_FORMS[rpc]() if rpc in ADMIN_FORMS else _message(rpc)
+        json_format.ParseDict(content["request"], request)
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError, json_format.ParseError) as error:
+        raise RequestError(400, "bad request", f"This is not a form for {rpc}: {error}") from error
+    logger.info("%s asks for %s of %s", user, rpc, _object_of(request))
+    return as_json(MessageToDict(FORMS[rpc](client, rpc, request, form)))
+
+
+def repair_of(client: ServerClient, body: bytes) -> Struct:
+    """Converts `does`, `skips` and `filter`, which has the fields of a list of runs, to a CreateRepair request.
+
+    `rerun` also has the first `step` to run again, and other values as the fields of a `FormInput`.
+    Alternatively, `runs` has the ids of selected runs, and `workflow` their workflow if they have only one.
+    """
+    arguments = MessageToDict(_parse(body, Struct()))
+    if "runs" in arguments:
+        selection = Struct()
+        selection.update(
+            {"wf_spec": arguments.get("workflow"), "does": arguments.get("does"), "runs": arguments["runs"]}
+        )
+        return selection
+    fields = arguments.get("filter")
+    if not isinstance(fields, dict) or not all(isinstance(value, str) for value in fields.values()):
+        raise RequestError(400, "bad request", "filter must have the fields of a list of runs, which are text.")
+    query = Query({name: [value] for name, value in fields.items()})
+    search = MessageToDict(search_of(client, query))
+    request = Struct()
+    request.update(
+        {
+            "wf_spec": query.required_text("workflow"),
+            "does": str(arguments.get("does", "")),
+            "node": query.text("step"),
+            "cause": query.text("cause"),
+            "skips": arguments.get("skips") is True,
+            "search": {name: value for name, value in search.items() if name != "status"},
+        }
+    )
+    if arguments.get("does") == "cancel":
+        request.update({"search": search})
+    if arguments.get("does") == "rerun":
+        spec = _wf_spec_of(client, query)
+        declared = (variable.var_def for variable in inputs_of(spec))
+        values = changed_values(client, declared, FormInput.from_json(arguments))
+        variables = {name: MessageToDict(value) for name, value in values.items()}
+        request.update({"search": search, "step": _step_name(spec, str(arguments.get("step"))), "variables": variables})
+    return request
+
+
+def _wf_spec_of(client: ServerClient, query: Query) -> WfSpec:
+    """Returns the version that a filter names, else the latest one."""
+    name = query.required_text("workflow")
+    if query.text("version"):
+        return client.wf_spec(version_named(name, query.text("version")))
+    latest: WfSpec = client.call("GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
+    return latest
+
+
+def _step_name(spec: WfSpec, node: str) -> str:
+    """Returns the name of a node without its number, which differs between versions, unless that is ambiguous.
+
+    Raises RequestError if there is no such node.
+    """
+    names = [name for thread in spec.thread_specs.values() for name in thread.nodes]
+    if node not in names:
+        raise RequestError(400, "no step", "Choose the step from which the runs are repeated.")
+    return node_title(node) if sum(node_title(name) == node_title(node) for name in names) == 1 else node
+
+
+def _message(rpc: str) -> Any:
+    """Returns an empty request of an RPC."""
+    return symbol_database.Default().GetSymbol(_METHODS[rpc].input_type.full_name)()
+
+
+def _parse(body: bytes, request: Any) -> Any:
+    try:
+        return json_format.Parse(body, request)
+    except (json_format.ParseError, UnicodeDecodeError, RecursionError) as error:
+        raise RequestError(400, "bad request", f"This is not a {type(request).__name__}: {error}") from error
+
+
+def _object_of(request: Any) -> str:
+    """Returns the ids and names in a request, on one line."""
+    parts = [
+        f"{field.name}={value!s}".replace("\n", " ").strip()
+        for field, value in request.ListFields()
+        if field.name.endswith(("id", "name", "number", "node"))
+    ]
+    return ascii(" ".join(parts))[1:-1][:_LOG_LENGTH_MAX] or "nothing"

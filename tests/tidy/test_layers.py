@@ -1,0 +1,176 @@
+"""The Python packages form layers. Imports for types and imports inside functions count like any other."""
+
+import pkgutil
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from graphlib import CycleError, TopologicalSorter
+
+import pytest
+
+from littlehorse import _MODULE_OF_FUNCTION as ROOT_NAMES
+from littlehorse.compat.moved_modules import present_path
+from tests.tidy.source import python_imports, relative, text, tracked
+
+FOLDER = "python/littlehorse/"
+PACKAGE = "littlehorse."
+
+# Folder -> its files and folders, from top to bottom. Each imports only from the rows below its own. `+` joins a
+# package and the modules that are part of it, but lie at the root because the published client has them there.
+LAYERS: dict[str, Sequence[str]] = {
+    "": (
+        "cli",
+        "web mcp_server testing",
+        "server",
+        "shard web_settings",
+        "pydantic_ai",
+        "client",
+        "durable",
+        "workflow",
+        "worker",
+        "runs",
+        "definitions",
+        "values+utils+lh_struct",
+        "connection+config+client_interceptors",
+        "text",
+        "logs exceptions compat",
+        "model",
+    ),
+    "runs.": ("display", "story"),
+    "values.": ("readers", "converter"),
+    "web.": (
+        "__main__ in_process arguments",
+        "application",
+        "dashboard_routes",
+        "guard",
+        "logins",
+        "server_access request_checks http_listener",
+        "api",
+        "dashboard",
+    ),
+    "server.": (
+        "__main__",
+        "app",
+        "server",
+        "server_jobs engine_settings web_supervisor",
+        "rpc",
+        "notifications jobs traces",
+        "delivery",
+        "services",
+        "backup",
+        "search",
+        "cluster",
+        "monitoring",
+        "storage tokens",
+        "settings permissions job_thread",
+        "data_services",
+        "definitions engine",
+        "engine_port ports errors",
+    ),
+    "server.cluster.": (
+        "stopped_shards",
+        "resharding bootstrap resync cluster_status unsafe_recovery",
+        "local_member",
+        "placement",
+        "transfer compat",
+        "membership",
+    ),
+}
+# Programs that nothing imports, and that assemble layers above their folder.
+PROGRAMS = ("web.dashboard.__main__", "web.logins.code_flow", "web.logins.user_token")
+
+Imports = Mapping[str, set[str]]
+
+
+def package_imports() -> Imports:
+    """Returns for each module the others that it imports, all named relative to the package."""
+    sources = {
+        relative(path).removeprefix(FOLDER).removesuffix(".py").replace("/", "."): text(path)
+        for path in tracked(".py")
+        if relative(path).startswith(FOLDER)
+    }
+    modules = {f"{PACKAGE}{module}".removesuffix(".__init__"): module for module in sources}
+    # The root exports names of several layers. An import of such a name is an import of its module.
+    del sources["__init__"], modules["littlehorse"]
+    modules |= {PACKAGE + name: modules[PACKAGE + home] for name, home in ROOT_NAMES.items()}
+
+    def module_of(name: str) -> str | None:
+        """Returns the module or, for a generated one, the package that has this name."""
+        return modules.get(name) or (module_of(name.rpartition(".")[0]) if name.endswith("_pb2") else None)
+
+    return {
+        module: {other for name in python_imports(source) if (other := module_of(name))}
+        for module, source in sources.items()
+        if module not in PROGRAMS
+    }
+
+
+def violations(imports: Imports, layers: Mapping[str, Sequence[str]]) -> Iterator[str]:
+    """Describes each module without a layer, and each import that does not point down."""
+    for folder, rows in layers.items():
+        places = {
+            part: (depth, group) for depth, row in enumerate(rows) for group in row.split() for part in group.split("+")
+        } | {"__init__": (len(rows), "")}
+        parts = {name: name.removeprefix(folder).partition(".")[0] for name in imports if name.startswith(folder)}
+        for module, part in parts.items():
+            if part not in places:
+                yield f"{module} has no layer"
+                continue
+            for other in sorted(imports[module] & parts.keys()):
+                place = places.get(parts[other], places[part])
+                if place != places[part] and place[0] <= places[part][0]:
+                    yield f"{module} imports {other}"
+
+
+def cycle(imports: Imports) -> list[str]:
+    """Returns the modules of one cycle, if there is any."""
+    try:
+        TopologicalSorter(imports).prepare()
+    except CycleError as error:
+        return sorted(set(error.args[1]))
+    return []
+
+
+def test_python_imports_point_down() -> None:
+    imports = package_imports()
+    assert "server.rpc.table" in imports["server.server"]
+    assert "connection.admin.__init__" in imports["runs.story.run_data"]
+    assert list(violations(imports, LAYERS)) == []
+
+
+def test_the_modules_of_the_server_have_no_cycle() -> None:
+    assert cycle({module: others for module, others in package_imports().items() if module.startswith("server.")}) == []
+    assert cycle({"a": {"b"}, "b": {"a"}, "c": {"a"}}) == ["a", "b"]
+
+
+def test_the_package_uses_no_released_path() -> None:
+    """Such an import works, but the layers would not see it."""
+    paths = [path for path in tracked(".py") if relative(path).startswith(FOLDER)]
+    assert [(relative(it), name) for it in paths for name in python_imports(text(it)) if present_path(name)] == []
+
+
+def test_names_in_text_exist() -> None:
+    """No type checker sees a module that is named in a string, as for `python -m`, or in a comment."""
+    missing = {}
+    for path in tracked(".py", ".pyi", ".rs", ".md", ".toml"):
+        for name in set(re.findall(r"[`\"](littlehorse\.server(?:\.\w+)+)[`\"]", text(path))):
+            try:
+                pkgutil.resolve_name(name)
+            except (ImportError, AttributeError):
+                missing[name] = relative(path)
+    assert missing == {}
+
+
+@pytest.mark.parametrize(
+    ("imports", "expected"),
+    [
+        ({"top": {"left.a"}, "left.a": {"left.b"}, "left.b": set()}, []),
+        ({"top": set(), "left.a": {"top"}}, ["left.a imports top"]),
+        ({"right": set(), "left.a": {"right"}}, ["left.a imports right"]),
+        ({"left.a": set(), "left.b": {"left.a"}}, ["left.b imports left.a"]),
+        ({"other": set()}, ["other has no layer"]),
+        ({"right": {"joined"}, "joined": {"right"}}, []),
+        ({"top": {"left.a"}, "left.a": {"joined"}, "joined": {"top"}}, ["left.a imports joined", "joined imports top"]),
+    ],
+)
+def test_violations_are_found(imports: Imports, expected: list[str]) -> None:
+    assert list(violations(imports, {"": ("top", "left right+joined"), "left.": ("a", "b")})) == expected
