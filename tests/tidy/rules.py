@@ -1,4 +1,4 @@
-"""Lists the rules of docs/spec that no test cites. As a script it prints them; --write updates rules_without_test.txt.
+"""Lists the rules of docs/spec that no test cites. As a script it prints them; --write shortens rules_without_test.txt.
 
 A test cites a rule by chapter and rule, as in `03/E-301`; further rules of the chapter may follow: `04/TW-22, TW-23`.
 Rules that no test can prove are in rules_with_reason.txt, each with its reason: `06/U-81: about another program`.
@@ -53,13 +53,19 @@ def in_order(rules: Iterable[str]) -> list[str]:
     return sorted(rules, key=lambda rule: [int(part) if part.isdigit() else part for part in re.split(r"(\d+)", rule)])
 
 
+def listed_rules(listing: str) -> set[str]:
+    """Returns the rules in a version of the list."""
+    return {line for line in listing.splitlines() if line and not line.startswith("#")}
+
+
 def allowed_rules() -> set[str]:
     """Returns the rules that may still be without a test."""
-    return (
-        {line for line in text(ALLOWED).splitlines() if line and not line.startswith("#")}
-        if ALLOWED.exists()
-        else set()
-    )
+    return listed_rules(text(ALLOWED))
+
+
+def shorten(listing: str, missing: set[str]) -> str:
+    """Returns the list without the rules that no longer lack a test. It never adds one."""
+    return "".join(f"{line}\n" for line in listing.splitlines() if line in missing or line.startswith("#"))
 
 
 def reasons() -> dict[str, str]:
@@ -69,11 +75,10 @@ def reasons() -> dict[str, str]:
 
 
 def main() -> int:
-    """Prints the rules without a test, or writes them to the file; returns the exit code."""
+    """Prints the rules without a test, or removes the others from the list; returns the exit code."""
     missing = in_order(defined_rules() - cited_rules() - reasons().keys())
     if sys.argv[1:] == ["--write"]:
-        head = "# Rules of docs/spec that no test cites. May only shrink; renewed by `tests/tidy/rules.py --write`.\n"
-        ALLOWED.write_text(head + "".join(f"{rule}\n" for rule in missing), encoding="utf-8")
+        ALLOWED.write_text(shorten(text(ALLOWED), set(missing)), encoding="utf-8")
     else:
         print("\n".join(missing))
     print(f"{len(missing)} of {len(defined_rules())} rules have no test", file=sys.stderr)

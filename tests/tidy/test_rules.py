@@ -1,6 +1,29 @@
 """Every rule of docs/spec is cited by a test, except those on a list that may only shrink."""
 
-from tests.tidy.rules import allowed_rules, citations, cited_rules, defined_rules, in_order, reasons
+import subprocess
+
+import pytest
+
+from tests.tidy.rules import (
+    ALLOWED,
+    allowed_rules,
+    citations,
+    cited_rules,
+    defined_rules,
+    in_order,
+    listed_rules,
+    reasons,
+    shorten,
+)
+from tests.tidy.source import ROOT, relative
+
+# The commit since which the list has only shrunk.
+FIRST_COMMIT = "af9c8fda"
+
+
+def git(*words: str) -> str:
+    """Returns the output of a git command."""
+    return subprocess.run(["git", *words], cwd=ROOT, capture_output=True, text=True, check=True).stdout
 
 
 def test_every_new_rule_has_a_test() -> None:
@@ -9,6 +32,20 @@ def test_every_new_rule_has_a_test() -> None:
 
 
 def test_the_list_only_shrinks() -> None:
+    """Each rule on the list was on all earlier versions of it."""
+    if git("rev-parse", "--is-shallow-repository").strip() == "true":
+        pytest.skip("a shallow clone lacks the earlier lists")
+    path = relative(ALLOWED)
+    commits = [FIRST_COMMIT, *git("rev-list", f"{FIRST_COMMIT}..HEAD", "--", path).split()]
+    always_listed = set.intersection(*(listed_rules(git("show", f"{commit}:{path}")) for commit in commits))
+    assert in_order(allowed_rules() - always_listed) == []
+
+
+def test_make_fix_adds_no_rule() -> None:
+    assert shorten("# head\ntested\nuntested\n", {"untested", "new"}) == "# head\nuntested\n"
+
+
+def test_the_list_is_current() -> None:
     """A rule that a test cites now leaves the list (`make fix` does it), and so does one that is no rule any more."""
     assert in_order(allowed_rules() & cited_rules()) == []
     assert in_order(allowed_rules() - defined_rules()) == []
