@@ -8,10 +8,13 @@ from collections import Counter
 import pytest
 
 from littlehorse.client import Client, InvalidRequest, Limit
-from littlehorse.model import ListTaskRunsRequest
+from littlehorse.connection.admin.admin_pb2 import ListLimitUseRequest
+from littlehorse.connection.admin.client import AdminClient
+from littlehorse.model import ListTaskRunsRequest, TaskStatus
 from littlehorse.testing import Server
 from tests.limits.conftest import charge
 from tests.limits.soak.counts import most_in_a_period
+from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.support.driver import Client as WireClient
 
 CUSTOMERS = ("a", "b", "c")
@@ -84,14 +87,26 @@ def test_a_limit_can_be_changed_while_tasks_wait(wire: WireClient) -> None:
     """04/L-4: a higher number lets more of them start, and so does the deletion of the limit."""
     with Client() as client:
         client.put_limit(Limit("bank", task=charge, running=1))
-        for _ in range(4):
-            client.start("order", inputs={"customer": "a", "urgency": 0})
-        wire.take("charge")
+        runs = [client.start("order", inputs={"customer": "a", "urgency": 0}) for _ in range(4)]
+
+        def started() -> int:
+            lists = (wire.stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=run.wf_run_id)) for run in runs)
+            return sum(task.status == TaskStatus.TASK_RUNNING for found in lists for task in found.results)
+
+        async def endless_charge(customer: str, urgency: int) -> str:
+            await asyncio.Event().wait()
+            return customer
+
+        def waiting() -> int:
+            return sum(use.waiting for use in admin.call("ListLimitUse", ListLimitUseRequest(), DEADLINE_SECONDS).uses)
+
+        admin = AdminClient(wire.config.establish_channel())
+        wire.serve("charge", endless_charge)
+        eventually(lambda: (started(), waiting()) == (1, 3), "one task runs, and three wait")
         client.put_limit(Limit("bank", task=charge, running=2))
-        wire.take("charge")
+        eventually(lambda: (started(), waiting()) == (2, 2), "two tasks run, and two wait")
         client.delete_limit("bank")
-        wire.take("charge")
-        wire.take("charge")
+        eventually(lambda: started() == 4, "all tasks run")
 
 
 @pytest.mark.parametrize(
