@@ -6,10 +6,9 @@ from typing import Any
 from urllib.parse import parse_qs, urlencode, urlsplit
 
 from authlib.common.encoding import to_unicode, urlsafe_b64encode
-from joserfc import jwt
-from joserfc.jwk import ECKey, KeySet
 
 from tests.security.provider import HOUR, Provider
+from tests.security.sign_in.issuer import public_jwk, sign
 
 CLIENT = "lh"
 DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
@@ -26,12 +25,13 @@ class OpenIdProvider(Provider):
         # Errors for the next requests for a device's token.
         self.device_errors: list[str] = []
         self.claims: dict[str, Any] = {}
+        self.header: dict[str, Any] = {}
+        self.keys = [public_jwk("ec")]
         self.grants: list[str] = []
         self.revoked: list[str] = []
         self.scopes: list[str] = []
         self._login: dict[str, str] = {}
         self._refresh_token = ""
-        self._key = ECKey.generate_key("P-256", {"kid": "one"})
 
     def handle_get(self, path: str) -> "tuple[int, dict[str, Any], dict[str, str]]":
         """Serves the endpoints, the keys, and the login page, which needs no input."""
@@ -41,7 +41,7 @@ class OpenIdProvider(Provider):
             endpoints = {f"{name}_endpoint": f"{self.url}/{name}" for name in names}
             return 200, {"issuer": self.url, "jwks_uri": f"{self.url}/keys", **endpoints}, {}
         if address.path == "/keys":
-            return 200, dict(KeySet([self._key]).as_dict(private=False)), {}
+            return 200, {"keys": self.keys}, {}
         if address.path != "/authorization":
             return 404, {}, {}
         self._login = {name: values[0] for name, values in parse_qs(address.query).items()}
@@ -88,5 +88,5 @@ class OpenIdProvider(Provider):
         claims = {"iss": self.url, "aud": CLIENT, "sub": "1", "iat": now, "exp": now + HOUR}
         claims |= {"nonce": self._login.get("nonce", ""), **self.claims}
         found = {"access_token": token, "refresh_token": self._refresh_token, "token_type": "Bearer"}
-        id_token = jwt.encode({"alg": "ES256", "kid": "one"}, claims, self._key)
+        id_token = sign(claims, "ec", **self.header)
         return {**found, "expires_in": self.expires_in, "id_token": id_token}

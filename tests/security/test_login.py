@@ -13,12 +13,13 @@ from pathlib import Path
 import pytest
 import requests
 
-from littlehorse.cli.access.identity_provider import IdentityProvider, _require_encryption
 from littlehorse.cli.access.stored_login import LoginStore
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.main import main
+from littlehorse.connection.openid.client import IdentityProvider, ProviderError, _require_encryption
 from tests.security.certificates import Authority
 from tests.security.openid import CLIENT, OpenIdProvider
+from tests.security.sign_in.issuer import public_jwk
 from tests.support.driver import ServerProcess
 
 Lh = Callable[[str], str]
@@ -118,6 +119,10 @@ def test_a_login_without_a_browser(openid: OpenIdProvider, home: Path, lh: Lh, m
         ({"claims": {"nonce": "of another login"}}, "cannot be trusted"),
         ({"claims": {"aud": "another program"}}, "cannot be trusted"),
         ({"claims": {"exp": 1}}, "cannot be trusted"),
+        ({"claims": {"iat": 1 << 39}}, "cannot be trusted"),
+        ({"claims": {"aud": [CLIENT, "wiki"], "azp": "wiki"}}, 'was issued to the client "wiki"'),
+        ({"header": {"crit": ["own"], "own": 1}}, "cannot be trusted"),
+        ({"keys": [public_jwk("ec-other") | {"kid": "ec"}]}, "cannot be trusted"),
     ],
 )
 def test_responses_of_the_provider_are_checked(
@@ -127,6 +132,16 @@ def test_responses_of_the_provider_are_checked(
     vars(openid).update(change)
     assert output in lh("login")
     assert not credentials_file(home).exists()
+
+
+def test_a_login_accepts_what_the_server_accepts(openid: OpenIdProvider, lh: Lh) -> None:
+    """Unknown headers and keys are ignored, and ids may repeat. Only the issuer must be spelt exactly."""
+    openid.header = {"client_id": CLIENT}
+    unknown_curve = {"kty": "EC", "crv": "BP-256", "x": "AA", "y": "AA"}
+    openid.keys = [unknown_curve, public_jwk("ec-other") | {"kid": "ec"}, *openid.keys]
+    assert "You are logged in." in lh("login")
+    openid.claims = {"iss": f"{openid.url}/"}
+    assert "cannot be trusted" in lh("login")
 
 
 def test_other_pages_cannot_end_a_login(openid: OpenIdProvider, lh: Lh, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -167,8 +182,8 @@ def test_many_commands_renew_a_token_once(openid: OpenIdProvider, home: Path, lh
         ("LHC_OAUTH_CLIENT_ID", "", "set LHC_OAUTH_SERVER_URL and LHC_OAUTH_CLIENT_ID"),
         ("LHC_OAUTH_CLIENT_SECRET", "secret", "No login is needed"),
         ("LHC_OAUTH_CALLBACK_PORT", "70000", "set it to a port number that the provider knows"),
-        ("LHC_OAUTH_SERVER_URL", "{url}/realms/shop", "is not an OpenID provider (status 404)"),
-        ("LHC_OAUTH_SERVER_URL", "{unused_address}", "No provider answers at"),
+        ("LHC_OAUTH_SERVER_URL", "{url}/realms/shop", "with status 404. LHC_OAUTH_SERVER_URL must be"),
+        ("LHC_OAUTH_SERVER_URL", "{unused_address}", "cannot be reached (ConnectionError). LHC_OAUTH_SERVER_URL must"),
     ],
 )
 def test_settings_that_lead_to_no_login(
@@ -180,7 +195,7 @@ def test_settings_that_lead_to_no_login(
     value: str,
     output: str,
 ) -> None:
-    """The error is one sentence that names the setting."""
+    """The error is one line that names the setting."""
     monkeypatch.setenv(name, value.format(url=openid.url, unused_address=f"http://{unused_address}"))
     found = lh("login")
     assert output in found
@@ -189,7 +204,7 @@ def test_settings_that_lead_to_no_login(
 
 def test_a_login_is_encrypted() -> None:
     """RFC 8252: plain text is allowed for providers on this machine only."""
-    with pytest.raises(CliError, match="it must begin with https://"):
+    with pytest.raises(ProviderError, match="it must begin with https://"):
         _require_encryption("http://login.example.com/realms/shop")
     _require_encryption("https://login.example.com/realms/shop")
 
@@ -203,5 +218,5 @@ def test_a_provider_on_this_machine_needs_no_proxy(
     monkeypatch.delenv("no_proxy", raising=False)
     monkeypatch.delenv("NO_PROXY", raising=False)
     provider = IdentityProvider.discover(openid.url, CLIENT)
-    with pytest.raises(CliError, match="refused the request"):
+    with pytest.raises(ProviderError, match="refused the request"):
         provider.token(grant_type="refresh_token", refresh_token="unknown")

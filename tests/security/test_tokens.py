@@ -14,8 +14,9 @@ from littlehorse.client_interceptors import OAuthCredentialsProvider
 from littlehorse.server.errors import RpcError
 from littlehorse.server.tokens.introspection import Introspection, principal_of
 from tests.security.callers import Callers
-from tests.security.provider import HOUR, Provider
+from tests.security.provider import HOUR, SERVER_ID, SERVER_SECRET, Provider
 from tests.support.driver import ServerProcess
+from tests.support.openid_provider import RealProvider
 
 CLAIMS = {"active": True, "scope": "lh", "client_id": "web", "exp": 60}
 
@@ -32,6 +33,54 @@ def test_tokens_for_other_applications_are_refused(claims: dict[str, Any]) -> No
     assert principal_of(CLAIMS | claims, 0) == ("web", 60)
     with pytest.raises(RpcError, match="its audience does not include lh"):
         principal_of(CLAIMS | claims, 0, "lh")
+
+
+@pytest.mark.parametrize(
+    "claims",
+    [
+        {"token_type": "refresh_token"},
+        {"token_type": "Bearer", "token_use": "refresh_token"},  # Ory Hydra
+        {"typ": "Refresh"},  # Keycloak, like the next two
+        {"typ": "Offline"},
+        {"typ": "ID"},
+        {"token_type": "DPoP"},
+        {"exp": float("nan")},
+    ],
+)
+def test_active_tokens_that_give_no_access(claims: dict[str, Any]) -> None:
+    """08/N-5: the provider also describes tokens that the hint does not ask for."""
+    with pytest.raises(RpcError, match=r"neither an access token|is an ID token|bound to a key|not active"):
+        principal_of(CLAIMS | claims, 0)
+
+
+@pytest.mark.parametrize(
+    "claims",
+    [{"sub": "web"}, {"sub": "1", "token_type": "bearer"}, {"sub": "1", "typ": "Bearer"}, {"sub": "1", "aud": "lh"}],
+)
+def test_access_tokens_need_no_type(claims: dict[str, Any]) -> None:
+    """08/N-5: RFC 7662 makes it optional."""
+    assert principal_of(CLAIMS | claims, 0) == ("web", 60)
+
+
+def test_refresh_tokens_of_a_real_provider_are_refused(tmp_path: Path) -> None:
+    """08/N-5: it calls them active, and omits their type. Without `openid`, one would act as its client."""
+    with RealProvider(tmp_path, {"id-1": {"username": "ann"}}) as provider:
+        introspect = Introspection(f"{provider.issuer}/token/introspection", provider.SECRET_CLIENT, provider.SECRET)
+        of_login, of_api = provider.tokens("id-1"), provider.tokens("id-1", provider.RESOURCE, scope="email")
+        assert introspect(of_login["access_token"]).name == "ann"
+        for tokens, reason in ((of_login, "does not name the user"), (of_api, "may be a refresh token")):
+            with pytest.raises(RpcError, match=reason):
+                introspect(tokens["refresh_token"])
+
+
+def test_introspection_on_this_machine_uses_no_proxy(
+    provider: Provider, unused_address: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A proxy would see the token and the server's secret. That of this test does not answer."""
+    monkeypatch.setenv("http_proxy", f"http://{unused_address}")
+    monkeypatch.delenv("no_proxy", raising=False)
+    monkeypatch.delenv("NO_PROXY", raising=False)
+    assert Introspection(f"{provider.url}/introspect", SERVER_ID, SERVER_SECRET)("web").name == "web"
 
 
 def test_a_server_checks_the_audience(tmp_path: Path, provider: Provider) -> None:

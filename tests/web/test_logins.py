@@ -14,8 +14,7 @@ from urllib.parse import parse_qs, quote, urlsplit
 import pytest
 import requests
 
-from littlehorse.cli.access.identity_provider import IdentityProvider, Refused
-from littlehorse.cli.errors import CliError
+from littlehorse.connection.openid.client import IdentityProvider, ProviderError, Refused
 from littlehorse.model import PutTenantRequest, ServerACLs
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
@@ -201,7 +200,7 @@ def test_an_outage_of_the_provider_ends_no_session(visit: Visit, monkeypatch: py
     """The token is used until it expires. After that, requests fail as in an outage, until a renewal succeeds."""
 
     def fail(*_: Any, **__: Any) -> None:
-        raise CliError("No provider answers.")
+        raise ProviderError("No provider answers.")
 
     def move_clock(seconds: float) -> None:
         monkeypatch.setattr(user_token, "time", SimpleNamespace(time=lambda: now + seconds))

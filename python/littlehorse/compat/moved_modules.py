@@ -15,6 +15,7 @@ from types import CodeType, ModuleType
 MOVED = {
     "admin": "connection.admin",
     "catalog": "client.catalog",
+    "cli.access.identity_provider": "connection.openid.client",
     "cli.display.run_tree": "runs.display.run_tree",
     "cli.display.spelling": "runs.display.spelling",
     "cli.display.step_tree": "runs.display.step_tree",

@@ -58,6 +58,7 @@ class Issuer(Provider):
         self.keys = [public_jwk("first")]
         self.about: dict[str, Any] = {"issuer": self.url, "jwks_uri": f"{self.url}/keys"}
         self.key_requests = 0
+        self.redirects: dict[str, str] = {}
 
     @property
     def issuer_flags(self) -> tuple[str, ...]:
@@ -75,6 +76,8 @@ class Issuer(Provider):
 
     def handle_get(self, path: str) -> tuple[int, dict[str, Any], dict[str, str]]:
         """Returns the discovery document or the keys."""
+        if path in self.redirects:
+            return 302, {}, {"Location": self.redirects[path]}
         self.key_requests += path == "/keys"
         documents = {"/.well-known/openid-configuration": self.about, "/keys": {"keys": self.keys}}
         return (503, {}, {}) if self.is_broken else (200, documents[path], {})

@@ -79,6 +79,9 @@ INVALID: dict[str, tuple[Callable[[dict[str, Any]], str], str]] = {
     "without audience": (lambda claims: sign(claims | {"aud": None}), "for another application"),
     "of a logout": (lambda claims: sign(claims, typ="logout+jwt"), "neither an access token nor"),
     "of an event": (lambda claims: sign(claims | {"events": {}}), "neither an access token nor"),
+    "for renewal": (lambda claims: sign(claims | {"typ": "Offline"}), "neither an access token nor"),
+    "bound to a key": (lambda claims: sign(claims | {"cnf": {"jkt": "0ZcO"}}), "bound to a key"),
+    "of half a character": (lambda claims: sign(claims | {"preferred_username": "\ud83d"}), "not valid Unicode"),
     "without user": (lambda claims: sign(claims | {"preferred_username": None}), "lacks preferred_username"),
     "of a group": (lambda claims: sign(claims | {"preferred_username": "group:admins"}), "reserved for groups"),
     "opaque": (lambda _: "ya29.made-up", "not a signed JWT"),
@@ -104,6 +107,40 @@ def test_valid_variants(issuer: Issuer, verify: Verifier) -> None:
     valid = [sign(claims, "ec"), sign(claims, kid=None), sign(claims, typ="at+jwt"), sign(claims, own="x" * 600)]
     assert list(map(verify, valid)) == ["ann"] * 4
     assert "does not publish" in verify(sign(claims, "second"))
+
+
+def test_key_ids_are_hints(issuer: Issuer, verify: Verifier) -> None:
+    """08/N-10: a key may have no id, or that of another. Its operations must include `verify`."""
+    nameless = {name: value for name, value in public_jwk("ec-nameless").items() if name != "kid"}
+    issuer.keys += [public_jwk("ec") | {"kid": "first"}, nameless, public_jwk("ec-other") | {"key_ops": ["deriveKey"]}]
+    claims = issuer.claims()
+    valid = [sign(claims, typ="application/JWT"), sign(claims, "ec", kid="first"), sign(claims, "ec-nameless")]
+    assert list(map(verify, valid)) == ["ann"] * 3
+    assert verify(sign(claims, "ec-other")).startswith("UNAUTHENTICATED")
+
+
+@pytest.mark.parametrize("key_id", ["first", None])
+def test_a_new_key_without_a_new_id(issuer: Issuer, verify: Verifier, key_id: str | None) -> None:
+    """08/N-11: a wrong signature causes a fetch, with the same pause as an unknown id."""
+    old, new = (sign(issuer.claims(), key, kid=key_id) for key in ("first", "second"))
+    assert verify(old) == "ann"
+    issuer.keys = [public_jwk("second") | {"kid": "first"}]
+    assert ("no valid signature" in verify(new), issuer.key_requests) == (True, 1)
+    verify.now += PAUSE_SECONDS
+    assert verify(new) == "ann"
+    assert ("no valid signature" in verify(old), issuer.key_requests) == (True, 2)
+
+
+def test_redirects_never_lead_to_plain_http(issuer: Issuer, verify: Verifier) -> None:
+    """08/N-11: a provider on this machine may redirect to itself."""
+    token = sign(issuer.claims())
+    issuer.about["jwks_uri"] = f"{issuer.url}/moved"
+    with Issuer() as other:
+        for target, outcome in ((f"{other.url}/keys", "without https"), ("/moved", "5 times"), ("/keys", "ann")):
+            issuer.redirects["/moved"] = target
+            verify.now += PAUSE_SECONDS
+            assert verify(token).partition(", so the server")[0].endswith(outcome)
+        assert other.key_requests == 0
 
 
 def test_keys_rotate(issuer: Issuer, verify: Verifier) -> None:

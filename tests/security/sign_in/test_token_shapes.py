@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 from joserfc.jwk import JWKRegistry
 
+from littlehorse.connection.loopback import is_trusted_url
+from littlehorse.connection.openid.keys import KeySet
 from littlehorse.server.errors import RpcError
 from littlehorse.server.ports import TokenOwner
 from littlehorse.server.settings.config import resolve_settings
-from littlehorse.server.settings.identity_settings import is_trusted_url
 from littlehorse.server.settings.listeners import listeners_of
 from littlehorse.server.tokens.provider import provider_of
 from littlehorse.server.tokens.signing_keys import SigningKeys
@@ -32,7 +33,8 @@ KEYCLOAK = {"iss": "https://login.example.com/realms/shop", "aud": ["lh", "accou
 @pytest.fixture(autouse=True)
 def _published_keys(monkeypatch: pytest.MonkeyPatch) -> None:
     """Replaces the requests to the issuers."""
-    monkeypatch.setattr(SigningKeys, "find", lambda _self, key_id: [JWKRegistry.import_key(public_jwk(key_id))])
+    keys = KeySet([JWKRegistry.import_key(public_jwk("first"))])
+    monkeypatch.setattr(SigningKeys, "verify", lambda _self, token: keys.verify(token))
 
 
 def owner(base: dict[str, Any], claims: dict[str, Any], *flags: str) -> TokenOwner:
@@ -50,6 +52,7 @@ def test_entra_id() -> None:
     assert owner(ENTRA_USER, claims) == ("ann@example.com", 0, [GROUP, "warehouse"], "Ann Ö.", False)
     program = {"sub": OBJECT, "oid": OBJECT, "azp": GROUP, "azpacr": "1", "roles": ["worker"]}
     assert owner(ENTRA, program) == (GROUP, 0, ["worker"], "", False)
+    assert owner(ENTRA_USER, claims | {"sub": OBJECT}).name == "ann@example.com"
     for other, reason in (
         ({"iss": f"https://sts.windows.net/{TENANT}/", "ver": "1.0"}, "its issuer is .https://sts.windows.net"),
         ({"iss": f"https://login.microsoftonline.com/{OBJECT}/v2.0"}, "from another provider"),
@@ -105,10 +108,38 @@ def test_keycloak() -> None:
     assert owner(KEYCLOAK, account).name == "service-account-worker"
 
 
+def test_okta() -> None:
+    """The subject is a client id or a login name, and a user may have a client's id as a name."""
+    okta = {"iss": "https://shop.okta.com/oauth2/default", "aud": "api://default", "cid": "0oa1", "sub": "0oa1"}
+    assert owner(okta, {"scp": ["workflows"]}).name == "0oa1"
+    with pytest.raises(RpcError, match="lacks preferred_username"):
+        owner(okta, {"uid": "00u1"})
+
+
+def test_cognito() -> None:
+    """The tokens of programs have no audience, so their client ids must be among the audiences."""
+    cognito = {"iss": "https://cognito-idp.eu-west-1.amazonaws.com/eu-west-1_a", "aud": "worker"}
+    program = {"aud": None, "token_use": "access", "client_id": "worker", "sub": "worker"}
+    assert owner(cognito, program).name == "worker"
+    for other in ({"client_id": "wiki", "sub": "wiki"}, {"aud": "wiki"}, {"token_use": None}, {"sub": OBJECT}):
+        with pytest.raises(RpcError, match="for another application"):
+            owner(cognito, program | other)
+    user = {"token_use": "id", "sub": OBJECT, "cognito:username": "ann", "cognito:groups": ["staff"]}
+    flags = "--oauth-user-claim", "cognito:username", "--oauth-groups-claims", "cognito:groups"
+    assert owner(cognito, user, *flags) == ("ann", 0, ["staff"], "", False)
+
+
+def test_names_that_are_cut_within_a_character() -> None:
+    """The frontend cannot hold them, and would report an outage of the provider."""
+    claims = {"name": "Ann \ud83d", "groups": ["staff", "\ud83d"]}
+    assert owner(ENTRA_USER, claims) == ("ann@example.com", 0, ["staff"], "", False)
+
+
 def test_unsafe_settings_are_refused() -> None:
     """Keys need a protected connection, and an issuer needs an audience."""
     trusted = ["https://login.example", "http://127.0.0.1:1/keys", "http://[::1]:1", "http://localhost"]
     others = ["http://login.example", "http://127.0.0.1@login.example", "http://localhost.example", "ftp://localhost"]
+    others += ["http://login.example\\@127.0.0.1/", "https:///keys"]
     assert list(filter(is_trusted_url, trusted + others)) == trusted
     with pytest.raises(ValueError, match="not a URL with https"):
         resolve_settings(["--oauth-issuer", "http://login.example", "--oauth-audience", "lh"], "lh", {})

@@ -99,12 +99,12 @@ class RealProvider:
                 address = urljoin(address, reply.headers["Location"])
         return address
 
-    def tokens(self, account: str, resource: str | None = None) -> dict[str, Any]:
+    def tokens(self, account: str, resource: str | None = None, scope: str = "openid profile email") -> dict[str, Any]:
         """Logs in with the public client; returns `id_token`, `access_token` and `refresh_token`.
 
         With `RESOURCE`, the access token is a JWT for that audience, with the claims of the account.
         """
-        scope = "openid profile email" + (" engine" if resource else "")
+        scope += " engine" if resource else ""
         verifier = secrets.token_urlsafe(48)
         with OAuth2Session(
             self.PUBLIC_CLIENT, scope=scope, redirect_uri=f"{_PAGE}login", code_challenge_method="S256"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import os
 from collections.abc import Mapping
@@ -15,6 +14,8 @@ from littlehorse.cli.access import private_file
 from littlehorse.cli.errors import CliError
 from littlehorse.client_interceptors import TOKEN_REFRESH_MARGIN, AccessToken, OAuthCredentialsProvider
 from littlehorse.connection.client_settings import ClientSettings
+from littlehorse.connection.openid.tokens import SignedToken, is_time
+from littlehorse.runs.display.terminal import one_line
 
 CALLBACK_PORT = "LHC_OAUTH_CALLBACK_PORT"
 DEFAULT_CALLBACK_PORT = 25242
@@ -107,18 +108,21 @@ class LoginStore:
         return token
 
     def _renew(self, token: AccessToken) -> AccessToken:
-        from littlehorse.cli.access.identity_provider import IdentityProvider, Refused  # slow to import, rarely needed
+        # Slow to import, and rarely needed.
+        from littlehorse.connection.openid.client import IdentityProvider, ProviderError, Refused
 
         refresh_token = token.data.get("refresh_token")
         if not refresh_token:
             if token.is_expired():
                 raise CliError("Your login has ended: log in again with `lh login`.")
             return token
-        provider = IdentityProvider.discover(self.issuer, self.client_id)
         try:
+            provider = IdentityProvider.discover(self.issuer, self.client_id)
             found = provider.token(grant_type="refresh_token", refresh_token=refresh_token)
         except Refused as refusal:
-            raise CliError(f"Your login has ended: log in again with `lh login`. {refusal}") from refusal
+            raise CliError(f"Your login has ended: log in again with `lh login`. {one_line(str(refusal))}") from refusal
+        except ProviderError as error:
+            raise CliError(one_line(str(error))) from error
         return self.save({"refresh_token": refresh_token, **found}, uses_id_token="uses_id_token" in token.data)
 
 
@@ -136,11 +140,10 @@ class LoginCredentials(OAuthCredentialsProvider):
 
 def _with_id_token(token: dict[str, Any]) -> dict[str, Any]:
     """Replaces the access token and its expiry by those of the ID token, which the server verifies."""
-    try:
-        claims = json.loads(base64.urlsafe_b64decode(token["id_token"].split(".")[1] + "=="))
-        return token | {"access_token": token["id_token"], "expires_at": float(claims["exp"]), "uses_id_token": True}
-    except (LookupError, ValueError, TypeError, AttributeError) as error:
-        raise CliError("The provider has sent no ID token: log in again with `lh login`.") from error
+    found = SignedToken.parse(token.get("id_token"))
+    if found is None or not is_time(expires_at := found.claims.get("exp")):
+        raise CliError("The provider has sent no ID token: log in again with `lh login`.")
+    return token | {"access_token": found.text, "expires_at": float(expires_at), "uses_id_token": True}
 
 
 def _expires_soon(token: AccessToken) -> bool:

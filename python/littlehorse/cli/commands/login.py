@@ -13,11 +13,11 @@ from typing import Any
 from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.cli.access.connection import ConnectionSettings
-from littlehorse.cli.access.identity_provider import DEVICE_GRANT, IdentityProvider, Refused
 from littlehorse.cli.access.loopback import CallbackServer
 from littlehorse.cli.access.stored_login import expiry_text
 from littlehorse.cli.display.output import CommandResult, FieldList
 from littlehorse.cli.errors import CliError
+from littlehorse.connection.openid.client import DEVICE_GRANT, IdentityProvider, ProviderError, Refused
 from littlehorse.runs.display.terminal import Screen, one_line
 
 # Leaves time to find a password and a second factor.
@@ -59,12 +59,15 @@ def login(arguments: argparse.Namespace) -> CommandResult:
         raise CliError("The login provider is missing: set LHC_OAUTH_SERVER_URL and LHC_OAUTH_CLIENT_ID.")
     if not settings.is_tls:
         raise CliError("lh only sends a login over TLS: set LHC_API_PROTOCOL to TLS first.")
-    provider = IdentityProvider.discover(settings.login.issuer, settings.login.client_id)
     scope = " ".join(["openid", *arguments.scope])
-    if arguments.device or not _has_browser(os.environ):
-        token = _by_code(provider, scope)
-    else:
-        token = _by_browser(provider, scope, settings.login.callback_port)
+    try:
+        provider = IdentityProvider.discover(settings.login.issuer, settings.login.client_id)
+        if arguments.device or not _has_browser(os.environ):
+            token = _by_code(provider, scope)
+        else:
+            token = _by_browser(provider, scope, settings.login.callback_port)
+    except ProviderError as error:
+        raise CliError(one_line(str(error))) from error
     settings.login.save(token, uses_id_token=arguments.id_token)
     facts = [
         ("Provider", settings.login.issuer),
@@ -85,8 +88,8 @@ def logout(arguments: argparse.Namespace) -> CommandResult:
         provider = IdentityProvider.discover(found.issuer, found.client_id)
         is_revoked = provider.revoke(token.data.get("refresh_token") or token.token)
         problem = "" if is_revoked else "The provider does not support logging out."
-    except CliError as error:
-        problem = str(error)
+    except ProviderError as error:
+        problem = one_line(str(error))
     note = "You are logged out."
     if problem:
         note += f" {problem} Anyone with a copy of the login can therefore use it {expiry_text(token.data)}."

@@ -5,9 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.parse import urlsplit
 
-from littlehorse.connection.loopback import is_loopback
+from littlehorse.connection.loopback import is_trusted_url
 from littlehorse.server.settings.setting import Setting, content_of, parse_switch, parse_url
 
 # Value of `LHS_LISTENERS` if a deployment sets only the maps that describe listeners (08/L-1).
@@ -21,17 +20,8 @@ USER_CLAIM = "preferred_username"
 GROUPS_CLAIMS = "groups,roles,realm_access.roles"
 
 
-def is_trusted_url(url: str) -> bool:
-    """Returns whether other machines cannot change what comes from a URL: it has https, or is on this machine."""
-    try:
-        parts = urlsplit(url)
-    except ValueError:
-        return False
-    return parts.scheme == "https" or (parts.scheme == "http" and is_loopback(f"{parts.hostname}:0"))
-
-
 def _parse_issuer(text: str) -> str:
-    if text and not (is_trusted_url(text) and urlsplit(text).hostname):
+    if text and not is_trusted_url(text):
         raise ValueError(f"{text!r} is not a URL with https, such as https://login.example.com/realms/shop")
     if "/.well-known/" in text:
         raise ValueError(f"{text!r} is the address of a document; the issuer is the part before /.well-known")

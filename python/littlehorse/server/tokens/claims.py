@@ -1,28 +1,35 @@
-"""Reads the groups and the full name of a token's owner from its claims (08/N-12)."""
+"""Reads the kind of a token, and the groups and the full name of its owner, from its claims (08/N-12)."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Sequence
+from typing import Any, TypeGuard
 
+from littlehorse.connection.openid.discovery import quoted
+from littlehorse.connection.openid.tokens import Claims
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.permissions import GROUP_PREFIX
 from littlehorse.server.ports import TokenOwner
 
-Claims = Mapping[str, Any]
+# Where providers name the kind of a token: RFC 7662, Cognito and Ory Hydra, Keycloak. None of them is required.
+_KIND_CLAIMS = ("token_type", "token_use", "typ")
+# Parts of the names of kinds that give no access. Keycloak calls lasting refresh tokens `Offline`.
+_OTHER_KINDS = ("refresh", "offline", "logout")
 
 
 def owner_of(claims: Claims, name: str, expires_at: int, groups_claims: Sequence[str]) -> TokenOwner:
     """Describes the owner of a valid token. Raises RpcError UNAUTHENTICATED for the name of a group's principal."""
     if name.startswith(GROUP_PREFIX):
         raise rejected_token(f"Token cannot be used: names that begin with {GROUP_PREFIX} are reserved for groups")
+    if not _is_text(name):
+        raise rejected_token("Token cannot be used: the name of its owner is not valid Unicode")
     groups = {group for claim in groups_claims for group in _names(claim_at(claims, claim))}
     display_name = claims.get("name")
     return TokenOwner(
         name,
         expires_at,
         sorted(groups - {""}),
-        display_name if isinstance(display_name, str) else "",
+        display_name if _is_text(display_name) else "",
         _has_omitted_groups(claims, groups_claims),
     )
 
@@ -36,10 +43,19 @@ def claim_at(claims: Claims, name: str) -> Any:
     return claim_at(inner, rest) if isinstance(inner, dict) else None
 
 
-def has_audience(claims: Claims, audiences: Sequence[str]) -> bool:
-    """Returns whether a token is for any of these audiences. Providers send one name or a list (RFC 7519, 4.1.3)."""
-    found = claims.get("aud")
-    return any(audience in audiences for audience in (found if isinstance(found, list) else [found]))
+def kinds_of(claims: Claims) -> list[str]:
+    """Returns what the provider calls this kind of token, in lower case; empty if it does not say."""
+    return [kind.lower() for kind in map(claims.get, _KIND_CLAIMS) if isinstance(kind, str) and kind]
+
+
+def require_bearer_token(claims: Claims) -> None:
+    """Raises RpcError UNAUTHENTICATED if the claims show that holding the token must give no access."""
+    kinds, binding = kinds_of(claims), claims.get("cnf")
+    for kind in kinds:
+        if any(other in kind for other in _OTHER_KINDS):
+            raise rejected_token(f"Token is neither an access token nor an ID token: its type is {quoted(kind)}")
+    if "dpop" in kinds or (isinstance(binding, dict) and "jkt" in binding):  # RFC 9449, 7.2
+        raise rejected_token("Token cannot be used: it is bound to a key (DPoP), and the server takes bearer tokens")
 
 
 def rejected_token(text: str) -> RpcError:
@@ -52,9 +68,14 @@ def provider_unavailable(reason: str) -> RpcError:
     return RpcError(Code.UNAVAILABLE, f"The identity provider {reason}, so the server cannot check the token.")
 
 
+def _is_text(value: Any) -> TypeGuard[str]:
+    """Returns whether a claim is a string that the frontend can hold. JSON also allows halves of surrogate pairs."""
+    return isinstance(value, str) and not any("\ud800" <= character <= "\udfff" for character in value)
+
+
 def _names(value: Any) -> Iterator[str]:
     for name in value if isinstance(value, list) else [value]:
-        if isinstance(name, str):
+        if _is_text(name):
             # Keycloak sends paths, such as /warehouse/north.
             yield name.removeprefix("/")
 

@@ -10,9 +10,18 @@ from urllib.parse import quote_plus
 
 import requests
 
+from littlehorse.connection.openid.discovery import connection_problem
+from littlehorse.connection.openid.tokens import TIME_MAX, has_audience
+from littlehorse.connection.proxies import request_proxies
 from littlehorse.server.ports import TokenOwner
 from littlehorse.server.settings.identity_settings import list_items
-from littlehorse.server.tokens.claims import has_audience, owner_of, provider_unavailable, rejected_token
+from littlehorse.server.tokens.claims import (
+    kinds_of,
+    owner_of,
+    provider_unavailable,
+    rejected_token,
+    require_bearer_token,
+)
 
 # Timeouts to connect, and between two parts of the response. The frontend gives up after five seconds in total.
 TIMEOUT_SECONDS = (3.0, 4.0)
@@ -45,11 +54,10 @@ class Introspection:
                 auth=(quote_plus(self.client_id), quote_plus(self.client_secret)),
                 timeout=TIMEOUT_SECONDS,
                 allow_redirects=False,
+                proxies=request_proxies(self.url),
             )
         except requests.RequestException as error:
-            raise provider_unavailable(
-                f"cannot be reached ({type(error).__name__})"
-            ) from None  # its text may hold secrets
+            raise provider_unavailable(connection_problem(error)) from None  # its text may hold secrets
         if response.status_code != requests.codes.ok:
             raise provider_unavailable(f"answers with status {response.status_code}")
         try:
@@ -65,16 +73,25 @@ def principal_of(content: dict[str, Any], now: float, audience: str | None = Non
     """Evaluates a response by the table 08/N-5: principal and expiry. Raises RpcError UNAUTHENTICATED."""
     if content.get("active") is not True:
         raise rejected_token("Token is not active")
+    # The hint in the request does not limit the provider's search (RFC 7662, 2.1).
+    require_bearer_token(content)
+    kinds = kinds_of(content)
+    if "id" in kinds or "id_token" in kinds:
+        raise rejected_token("Token is an ID token, which the server accepts only with --oauth-issuer")
     if audience is not None and not has_audience(content, list(list_items(audience))):
         raise rejected_token(f"Token is for another application: its audience does not include {audience}")
     scope, client_id, expires_at = (content.get(name) for name in ("scope", "client_id", "exp"))
     if not isinstance(scope, str):
         raise rejected_token("Token cannot be used: its scope was not provided")
-    if not client_id or not isinstance(expires_at, int | float) or expires_at <= now:
+    if not client_id or not isinstance(expires_at, int | float) or not expires_at > now:
         raise rejected_token(
             "Token is not active: it has expired, or its provider does not name its expiry and its client"
         )
-    principal = content.get("username") if OPENID_SCOPE in scope.split() else client_id
+    is_of_person = OPENID_SCOPE in scope.split()
+    # Some providers mark a refresh token only by omitting type and audience. Only people have refresh tokens.
+    if not (is_of_person or kinds or content.get("aud")) and content.get("sub") not in (None, "", client_id):
+        raise rejected_token("Token may be a refresh token: its provider names a user, but no type and no audience")
+    principal = content.get("username") if is_of_person else client_id
     if not isinstance(principal, str) or not principal:
         raise rejected_token("Token cannot be used: its provider does not name the user")
-    return principal, int(expires_at)
+    return principal, int(min(expires_at, TIME_MAX))

@@ -17,8 +17,7 @@ from urllib.parse import urlsplit
 
 from authlib.common.urls import add_params_to_uri
 
-from littlehorse.cli.access.identity_provider import IdentityProvider
-from littlehorse.cli.errors import CliError
+from littlehorse.connection.openid.client import IdentityProvider, ProviderError
 from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.response_cache import ExpiringCache
 from littlehorse.web_settings.process import ProviderSettings
@@ -119,7 +118,7 @@ class CodeFlow:
         return tokens
 
     def renew(self, refresh_token: str) -> dict[str, Any]:
-        """Returns new tokens. Raises CliError."""
+        """Returns new tokens. Raises ProviderError."""
         return self._provider().token(grant_type="refresh_token", refresh_token=refresh_token)
 
     def logout_url(self, page_url: str, id_token: str) -> str | None:
@@ -138,7 +137,8 @@ class CodeFlow:
 
     def _provider(self) -> IdentityProvider:
         settings = self._settings
-        found = self._discovered.get(None, lambda: IdentityProvider.discover(settings.issuer, settings.client_id))
+        arguments = settings.issuer, settings.client_id, settings.issuer_setting
+        found = self._discovered.get(None, lambda: IdentityProvider.discover(*arguments))
         return replace(found, client_secret=settings.client_secret)
 
     def _signature(self, content: str) -> str:
@@ -148,6 +148,5 @@ class CodeFlow:
     def _as_request_errors(self) -> Iterator[None]:
         try:
             yield
-        except CliError as error:
-            message = str(error).replace("LHC_OAUTH_SERVER_URL", self._settings.issuer_setting)
-            raise RequestError(502, "provider", message) from error
+        except ProviderError as error:
+            raise RequestError(502, "provider", str(error)) from error

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import base64
-import json
 import logging
 import math
 import threading
@@ -11,8 +9,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from littlehorse.cli.access.identity_provider import Refused
-from littlehorse.cli.errors import CliError
+from littlehorse.connection.openid.client import ProviderError, Refused
+from littlehorse.connection.openid.tokens import SignedToken, is_time
 from littlehorse.web.dashboard.response import RequestError
 
 logger = logging.getLogger(__name__)
@@ -62,8 +60,8 @@ class UserToken:
     def _try_renewal(self, refresh_token: str) -> None:
         try:
             response = self._renew(refresh_token)
-        except CliError as error:
-            logger.warning("A login cannot be renewed: %s", error)
+        except ProviderError as error:
+            logger.warning("A login cannot be renewed: %r", str(error))
             self._retry_at = time.time() + RETRY_SECONDS
             if isinstance(error, Refused) and error.reason not in _TEMPORARY:
                 self._refresh_token, self._expires_at = None, 0.0
@@ -85,8 +83,6 @@ class UserToken:
 
 def _lifetime(id_token: str) -> float | None:
     """Returns the seconds for which an ID token was issued, which may differ from those of the access token."""
-    try:
-        claims = json.loads(base64.urlsafe_b64decode(id_token.split(".")[1] + "=="))
-        return float(claims["exp"] - claims["iat"])
-    except (ValueError, LookupError, TypeError):  # the server refuses such a token, and says why
-        return None
+    token = SignedToken.parse(id_token)
+    issued_at, expires_at = (token.claims.get("iat"), token.claims.get("exp")) if token else (None, None)
+    return expires_at - issued_at if is_time(issued_at) and is_time(expires_at) else None

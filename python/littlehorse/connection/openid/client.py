@@ -2,26 +2,27 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
 
-from littlehorse.cli.errors import CliError
+from littlehorse.connection.loopback import is_trusted_url
+from littlehorse.connection.openid import discovery
+from littlehorse.connection.openid.discovery import TIMEOUT_SECONDS, FetchError, connection_problem, quoted
+from littlehorse.connection.openid.tokens import CLOCK_LEEWAY_SECONDS, InvalidToken, SignedToken, is_time
 from littlehorse.connection.proxies import request_proxies
-from littlehorse.runs.display.terminal import one_line
 
-# For each request.
-TIMEOUT_SECONDS = 20.0
-# Asymmetric algorithms only: the published keys of a provider verify them. HMAC would need a shared secret.
-ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
-# Maximum difference between the provider's clock and ours.
-LEEWAY_SECONDS = 60
 DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
 
 
-class Refused(CliError):
+class ProviderError(Exception):
+    """A request to the provider has failed. The text is a sentence, and may repeat what the provider has sent."""
+
+
+class Refused(ProviderError):
     """A rejection by the provider. `reason` is one of the codes of RFC 6749 and RFC 8628."""
 
     def __init__(self, message: str, reason: str) -> None:
@@ -31,7 +32,7 @@ class Refused(CliError):
 
 @dataclass(frozen=True, slots=True)
 class IdentityProvider:
-    """An OpenID provider, called as a client with or without a secret. All methods raise CliError."""
+    """An OpenID provider, called as a client with or without a secret. All methods raise ProviderError."""
 
     issuer: str
     client_id: str
@@ -40,24 +41,22 @@ class IdentityProvider:
     client_secret: str | None = field(default=None, repr=False)
 
     @classmethod
-    def discover(cls, issuer: str, client_id: str) -> IdentityProvider:
-        """Fetches the provider's metadata, which names its endpoints."""
-        from authlib.oidc.discovery import get_well_known_url
-
+    def discover(cls, issuer: str, client_id: str, setting: str = "LHC_OAUTH_SERVER_URL") -> IdentityProvider:
+        """Fetches the provider's metadata, which names its endpoints. `setting` is the source of `issuer`."""
         _require_encryption(issuer)
-        about = _get(issuer, get_well_known_url(issuer, external=True))
-        if str(about.get("issuer")).rstrip("/") != issuer.rstrip("/"):
-            raise CliError(
-                f"The provider at {issuer} identifies itself as {about.get('issuer')}: set LHC_OAUTH_SERVER_URL to "
-                "that address."
-            )
-        return cls(issuer, client_id, about)
+        try:
+            return cls(issuer, client_id, discovery.discover(issuer, setting))
+        except FetchError as error:
+            raise ProviderError(
+                f"The provider at {issuer} {error}. {setting} must be the address of the issuer, such as "
+                "https://login.example.com/realms/shop."
+            ) from error
 
     def endpoint(self, name: str) -> str:
         """Returns the address of an endpoint, e.g. of `token`."""
         address = self.about.get(f"{name}_endpoint")
         if not isinstance(address, str):
-            raise CliError(f"The provider at {self.issuer} has no {name.replace('_', ' ')} endpoint.")
+            raise ProviderError(f"The provider at {self.issuer} has no {name.replace('_', ' ')} endpoint.")
         _require_encryption(address)
         return address
 
@@ -78,19 +77,19 @@ class IdentityProvider:
 
     def token(self, session: Any = None, **request: Any) -> dict[str, Any]:
         """Requests a token from the token endpoint; returns its response."""
-        with _as_cli_errors(self.issuer):
+        with _as_provider_errors(self.issuer):
             address = self.endpoint("token")
             found = (session or self.session()).fetch_token(
                 address, timeout=TIMEOUT_SECONDS, proxies=request_proxies(address), **request
             )
         if not isinstance(found.get("access_token"), str):
-            raise CliError(f"The provider at {self.issuer} answered without a token.")
+            raise ProviderError(f"The provider at {self.issuer} answered without a token.")
         return dict(found)
 
     def device_code(self, scope: str) -> dict[str, Any]:
         """Requests a code that a person types on another device (RFC 8628)."""
         form = {"client_id": self.client_id, "scope": scope}
-        with _as_cli_errors(self.issuer):
+        with _as_provider_errors(self.issuer):
             address = self.endpoint("device_authorization")
             response = self.session().post(
                 address, data=form, withhold_token=True, timeout=TIMEOUT_SECONDS, proxies=request_proxies(address)
@@ -101,7 +100,7 @@ class IdentityProvider:
         """Revokes a token; returns False if the provider has no revocation endpoint (RFC 7009)."""
         if "revocation_endpoint" not in self.about:
             return False
-        with _as_cli_errors(self.issuer):
+        with _as_provider_errors(self.issuer):
             address = self.endpoint("revocation")
             response = self.session().revoke_token(
                 address, token=token, timeout=TIMEOUT_SECONDS, proxies=request_proxies(address)
@@ -111,36 +110,36 @@ class IdentityProvider:
 
     def verify(self, id_token: Any, nonce: str) -> None:
         """Checks that the provider has issued this id token for this login (OpenID Connect Core 1.0, 3.1.3.7)."""
-        from joserfc import jwt
-        from joserfc.errors import JoseError
-        from joserfc.jwk import KeySet
+        from littlehorse.connection.openid.keys import KeySet
 
-        keys: Any = _get(self.issuer, str(self.about.get("jwks_uri")))
-        claims = jwt.JWTClaimsRegistry(
-            leeway=LEEWAY_SECONDS,
-            iss={"essential": True, "value": self.about["issuer"]},
-            aud={"essential": True, "value": self.client_id},
-            exp={"essential": True},
-            nonce={"essential": True, "value": nonce},
-        )
+        token = SignedToken.parse(id_token)
         try:
-            claims.validate(jwt.decode(str(id_token), KeySet.import_key_set(keys), ALGORITHMS).claims)
-        except (JoseError, ValueError) as error:
-            raise CliError(f"The id token from the provider at {self.issuer} cannot be trusted ({error}).") from error
+            if token is None:
+                raise InvalidToken("is missing, or is not a signed JWT")
+            with _as_provider_errors(self.issuer):
+                keys = KeySet.fetch(self.about)
+            token.verify(self.issuer, [self.client_id], keys.verify, CLOCK_LEEWAY_SECONDS)
+            self._check_login(token, nonce)
+        except InvalidToken as error:
+            message = f"The id token from the provider at {self.issuer} cannot be trusted: it {error}."
+            raise ProviderError(message) from error
+
+    def _check_login(self, token: SignedToken, nonce: str) -> None:
+        claims = token.claims
+        if token.issuer != self.about["issuer"]:
+            raise InvalidToken(f"spells its issuer {quoted(claims['iss'])}, unlike the discovery document")
+        if claims.get("azp", self.client_id) != self.client_id:
+            raise InvalidToken(f"was issued to the client {quoted(claims['azp'])}")
+        if claims.get("nonce") != nonce:
+            raise InvalidToken("belongs to another login")
+        issued_at = claims.get("iat", 0)
+        if not is_time(issued_at) or issued_at > time.time() + CLOCK_LEEWAY_SECONDS:
+            raise InvalidToken("is dated in the future: compare the clocks of this machine and the provider")
 
 
 def _require_encryption(address: str) -> None:
-    from authlib.common.security import is_secure_transport
-
-    if not is_secure_transport(address):
-        raise CliError(f"{address} is not a valid login address: it must begin with https://.")
-
-
-def _get(issuer: str, address: str) -> dict[str, Any]:
-    import requests
-
-    with _as_cli_errors(issuer):
-        return _object(issuer, requests.get(address, timeout=TIMEOUT_SECONDS, proxies=request_proxies(address)))
+    if not is_trusted_url(address):
+        raise ProviderError(f"{address} is not a valid login address: it must begin with https://.")
 
 
 def _object(issuer: str, response: Any) -> dict[str, Any]:
@@ -152,20 +151,17 @@ def _object(issuer: str, response: Any) -> dict[str, Any]:
     if isinstance(found, dict) and isinstance(found.get("error"), str):
         raise _refusal(issuer, found["error"], found.get("error_description"))
     if not response.ok or not isinstance(found, dict):
-        raise CliError(
-            f"{issuer} is not an OpenID provider (status {response.status_code}): set LHC_OAUTH_SERVER_URL to the "
-            "address of the issuer, such as https://login.example.com/realms/shop."
-        )
+        raise ProviderError(f"The provider at {issuer} sends no usable response (status {response.status_code}).")
     return found
 
 
 def _refusal(issuer: str, reason: str, description: Any) -> Refused:
-    return Refused(f"The provider at {issuer} refused the request: {one_line(str(description or reason))}.", reason)
+    return Refused(f"The provider at {issuer} refused the request: {description or reason}.", reason)
 
 
 @contextmanager
-def _as_cli_errors(issuer: str) -> Iterator[None]:
-    """Converts connection errors and rejections of the provider to CliError."""
+def _as_provider_errors(issuer: str) -> Iterator[None]:
+    """Converts connection errors and rejections of the provider to ProviderError."""
     import requests
     from authlib.common.errors import AuthlibBaseError
 
@@ -173,17 +169,9 @@ def _as_cli_errors(issuer: str) -> Iterator[None]:
         yield
     except AuthlibBaseError as error:
         raise _refusal(issuer, error.error, error.description) from error
-    except requests.exceptions.SSLError as error:
-        raise CliError(
-            f"This machine does not trust the certificate of {issuer}: set REQUESTS_CA_BUNDLE to the file of its "
-            "authority."
-        ) from error
-    except requests.exceptions.ProxyError as error:
-        raise CliError(
-            f"The provider at {issuer} cannot be reached through the proxy of this machine: check https_proxy, or add "
-            "the provider to no_proxy."
-        ) from error
+    except FetchError as error:
+        raise ProviderError(f"The provider at {issuer} {error}.") from error
     except (requests.ConnectionError, requests.Timeout) as error:
-        raise CliError(f"No provider answers at {issuer}, the address in LHC_OAUTH_SERVER_URL.") from error
+        raise ProviderError(f"The provider at {issuer} {connection_problem(error)}.") from error
     except (requests.RequestException, ValueError) as error:
-        raise CliError(f"The request to the provider at {issuer} failed ({one_line(str(error))}).") from error
+        raise ProviderError(f"The request to the provider at {issuer} failed ({error}).") from error
