@@ -19,13 +19,16 @@ from littlehorse.model import (
     PrincipalId,
     PutTaskDefRequest,
     PutTenantRequest,
+    PutWorkflowMigrationPlanRequest,
     RunWfRequest,
     SearchTaskRunRequest,
     ServerACLs,
     StopWfRunRequest,
     TaskDefId,
     WfRunId,
+    WfSpecId,
 )
+from littlehorse.workflow import Workflow, WorkflowThread
 from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
 from tests.security.certificates import Authority
 from tests.security.provider import SERVER_SECRET, Provider
@@ -78,6 +81,32 @@ def test_permissions_for_certain_names(callers: Callers) -> None:
     assert not may("PollTask", PollTaskRequest(task_def_id=TaskDefId(name="other"), client_id="w"))
     callers.put(ADMIN, "runner", acls(("ACL_WORKFLOW", "RUN"), prefix="pay-"))
     assert callers.code("runner", "StopWfRun", request=StopWfRunRequest(wf_run_id=WfRunId(id="x"))) == REFUSED
+
+
+def test_a_plan_is_replaced_only_with_the_right_to_its_workflow(callers: Callers) -> None:
+    """08/A-5: a plan is stored by its own name, and the right is for the name of a workflow."""
+
+    def plan(name: str, workflow: str) -> PutWorkflowMigrationPlanRequest:
+        def version(seconds: int) -> WfSpecId:
+            def define(thread: WorkflowThread) -> None:
+                thread.sleep(seconds)
+
+            return callers.call(ADMIN, "PutWfSpec", Workflow(workflow, define).compile()).id
+
+        old, new = version(1), version(2)
+        return PutWorkflowMigrationPlanRequest(
+            name=name,
+            old_wfSpec=old,
+            major_version=new.major_version,
+            revision=new.revision,
+            thread_migrations={"entrypoint": {"new_thread_name": "entrypoint"}},
+        )
+
+    callers.put(ADMIN, "planner", acls(("ACL_WORKFLOW", "ALL_ACTIONS"), prefix="own-"))
+    callers.call(ADMIN, "PutWorkflowMigrationPlan", plan("theirs", "foreign"))
+    assert callers.code("planner", "PutWorkflowMigrationPlan", request=plan("theirs", "own-a")) == REFUSED
+    for workflow in ("own-a", "own-b"):
+        callers.call("planner", "PutWorkflowMigrationPlan", plan("mine", workflow))
 
 
 def test_refusals_name_the_missing_right(callers: Callers) -> None:

@@ -19,6 +19,7 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
 from littlehorse.server.errors import RpcError, not_found
 from littlehorse.server.rpc.definitions.deployment import deploy
+from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
 
@@ -32,6 +33,11 @@ def put(services: Services, call: Call, request: PutWorkflowMigrationPlanRequest
         checked = services.engine.check("PutWorkflowMigrationPlan", call.tenant, serialized, services.clock_ms())
         plan = WorkflowMigrationPlan.FromString(checked)
         change = MetadataChange(plan)
+        former = plan if before is None else WorkflowMigrationPlan.FromString(before.value)
+        if former.old_wfSpec.name != plan.old_wfSpec.name:
+            # Rights for certain names were checked against the workflow of the request only (08/A-5).
+            replaced = PutWorkflowMigrationPlanRequest(old_wfSpec=former.old_wfSpec)
+            expect_grant(services, call, "PutWorkflowMigrationPlan", replaced, change)
         key = services.definitions.key(Kind.MIGRATION_PLAN, call.tenant, request.name)
         change.put(key, plan.SerializeToString(deterministic=True), before)
         return change
