@@ -56,3 +56,10 @@ def test_an_unavailable_receiver_gets_the_same_message_again() -> None:
         with pytest.raises(DeliveryRejected) as rejected:
             post(f"http://127.0.0.1:{bound.getsockname()[1]}/", b"{}", {})
     assert not isinstance(rejected.value, MessageTooLarge)
+
+
+@pytest.mark.parametrize(("scheme", "port"), [("http", 80), ("https", 443)])
+def test_the_end_of_an_ipv6_address_is_no_port(scheme: str, port: int) -> None:
+    """The message would go to another host than the URL names. The test opens no connection."""
+    connection = http_post._connection(http_post.parse_url(f"{scheme}://[2001:db8::1:25]/changes"))
+    assert (connection.host, connection.port) == ("2001:db8::1:25", port)

@@ -138,10 +138,11 @@ def _exchange(
 
 def _connection(parts: SplitResult) -> http.client.HTTPConnection:
     assert parts.hostname is not None, "checked by `parse_url`"
+    # Without a port, `http.client` would take the last group of an IPv6 address for one.
     if parts.scheme == "http":
-        return http.client.HTTPConnection(parts.hostname, parts.port, timeout=RESPONSE_TIMEOUT)
+        return http.client.HTTPConnection(parts.hostname, parts.port or 80, timeout=RESPONSE_TIMEOUT)
     context = ssl.create_default_context()
-    return http.client.HTTPSConnection(parts.hostname, parts.port, timeout=RESPONSE_TIMEOUT, context=context)
+    return http.client.HTTPSConnection(parts.hostname, parts.port or 443, timeout=RESPONSE_TIMEOUT, context=context)
 
 
 def _abort(connection: http.client.HTTPConnection) -> None:
