@@ -144,7 +144,7 @@ class Browser:
         self.status = 0
         self.text = ""
 
-    async def get(self, path: str, last_id: str = "") -> list[tuple[str, Any]]:
+    async def get(self, path: str, last_id: str = "", method: str = "GET") -> list[tuple[str, Any]]:
         """Returns kind and data of all events until the end of the response."""
         self.text = ""
 
@@ -157,7 +157,7 @@ class Browser:
             self.text += message.get("body", b"").decode()
 
         headers = [(b"last-event-id", last_id.encode())]
-        scope = {"type": "http", "method": "GET", "path": f"/runs/{path}", "root_path": "/runs", "headers": headers}
+        scope = {"type": "http", "method": method, "path": f"/runs/{path}", "root_path": "/runs", "headers": headers}
         await self._app(scope, receive, send)
         events = [dict(line.split(": ", 1) for line in each.splitlines()) for each in self.text.split("\n\n")[:-1]]
         return [(event["event"], json.loads(event["data"])) for event in events]
@@ -173,6 +173,7 @@ async def test_browsers_get_server_sent_events(client: AsyncClient) -> None:
     browser = Browser(find)
     async with Workers({"write": write}):
         await client.run_task(write, key="a/b")
+        assert (await browser.get("a/b", method="HEAD"), browser.status) == ([], 200)
         events = await browser.get("a/b")
     assert [data["value"] for kind, data in events if kind == "progress"] == list(WORDS)
     assert [data["status"] for kind, data in events if kind == "step"][-1] == "COMPLETED"

@@ -59,14 +59,15 @@ def test_other_pages_cannot_read_views(browser: Browser) -> None:
 
 
 @pytest.mark.parametrize(
-    "rpc", ["PutTenant", "DeleteWfRun", "PollTask", "GetWfRun", "__init__", "", "StopWfRun/", "../view/now"]
+    "rpc",
+    ["PutTenant", "DeleteWfRun", "PollTask", "GetWfRun", "__init__", "", "StopWfRun/", "a/StopWfRun", "%53topWfRun"],
 )
 def test_only_rpcs_of_buttons_are_forwarded(browser: Browser, rpc: str) -> None:
     """The dashboard has an exact list, not all RPCs of the contract."""
     assert browser.change(rpc, {}).status == 404
 
 
-@pytest.mark.parametrize("method", ["PUT", "DELETE", "OPTIONS", "HEAD", "TRACE"])
+@pytest.mark.parametrize("method", ["PUT", "DELETE", "OPTIONS", "TRACE"])
 def test_other_methods_do_nothing(browser: Browser, method: str) -> None:
     """Preflight requests of other origins fail, so that the browser sends no request."""
     response = browser.request(method, "/api/rpc/StopWfRun")
@@ -74,9 +75,25 @@ def test_other_methods_do_nothing(browser: Browser, method: str) -> None:
     assert not [name for name in response.headers if name.startswith("access-control")]
 
 
-@pytest.mark.parametrize(
-    "path", ["/nothing", "/static/", "/../listener.py", "/%2e%2e/listener.py", "/api", "/api/view/"]
-)
+@pytest.mark.parametrize("path", ["/", "/api/login", "/api/view/workflows", "/api/rpc/StopWfRun", "/nothing"])
+def test_head_is_answered_like_get(browser: Browser, path: str) -> None:
+    """Monitors use it."""
+    head, get = (browser.request(method, path) for method in ("HEAD", "GET"))
+    assert (head.status, head.headers["content-type"]) == (get.status, get.headers["content-type"])
+
+
+def test_a_request_has_one_tenant(browser: Browser) -> None:
+    """A proxy that sets the tenant may append it to the query."""
+    assert browser.request("GET", "/api/view/workflows?tenant=default&tenant=other").status == 400
+
+
+@pytest.mark.parametrize("path", ["/../listener.py", "/%2e%2e/listener.py", "/api/rpc/../view/now"])
+def test_a_path_cannot_leave_its_folder(browser: Browser, path: str) -> None:
+    """It is refused before any route reads it."""
+    assert browser.request("GET", path).json["error"] == "bad path"
+
+
+@pytest.mark.parametrize("path", ["/nothing", "/static/", "/api", "/api/view/"])
 def test_a_missing_file_is_missing(browser: Browser, path: str) -> None:
     """The response is never the start page: the browser would load it as a script."""
     assert browser.request("GET", path).status == 404

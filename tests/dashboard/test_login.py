@@ -145,6 +145,7 @@ def test_a_login_at_the_provider(locked: Dashboard, provider: OpenIdProvider) ->
     own, back = authorize()
     assert "another browser" in problem_after(back, "")
     own, back = authorize()
+    assert browser.request("HEAD", back, cookie=own).status == 303  # it leaves the code for the next request
     response = browser.request("GET", back, cookie=own, sec_fetch_site="cross-site")
     assert (response.status, response.headers["location"]) == (303, locked.url)
     assert "Try again" in problem_after(back, own)

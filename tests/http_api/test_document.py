@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -15,8 +16,15 @@ from tests.http_api.conftest import ok
 
 # Waiting would only cost time, and an unknown tenant would end most requests before their operation.
 FIXED = '[parameters]\n"query.wait" = 0\n"header.Tenant-Id" = "default"\n'
-# A request that fits the document can still have a bookmark of no search, or the key of another request.
-MAY_NOT_FIT = '[checks.positive_data_acceptance]\nexpected-statuses = ["2xx", "401", "403", "404", "409", "422"]\n'
+# A request that fits the document can still have the key of another request, or a bookmark of no search.
+MAY_NOT_FIT = """
+[checks.positive_data_acceptance]
+expected-statuses = ["2xx", "401", "403", "404", "409", "422"]
+
+[[operations]]
+include-operation-id-regex = "search|list_thrown_events"
+checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "401", "403", "404"]
+"""
 
 
 def test_each_workflow_has_typed_routes(api: httpx.Client) -> None:
@@ -41,6 +49,13 @@ def test_each_record_has_a_name_of_its_own(api: httpx.Client) -> None:
     names = [schema.get("title", key) for key, schema in schemas.items()]
     assert {"checkout.Order", "checkout.result.Order"} <= schemas.keys()
     assert sorted(names) == sorted(set(names))
+
+
+def test_the_manual_has_the_statuses_of_the_document(api: httpx.Client, repository: Path) -> None:
+    """405 belongs to no operation."""
+    rows = re.findall(r"^\| ([0-9, ]+) \|", (repository / "docs/http-api.md").read_text("utf-8"), re.MULTILINE)
+    responses = ok(api.get("/openapi.json"))["paths"]["/runs/{run}"]["get"]["responses"]
+    assert set(", ".join(rows).split(", ")) - {"405"} == responses.keys() - {"200"}
 
 
 def run_schemathesis(document: dict[str, Any], config: str, folder: Path, *arguments: str) -> None:

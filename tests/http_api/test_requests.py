@@ -83,3 +83,25 @@ def test_only_json_is_read(api: httpx.Client) -> None:
     )
     own = {"Origin": f"http://{api.base_url.netloc.decode()}", "Sec-Fetch-Site": "same-origin"}
     ok(api.post(START, json={"data": {}}, headers=own), 201)
+
+
+def test_head_is_answered_like_get(api: httpx.Client) -> None:
+    """The run waits, so a stream of its events would keep the connection from answering the next request."""
+    run = ok(api.post("/workflows/invoice/runs", json={"reference": "never paid"}), 201)["run"]
+    assert api.head(f"/runs/{run}/follow").headers["content-type"] == "text/event-stream"
+    for path in ("/openapi.json", f"/runs/{run}", "/runs/none", "/user-tasks?limit=0", f"/runs/{run}/cancel"):
+        head, get = api.head(path), api.get(path)
+        assert (head.status_code, head.headers["content-length"]) == (get.status_code, str(len(get.content)))
+
+
+@pytest.mark.parametrize("name", ["Authorization", "Tenant-Id", "Origin", "Content-Type"])
+def test_a_repeated_header_is_refused(api: httpx.Client, name: str) -> None:
+    """A proxy may add its own after that of the client."""
+    assert name in problem(api.get("/user-tasks", headers=[(name, "default"), (name.upper(), "other")]), 400)
+
+
+def test_a_body_has_one_length(api: httpx.Client) -> None:
+    """With two, the end of the body could be a further request that a proxy has not seen."""
+    response = api.post(START, content=b"{}", headers=JSON | {"Content-Length": "2", "Transfer-Encoding": "chunked"})
+    assert "Transfer-Encoding" in problem(response, 400)
+    assert response.headers["connection"] == "close"

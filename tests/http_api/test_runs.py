@@ -70,7 +70,7 @@ def test_unknown_things_are_not_found(api: httpx.Client) -> None:
     problem(api.get("/none"), 404)
     response = api.delete("/workflows/parcel/runs")
     problem(response, 405)
-    assert response.headers["allow"] == "POST, GET"
+    assert response.headers["allow"] == "POST, GET, HEAD"
 
 
 def test_failed_stopped_and_cancelled_runs(api: httpx.Client, shop: ServerProcess) -> None:
@@ -100,7 +100,9 @@ def test_searches_have_pages_and_typed_filters(api: httpx.Client) -> None:
     assert sorted(each["run"] for each in first["runs"] + second["runs"]) == sorted(runs[:3])
     assert "next_bookmark" not in second
     assert ok(api.get(path, params=query | {"latest": "2020-01-01T00:00:00Z"})) == {"runs": []}
-    assert "it can name: customer, count" in problem(api.get(path, params={"var.costumer": "42"}), 422)
+    assert "it can name: customer, count" in problem(api.get(path, params={"var.costumer": "42"}), 400)
     assert "no parameter 'state'" in problem(api.get(path, params={"state": "ERROR"}), 400)
     assert "at most 100" in problem(api.get(path, params={"limit": 101}), 400)
-    problem(api.get(path, params={"bookmark": "AAAA"}), 422)
+    for listed in (path, f"/runs/{runs[0]}/events", "/user-tasks"):
+        for bookmark in ("AAAA", "no base64"):
+            assert "bookmark" in problem(api.get(listed, params={"bookmark": bookmark}), 400)

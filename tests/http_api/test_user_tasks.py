@@ -28,6 +28,7 @@ def test_a_task_from_the_list_to_the_result(api: httpx.Client) -> None:
     assert change("save", "ada", answers={"amount": 2}).status_code == 204
     assert change("comment", "bob", comment="fine").status_code == 204
     task = ok(api.get(path))
+    assert ok(api.get(f"/user-tasks/{listed['user_task'].replace('/', '%2F').replace('-', '%2d')}")) == task
     assert (task["user"], task["saved_answers"], task["answers_schema"]["required"]) == (
         "ada",
         {"amount": 2.0},

@@ -95,6 +95,9 @@ def test_a_local_address_needs_a_token_and_works_behind_a_proxy(lh_server: objec
             assert httpx.post(url, json=HELLO, headers=right).status_code == 200
             assert httpx.post(f"{url}/", json=HELLO, headers=right).status_code == 200
             assert httpx.post(url, json=HELLO, headers=right | {"Origin": "https://a.example"}).status_code == 403
+        for path in ("/%6Dcp", "/mcp%0A", "/mcp%2F", "/mcp//"):
+            assert httpx.post(url.removesuffix("/mcp") + path, json=HELLO, headers=right).status_code == 404
+        assert httpx.head(url, headers=right).status_code == httpx.get(url, headers=right).status_code
 
 
 @pytest.mark.parametrize(

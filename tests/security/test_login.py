@@ -9,6 +9,7 @@ import webbrowser
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 import requests
@@ -152,11 +153,13 @@ def test_other_pages_cannot_end_a_login(openid: OpenIdProvider, lh: Lh, monkeypa
         statuses.append(requests.get(f"{url}callback?code=stolen&state=guessed", timeout=20).status_code)
         statuses.append(requests.get(url, headers={"Host": "rebound.example"}, timeout=20).status_code)
         statuses.append(requests.get(f"{url}favicon.ico", timeout=20).status_code)
+        state = parse_qs(urlsplit(requests.head(url, timeout=20).headers["Location"]).query)["state"][0]
+        statuses.append(requests.head(f"{url}callback", params={"code": "no", "state": state}, timeout=20).status_code)
         return requests.get(url, timeout=20).ok
 
     monkeypatch.setattr(webbrowser, "open", browse)
     assert "You are logged in." in lh("login")
-    assert statuses == [400, 421, 404]
+    assert statuses == [400, 421, 404, 200]
 
 
 def test_many_commands_renew_a_token_once(openid: OpenIdProvider, home: Path, lh: Lh) -> None:

@@ -62,7 +62,7 @@ class RunEvents:
             raise ValueError(f"RunEvents handles HTTP requests, not {scope['type']}")
         headers = dict(scope["headers"])
         last_id = headers.get(b"last-event-id", b"").decode("latin-1")
-        if scope["method"] != "GET":
+        if scope["method"] not in ("GET", "HEAD"):
             return await _send_status(send, 405)
         if last_id == ENDED_ID:
             return await _send_status(send, 204)  # the browser does not reconnect after this status
@@ -81,6 +81,8 @@ class RunEvents:
             await send({"type": "http.response.start", "status": 200, "headers": STREAM_HEADERS})
             return await send({"type": "http.response.body", "body": text.encode()})
         await send({"type": "http.response.start", "status": 200, "headers": STREAM_HEADERS})
+        if scope["method"] == "HEAD":
+            return await send({"type": "http.response.body", "body": b""})
         sender = asyncio.create_task(_send_events(run, last_id, send))
         disconnected = asyncio.create_task(_wait_for_disconnect(receive))
         try:

@@ -57,7 +57,7 @@ class HttpListener:
         app: ASGIApp = self._server.streamable_http_app(
             streamable_http_path=PATH, transport_security=_header_checks(self._options)
         )
-        app = _ignoring_final_slash(app)
+        app = _only_at_path(app)
         if self._options.token:
             app = TokenCheck(app, self._options.token)
         # Outside the token check: browsers ask for permission without a token.
@@ -93,11 +93,21 @@ class TokenCheck:
         await self._app(scope, receive, send)
 
 
-def _ignoring_final_slash(app: ASGIApp) -> ASGIApp:
-    """Serves `/mcp/` like `/mcp`. Behind a proxy, a redirect would lead to an address without TLS, or a local one."""
+def _only_at_path(app: ASGIApp) -> ASGIApp:
+    """Serves `/mcp` and `/mcp/` in exactly this spelling, which the rules of a proxy can match.
+
+    Behind a proxy, a redirect from one to the other would lead to an address without TLS, or a local one.
+    """
 
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
-        await app({**scope, "path": PATH} if scope.get("path") == f"{PATH}/" else scope, receive, send)
+        if scope["type"] == "http":
+            if scope["raw_path"].decode("latin-1") not in (PATH, f"{PATH}/"):
+                return await PlainTextResponse(f"The only path is {PATH}", 404)(scope, receive, send)
+            scope = {**scope, "path": PATH}
+            # In a session, GET takes over the only stream of notifications, so HEAD remains refused there.
+            if scope["method"] == "HEAD" and "mcp-session-id" not in Headers(scope=scope):
+                scope["method"] = "GET"
+        return await app(scope, receive, send)
 
     return serve
 

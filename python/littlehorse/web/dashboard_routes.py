@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import parse_qs
 
 from starlette.requests import Request
-from starlette.responses import Response
+from starlette.responses import RedirectResponse, Response
 from starlette.types import Receive, Scope, Send
 
 from littlehorse.web import request_checks
@@ -51,8 +51,10 @@ class DashboardRoutes:
         if request.method == "POST":
             request_checks.check_write(request.headers, self._public_url)
             response = await run_in_thread(self._threads, self._write, request, path, await request.body())
-        elif request.method != "GET":
+        elif request.method not in ("GET", "HEAD"):
             raise RequestError(501, "bad request", f"The dashboard does not support {request.method[:20]}.")
+        elif path == LOGIN_CALLBACK and request.method == "HEAD":  # it must not use up the provider's code
+            response = RedirectResponse("./", 303)
         elif path == LOGIN_CALLBACK:
             response = await run_in_thread(self._threads, self._logins.finish_login, request, _fields(request))
         elif path in (LOGIN, PROGRESS) or path.startswith((VIEWS, DOWNLOADS)):
@@ -86,12 +88,16 @@ class DashboardRoutes:
             raise RequestError(404, "not found", "There is nothing to change here.")
         viewer = self._viewer(request, _fields(request))
         address = request.client.host if request.client else "an unknown address"
-        rpc = path.rpartition("/")[2]
-        return to_asgi(self._pages.write(viewer, rpc, body, address, is_form=path.startswith(FORMS)))
+        is_form = path.startswith(FORMS)
+        rpc = path.removeprefix(FORMS if is_form else WRITES)
+        return to_asgi(self._pages.write(viewer, rpc, body, address, is_form=is_form))
 
     def _viewer(self, request: Request, query: dict[str, list[str]]) -> Viewer:
         """Returns the viewer of this session, in the tenant of the URL. The body can never change the tenant."""
-        return self._logins.viewer(request).in_tenant("".join(query.pop("tenant", [])[:1]))
+        tenant, *others = query.pop("tenant", [""])
+        if others:
+            raise RequestError(400, "bad query", "The parameter tenant is given twice.")
+        return self._logins.viewer(request).in_tenant(tenant)
 
 
 def _fields(request: Request) -> dict[str, list[str]]:

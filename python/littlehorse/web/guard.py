@@ -1,4 +1,4 @@
-"""Checks the host, size and speed of every request before its route gets it, and adds the headers of all responses."""
+"""Checks the path, host, size and speed of every request before its route does, and adds the headers of responses."""
 
 from __future__ import annotations
 
@@ -48,7 +48,10 @@ _BUSY = "Too many requests are in progress; try again in a moment."
 
 
 class Guard:
-    """The ASGI application in front of all routes. It converts their exceptions to responses."""
+    """The ASGI application in front of all routes. It converts their exceptions to responses.
+
+    Routes get the path as it was sent, without decoding, so that each has only one spelling for a proxy to match.
+    """
 
     def __init__(self, routes: ASGIApp, server: ServerAccess) -> None:
         self._routes = routes
@@ -90,15 +93,16 @@ class Guard:
             self._requests -= 1
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
+        path = scope["raw_path"].decode("ascii")
         # Some proxies remove their path from requests, and others do not.
-        if self._prefix and scope["path"].startswith(f"{self._prefix}/"):
-            scope["path"] = scope["path"].removeprefix(self._prefix)
-            scope["raw_path"] = scope["raw_path"].removeprefix(self._prefix.encode())
-        elif self._prefix and scope["path"] == self._prefix:
+        scope["path"] = path.removeprefix(self._prefix) if path.startswith(f"{self._prefix}/") else path
+        scope["path"] = request_checks.normal_path(scope["path"])
+        headers = Headers(scope=scope)
+        request_checks.check_unambiguous(headers)
+        if path == self._prefix:
             # The addresses in the page are relative to its folder.
             await RedirectResponse(f"{self._prefix}/", 308)(scope, receive, send)
             return
-        headers = Headers(scope=scope)
         request_checks.check_host(headers, self._names)
         if "transfer-encoding" in headers and not _is_for_api(scope):
             raise RequestError(411, "no length", "Changes need a Content-Length.")
@@ -180,7 +184,8 @@ def _response_of(error: Exception, scope: Scope) -> Response:
     else:
         response = to_asgi(error_response(status, error.reason, str(error)))
     # A client that waits for `100 Continue` never sends its body, so its next request would be read as that body.
-    if status == 408 or "expect" in Headers(scope=scope):
+    # With two lengths, a proxy may see the next request begin at another place (RFC 9112, section 6.1).
+    if status == 408 or error.reason == "two lengths" or "expect" in Headers(scope=scope):
         response.headers["Connection"] = "close"
     if status == 503:
         response.headers["Retry-After"] = "1"

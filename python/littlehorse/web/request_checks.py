@@ -1,11 +1,14 @@
 """Rejects requests of other sites before they are processed, so that another page in the browser cannot use this API.
 
-Browsers report the host and the origin of a request. Logins identify users.
+Browsers report the host and the origin of a request. Logins identify users. Requests that a proxy could read in
+another way than the routes are rejected, too.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
+from urllib.parse import unquote
 
 from starlette.datastructures import Headers
 
@@ -14,6 +17,13 @@ from littlehorse.web.dashboard.response import RequestError
 # Pages of another origin can only send it after a CORS preflight request, which is never granted.
 OWN_HEADER = "X-Littlehorse-Dashboard"
 _NAMES = ("localhost", "127.0.0.1", "[::1]")
+# What some proxy resolves, merges, takes for the end of the path, or decodes a second time. No id or name has these.
+_NOT_NORMAL = re.compile(r"//|/\.\.?(?:/|\Z)|[\\;?#%\x00-\x1f\x7f]")
+_ENCODED_SLASH = re.compile("%2[Ff]")
+# Headers that decide who may do what. Of several, a proxy may check or set the last, and routes read the first.
+_SINGLE_HEADERS = frozenset(
+    (b"authorization", b"tenant-id", b"origin", b"sec-fetch-site", b"content-type", b"x-littlehorse-login")
+)
 
 HEADERS = {
     # Allows only our own files and requests. Forbids trusted types, so that text can never become markup or script.
@@ -34,6 +44,30 @@ def host_name(host: str) -> str:
     """Returns HOST or HOST:PORT without the port, in lower case."""
     name, _, port = host.rpartition(":")
     return (name if name and port.isdecimal() else host).lower()
+
+
+def normal_path(sent: str) -> str:
+    """Returns the path for routes, undecoded. Rejects one that a proxy could take for another path."""
+    # The id of a user task is RUN/TASK, and a client may encode it as a whole.
+    path = _ENCODED_SLASH.sub("/", sent, count=1) if sent.startswith("/v1/user-tasks/") else sent
+    if not path.startswith("/") or _ENCODED_SLASH.search(path) or _NOT_NORMAL.search(unquote(path)):
+        raise RequestError(
+            400,
+            "bad path",
+            f"The path {sent[:100]!r} is not in normal form: it must begin with /, and have no %2F. Once decoded, it "
+            "must have no segment . or .., no //, no control character, and none of \\ ; ? # %.",
+        )
+    return path
+
+
+def check_unambiguous(headers: Headers) -> None:
+    """Rejects headers that contradict each other. The parser has done so for Host and Content-Length."""
+    names = [name for name, _ in headers.raw if name in _SINGLE_HEADERS]
+    if len(names) > len(set(names)):
+        repeated = max(set(names), key=names.count).decode().title()
+        raise RequestError(400, "repeated header", f"The header {repeated} is given more than once.")
+    if "transfer-encoding" in headers and "content-length" in headers:
+        raise RequestError(400, "two lengths", "Send either Content-Length or Transfer-Encoding.")
 
 
 def check_host(headers: Headers, names: Collection[str]) -> None:

@@ -112,11 +112,21 @@ def test_disk_usage(url: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("method", "path", "status"),
-    [("POST", "/liveness", 405), ("HEAD", "/liveness", 405), ("GET", "/", 404), ("GET", "/liveness?x=1", 404)],
+    [("POST", "/liveness", 405), ("GET", "//liveness", 404), ("GET", "/", 404), ("GET", "/liveness?x=1", 404)],
 )
 def test_only_exact_paths_are_read(url: str, method: str, path: str, status: int) -> None:
     """08/H-1: other paths and methods are errors."""
     assert fetch(url, path, method)[0] == status
+
+
+def test_head_gets_no_body(url: str) -> None:
+    """08/H-1: load balancers probe with it."""
+    host, _, port = url.removeprefix("http://").rstrip("/").rpartition(":")
+    with socket.create_connection((host, int(port)), timeout=10) as connection:
+        connection.sendall(b"HEAD /liveness HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        received = b"".join(iter(lambda: connection.recv(4096), b""))
+    assert received.startswith(b"HTTP/1.1 200 ")
+    assert received.endswith(b"Content-Length: 3\r\nConnection: close\r\n\r\n")
 
 
 def test_a_failing_handler_is_logged(lifecycle: ServerLifecycle, url: str, caplog: pytest.LogCaptureFixture) -> None:

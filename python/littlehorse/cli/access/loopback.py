@@ -31,14 +31,20 @@ class CallbackServer:
             timeout = READ_SECONDS
 
             def do_GET(self) -> None:
-                status, headers, text = loopback._respond(self.path, self.headers.get("Host", ""))
+                self.wfile.write(self._send_head())
+
+            def do_HEAD(self) -> None:
+                self._send_head()
+
+            def _send_head(self) -> bytes:
+                status, headers, text = loopback._respond(self.command, self.path, self.headers.get("Host", ""))
                 body = _PAGE.format(text=text).encode()
                 self.send_response(status)
                 for name, value in {**headers, "Content-Type": "text/html", "Content-Length": str(len(body))}.items():
                     self.send_header(name, value)
                 self.send_header("Cache-Control", "no-store")
                 self.end_headers()
-                self.wfile.write(body)
+                return body
 
             def log_message(self, format: str, *_args: Any) -> None:
                 """Logs nothing, because the addresses contain codes."""
@@ -86,7 +92,7 @@ class CallbackServer:
             raise CliError(f"The provider refused the login: {one_line(reason)}.")
         return outcome["code"]
 
-    def _respond(self, path: str, host: str) -> tuple[int, dict[str, str], str]:
+    def _respond(self, method: str, path: str, host: str) -> tuple[int, dict[str, str], str]:
         """Returns status, headers and text for a request."""
         address = urlsplit(path)
         if host != self._host:  # protects against DNS rebinding
@@ -98,5 +104,6 @@ class CallbackServer:
         found = {name: values[0] for name, values in parse_qs(address.query).items()}
         if not hmac.compare_digest(found.get("state", "").encode(), self._state.encode()):
             return 400, {}, "This is not the answer to the login that lh started."
-        self._outcomes.put(found)
+        if method == "GET":
+            self._outcomes.put(found)
         return 200, {}, "lh has received the answer. Continue in your terminal."

@@ -51,7 +51,8 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         """Responds to the known paths; there are no others, and no prefixes."""
-        handler = self.server.health.paths.get(self.path)
+        # In `self.path`, leading slashes are merged, which a proxy that hides a path may not do.
+        handler = self.server.health.paths.get(self.requestline.split()[1])
         if handler is None:
             return self._send(HTTPStatus.NOT_FOUND, TEXT_TYPE, b"Not found")
         try:
@@ -61,13 +62,18 @@ class _Handler(BaseHTTPRequestHandler):
             response = HTTPStatus.INTERNAL_SERVER_ERROR, TEXT_TYPE, b"Internal server error"
         return self._send(*response)
 
+    def do_HEAD(self) -> None:
+        """Responds as to GET, without the body."""
+        self.do_GET()
+
     def _send(self, status: HTTPStatus, content_type: str, body: bytes) -> None:
         self.send_response(status)
         self.send_header("Content-Type", content_type)
         self.send_header("Content-Length", str(len(body)))
         self.send_header("Connection", "close")
         self.end_headers()
-        self.wfile.write(body)
+        if self.command != "HEAD":
+            self.wfile.write(body)
 
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
         """Responds to other methods and to invalid requests."""

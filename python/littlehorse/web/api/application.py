@@ -13,7 +13,7 @@ from starlette.responses import Response
 from starlette.routing import Route, Router
 from starlette.types import Receive, Scope, Send
 
-from littlehorse.client.errors import ClientError
+from littlehorse.client.errors import ClientError, InvalidRequest
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.web.api import events, openapi, runs, starts, user_tasks
 from littlehorse.web.api.connection import Access
@@ -43,13 +43,15 @@ OPERATIONS: list[Operation] = [
 
 
 class HttpApi(Router):
-    """The ASGI application. The web process has checked the host name and the size of the body."""
+    """The ASGI application. The web process has checked the host name, the body's size and the undecoded path."""
 
     def __init__(self, server: Access, webhooks: Path | None) -> None:
         services = Services(server, webhooks)
         by_path: defaultdict[str, dict[str, Operation]] = defaultdict(dict)
         for operation in OPERATIONS:
             by_path[operation.path][operation.method] = operation
+            if operation.method == "GET":
+                by_path[operation.path]["HEAD"] = operation  # the listener omits the body
         routes = [Route(path, _Resource(methods, services)) for path, methods in by_path.items()]
         # Behind a proxy, the redirect of a final slash would lead to an internal address.
         super().__init__(routes, redirect_slashes=False, default=_not_found)
@@ -101,6 +103,8 @@ class _Resource:
 def _problem(error: Exception, scope: Scope) -> Problem:
     if isinstance(error, Problem):
         return error
+    if isinstance(error, InvalidRequest | ValueMismatch) and scope["method"] != "POST":
+        return Problem(400, str(error))  # without a body, the cause is a parameter
     if isinstance(error, ClientError):
         return problem_of(error)
     if isinstance(error, RequestError):

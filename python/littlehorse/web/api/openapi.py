@@ -31,7 +31,7 @@ PREFIX: dict[str, Schema] = {
 }
 
 PROBLEMS = {
-    400: "A parameter or a header is invalid, or the body is not JSON",
+    400: "The path, a parameter or a header is invalid, or the body is not JSON",
     401: "The token or the signature is missing or invalid",
     403: "The caller lacks a right, or the request comes from a page of another site",
     404: "There is no such workflow, run, event, user task or webhook",
@@ -40,13 +40,15 @@ PROBLEMS = {
     413: "The body, or what it would make of the run, is too large",
     415: "The body does not have the type application/json, or is compressed",
     421: "The web process does not answer to this host name",
-    422: "The values are invalid, or their key was used with other values",
+    422: "The values in the body are invalid, or their key was used with other values",
     429: "A quota is used up, or the server is overloaded: repeat the request after Retry-After",
+    500: "The web process has a bug; its log has the error",
     501: "The server has an earlier release",
     502: "The server has failed",
     503: "The server is unavailable or busy; the change may still have been made",
     504: "The server did not answer in time; the change may still have been made",
 }
+_NAME_IN_PATH = {**schemas.NAME, "pattern": "^[A-Za-z0-9-]+$"}
 _HEADERS = {
     TENANT_HEADER: {"type": "string", "pattern": f"^{TENANT_PATTERN}$"},
     KEY_HEADER: {
@@ -160,7 +162,7 @@ class _Document:
 def parameters_of(operation: Operation, path: str) -> list[dict[str, Any]]:
     """Returns the parameters of an operation at a path, as OpenAPI describes them."""
     in_path = {
-        name: text_schema("run-id") if name == "run" else schemas.NAME for name in re.findall(r"\{(\w{1,20})\}", path)
+        name: text_schema("run-id") if name == "run" else _NAME_IN_PATH for name in re.findall(r"\{(\w{1,20})\}", path)
     }
     headers = [] if operation.is_signed else [TENANT_HEADER]
     headers += [KEY_HEADER] * operation.has_key + ["traceparent"] * (operation.name == "start")

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeVar
+from urllib.parse import unquote
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -116,7 +117,7 @@ class Call:
         self.request = request
         self.body = body
         self.services = services
-        self.path: dict[str, str] = request.path_params
+        self.path = {name: unquote(text) for name, text in request.path_params.items()}
         tenant = request.headers.get(TENANT_HEADER)
         if tenant is not None and not _TENANT.fullmatch(tenant):
             raise Problem(400, f"The header {TENANT_HEADER} is not the name of a tenant")

@@ -72,7 +72,7 @@ def bookmark_in(query: dict[str, Any]) -> bytes | None:
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True) or None
     except (binascii.Error, ValueError) as error:
-        raise Problem(422, "The parameter bookmark is not the next_bookmark of an earlier page") from error
+        raise Problem(400, "The parameter bookmark is not the next_bookmark of an earlier page") from error
 
 
 def run_schema(result: Schema, **others: Schema) -> Schema:

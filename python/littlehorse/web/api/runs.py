@@ -126,7 +126,8 @@ async def _follow(call: Call) -> Response:
         finally:
             services.followers -= 1
 
-    return StreamingResponse(events(), headers={name.decode(): text.decode() for name, text in STREAM_HEADERS})
+    headers = {name.decode(): text.decode() for name, text in STREAM_HEADERS}
+    return StreamingResponse(() if call.request.method == "HEAD" else events(), headers=headers)
 
 
 async def _cancel(call: Call) -> Response:
