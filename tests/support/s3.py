@@ -67,12 +67,15 @@ class FaultyProxy(ThreadingHTTPServer):
     * "drop": the request is executed, but the connection closes without a reply
     * "cut": the connection closes in the middle of the reply
     * "garble": the last byte of the request changes
+
+    `rewrite` changes the body of each listing.
     """
 
     def __init__(self, upstream_port: int) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.upstream_port = upstream_port
         self.fault: Callable[[str, str], str | None] = lambda _method, _path: None
+        self.rewrite: Callable[[bytes], bytes] = lambda page: page
         self.requests: list[tuple[str, str]] = []
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
@@ -95,6 +98,8 @@ class _Handler(BaseHTTPRequestHandler):
                 upstream.request(self.command, self.path, body, headers)
                 response = upstream.getresponse()
                 status, content = response.status, response.read()
+            if b"<ListBucketResult" in content:
+                content = self.server.rewrite(content)
         if fault != "drop":
             self.send_response(status)
             self.send_header("Content-Length", str(len(content)))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from littlehorse.server.backup.archive_files import CopyTarget, Part
+from littlehorse.server.backup.archive_files import CopyTarget, Part, StoresCopy
 from littlehorse.server.backup.archive_service import require_support
 from littlehorse.server.backup.archive_targets import open_archive
 from littlehorse.server.backup.bucket import Bucket
@@ -15,7 +15,7 @@ from littlehorse.server.errors import CopyError
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
 from tests.server.backup.test_log_archiver import HOUR_MS, Fixture
 from tests.support.driver import eventually
-from tests.support.s3 import WAIT_SECONDS, FaultyProxy
+from tests.support.s3 import KEY_ID, SECRET, WAIT_SECONDS, FaultyProxy
 
 
 class BucketFixture(Fixture):
@@ -113,6 +113,37 @@ def test_copies_share_tables_and_old_ones_are_deleted(tmp_path: Path, address: s
     assert (tmp_path / "store" / "1.sst").read_bytes() == b"constant"
     part.delete()
     assert not bucket.sizes("")
+
+
+def test_a_copy_that_is_not_listed_keeps_its_chunks(tmp_path: Path, address: str, proxy: FaultyProxy) -> None:
+    """Both after its own upload, and when a server that has restarted deletes another copy."""
+    proxy.rewrite = lambda page: page.replace(b".json</Key>", b".hidden</Key>")
+    fixture = BucketFixture(tmp_path, address)
+    fixture.await_copy()
+    part = fixture.part()
+    part.delete_copy(StoresCopy("stores-20200101T000000.000Z", 0, 0))
+    part.fetch_store(part.manifest.copies[0], 0, tmp_path / "store")
+    assert (tmp_path / "store" / "1.sst").read_bytes() == b"constant"
+
+
+@pytest.mark.parametrize("earlier", ["", "aws_access_key_id=revoked\naws_secret_access_key=revoked"])
+def test_the_archive_continues_with_a_new_key(
+    tmp_path: Path, address: str, monkeypatch: pytest.MonkeyPatch, earlier: str
+) -> None:
+    """The credentials file has no key at first, or one that S3 refuses."""
+    credentials = tmp_path / "credentials"
+    credentials.write_text(f"[default]\n{earlier}\n")
+    monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(credentials))
+    monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
+    fixture = BucketFixture(tmp_path, address)
+    fixture.archiver.step()
+    assert fixture.archiver.problems
+    credentials.write_text(f"[default]\naws_access_key_id={KEY_ID}\naws_secret_access_key={SECRET}\n")
+    fixture.archiver.step()
+    assert not fixture.archiver.problems
+    fixture.await_copy()
+    assert fixture.archived() == b"first"
 
 
 def test_a_part_is_read_by_its_address_and_among_other_objects(tmp_path: Path, address: str) -> None:

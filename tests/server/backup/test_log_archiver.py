@@ -12,6 +12,7 @@ import pytest
 
 from littlehorse.server.backup.archive_directory import ArchivePart, parts_of
 from littlehorse.server.backup.archive_files import Manifest, segment_name
+from littlehorse.server.backup.archive_moments import listed_copies
 from littlehorse.server.backup.log_archiver import (
     COPY_INTERVAL_MS,
     STATE_FILE,
@@ -230,6 +231,16 @@ def test_old_parts_of_servers_that_have_left_are_deleted(fixture: Fixture) -> No
         ArchivePart.create(fixture.archive, Manifest(cluster, server, 1, last=1, last_ms=last_ms), old_ms)
     fixture.archiver.step()
     assert {part.manifest.server for part in parts_of(fixture.archive)} == {own.server, 3, 4, 5}
+
+
+def test_a_part_that_cannot_be_read_is_not_skipped(fixture: Fixture) -> None:
+    """A restore would use the others without a word. Links in a loop fail like a bad disk, even for root."""
+    fixture.await_copies(1)
+    (fixture.archive / "lost+found").symlink_to("lost+found")
+    assert len(listed_copies(fixture.archive)) == 1
+    (fixture.archive / "server-2").symlink_to("server-2")
+    with pytest.raises(CopyError, match="server-2"):
+        listed_copies(fixture.archive)
 
 
 def test_an_interrupted_copy_is_deleted(fixture: Fixture) -> None:

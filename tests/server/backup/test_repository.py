@@ -1,9 +1,13 @@
 """Backups in a bucket are incremental, and either complete or absent."""
 
+import errno
 import logging
+import os
 import random
+import re
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -129,6 +133,32 @@ def test_damage_is_found(address: str) -> None:
     save(address, {"other": b"other"}, 4)
     bucket.put(key, intact)
     assert fetch(first) == FILES
+
+
+def test_no_chunk_is_deleted_while_the_new_backup_is_not_listed(
+    address: str, proxy: FaultyProxy, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Listings of some servers lag behind, and still claim to be complete."""
+    proxy.rewrite = lambda page: re.sub(rb"\.json</Key>", b".hidden</Key>", page)
+    assert fetch(save(address, FILES, 1)) == FILES
+    assert "so no chunks are deleted" in caplog.text
+
+
+def test_a_folder_that_cannot_be_listed_fails_the_backup(address: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It is not stored as an empty one. Permissions would not apply to root, so the calls fail instead."""
+
+    def refusing(function: Callable[..., object]) -> Callable[..., object]:
+        def call(path: object = ".") -> object:
+            if str(path).rstrip("/").endswith("/meta"):
+                raise PermissionError(errno.EACCES, "refused", str(path))
+            return function(path)
+
+        return call
+
+    monkeypatch.setattr(os, "listdir", refusing(os.listdir))
+    monkeypatch.setattr(os, "scandir", refusing(os.scandir))
+    with pytest.raises(PermissionError, match="meta"):
+        save(address, FILES, 1)
 
 
 def test_the_latest_of_several_clusters_is_not_guessed(address: str) -> None:

@@ -9,6 +9,7 @@ archive_directory.py  an archive in a directory          archive_bucket.py   an 
 archive_targets.py    opens either by its address        archive_moments.py  the moments that it has
 archive_diff.py       compares two moments               definition_diff.py  compares their definitions
 shard_backup.py       backs up each shard where it is    conversations.py    long calls between servers
+bucket_listing.py     lists a bucket completely
 restore/              fills one server or several        recovery/           restarts single lost shards
 ```
 """

@@ -11,6 +11,7 @@ PART/
 from __future__ import annotations
 
 import gzip
+import logging
 import os
 import re
 import threading
@@ -34,6 +35,8 @@ from littlehorse.server.backup.bucket import Bucket
 from littlehorse.server.backup.repository import CHUNK_BYTES, BackupManifest, Repository, seal, unseal
 from littlehorse.server.errors import CopyError
 from littlehorse.server.storage.data_dir import DataDir
+
+logger = logging.getLogger(__name__)
 
 # Pieces that a restore downloads at a time: a busy server writes one every two seconds.
 DOWNLOADS = 8
@@ -84,6 +87,8 @@ class BucketPart(Part):
         self._repository = Repository(bucket)
         self._owner = f"{manifest.cluster}-{manifest.server}"
         self._backups: dict[str, BackupManifest] = {}
+        # Backups that were uploaded here. The part's manifest names one only after the next step.
+        self._uploaded: set[str] = set()
         self._size = 0
         self._is_measured = False
 
@@ -165,15 +170,15 @@ class BucketPart(Part):
         def upload(directory: Path) -> None:
             created_ms = round(datetime.fromisoformat(_moment_of(copy)).timestamp() * 1000)
             with _uploading:
-                self._repository.save(directory, self._owner, created_ms, 0)
-                self._repository.delete_unused_chunks(self._owner)
+                self._uploaded.add(self._repository.save(directory, self._owner, created_ms, 0).name)
+                self._delete_unused_chunks()
             self._is_measured = False
 
         return upload
 
     def has_copy(self, copy: StoresCopy) -> bool:
         """See `Part`."""
-        return self._backup_name(copy) in self._repository.names()
+        return self._bucket.get(f"backups/{self._backup_name(copy)}") is not None
 
     def stored_shards(self, copy: StoresCopy) -> set[int]:
         """See `Part`."""
@@ -207,14 +212,23 @@ class BucketPart(Part):
 
     def _delete_backups(self, names: list[str]) -> None:
         for name in names:
+            self._uploaded.discard(name)
             self._bucket.delete(f"backups/{name}")
         # An upload in progress deletes the unused chunks at its end.
         if names and _uploading.acquire(blocking=False):
             try:
-                self._repository.delete_unused_chunks(self._owner)
+                self._delete_unused_chunks()
             finally:
                 _uploading.release()
         self._is_measured = False
+
+    def _delete_unused_chunks(self) -> None:
+        """A failure is logged, and the next copy continues the cleanup."""
+        listed = {self._backup_name(copy) for copy in list(self.manifest.copies) if copy.empty_shard is None}
+        try:
+            self._repository.delete_unused_chunks(self._owner, listed | self._uploaded)
+        except CopyError as error:
+            logger.warning("unused chunks may remain in the archive: %s", error)
 
     def delete_log_before(self, sequence: int) -> None:
         """See `Part`."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import glob
 import json
 import os
 import shutil
@@ -167,10 +166,12 @@ def parts_of(archive: Path) -> list[ArchivePart]:
     if (archive / MANIFEST).exists():
         return [ArchivePart.read(archive)]
     parts = []
-    for path in sorted(glob.glob(f"*/{MANIFEST}", root_dir=archive)):
-        # A server may delete an old part meanwhile.
-        with contextlib.suppress(FileNotFoundError):
-            parts.append(ArchivePart.read((archive / path).parent))
+    for path in sorted(archive.iterdir()) if archive.is_dir() else []:
+        # A part that cannot be read is an error, unlike other folders, such as `lost+found`.
+        if path.name.startswith("server-") or (not path.name.startswith(".") and os.path.exists(path / MANIFEST)):
+            # A server may be creating or deleting the part.
+            with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+                parts.append(ArchivePart.read(path))
     return parts
 
 

@@ -36,7 +36,8 @@ def _describe(spans: list[tuple[Part, StoresCopy]]) -> str:
 def listed_copies(archive: Path | str) -> list[tuple[Part, StoresCopy]]:
     """Returns the copies of the stores; none if the address is no archive. Raises CopyError."""
     try:
-        parts = open_archive(archive).parts()
+        with as_copy_errors():
+            parts = open_archive(archive).parts()
     except ValueError as error:
         raise CopyError(f"{archive} is damaged: {error}") from error
     return [(part, copy) for part in parts for copy in part.manifest.copies if _has_stores(part)]

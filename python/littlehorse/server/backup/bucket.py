@@ -10,7 +10,10 @@ import logging
 import re
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
+from http import HTTPStatus
+from typing import Any
 
+from littlehorse.server.backup.bucket_listing import IncompleteListing, list_all
 from littlehorse.server.errors import CopyError
 
 SCHEME = "s3://"
@@ -18,6 +21,9 @@ SCHEME = "s3://"
 TIMEOUT_SECONDS = 30
 # Attempts of a request, unless the AWS settings have a number.
 ATTEMPTS = 5
+
+# S3 refuses temporary credentials with these codes and the status 400.
+_TOKEN_CODES = ("ExpiredToken", "InvalidToken", "TokenRefreshRequired")
 
 _CREDENTIALS = "check the AWS credentials and their rights"
 _ENDPOINT = "check the network and AWS_ENDPOINT_URL"
@@ -29,6 +35,7 @@ _ADVICE = {
     "NoSuchBucket": "create the bucket first",
     "EndpointConnectionError": _ENDPOINT,
     "ConnectTimeoutError": _ENDPOINT,
+    "ResponseParserError": _ENDPOINT,
 }
 
 
@@ -51,6 +58,51 @@ def _model_loader() -> object:
     return botocore.loaders.create_loader()
 
 
+class _Client:
+    """Sends the requests for one bucket. The library reads a credentials file only once, although keys are rotated."""
+
+    def __init__(self, bucket: str, check_cancelled: Callable[[], None]) -> None:
+        self._bucket = bucket
+        self._check_cancelled = check_cancelled
+        self._client = self._connect()
+
+    def request(self, operation: str, **parameters: object) -> dict[str, Any]:
+        """Returns the response. If the credentials are refused or missing, reads them again and repeats the request."""
+        from botocore.exceptions import ClientError, NoCredentialsError
+
+        try:
+            return dict(getattr(self._client, operation)(Bucket=self._bucket, **parameters))
+        except (ClientError, NoCredentialsError) as error:
+            if isinstance(error, ClientError) and not _refuses_credentials(error.response):
+                raise
+        self._client = self._connect()
+        return dict(getattr(self._client, operation)(Bucket=self._bucket, **parameters))
+
+    def _connect(self) -> Any:
+        import botocore.config
+        import botocore.session
+
+        session = botocore.session.Session()
+        session.register_component("data_loader", _model_loader())
+        config = botocore.config.Config(
+            connect_timeout=TIMEOUT_SECONDS,
+            read_timeout=TIMEOUT_SECONDS,
+            retries={"mode": "standard", "total_max_attempts": session.get_config_variable("max_attempts") or ATTEMPTS},
+            # Many servers other than AWS reject checksums in trailers. `put` sends Content-MD5 instead.
+            request_checksum_calculation="when_required",
+            response_checksum_validation="when_required",
+        )
+        client = session.create_client("s3", config=config)
+        check_cancelled = self._check_cancelled
+        client.meta.events.register("before-send.s3", lambda **_: check_cancelled())
+        return client
+
+
+def _refuses_credentials(response: dict[str, Any]) -> bool:
+    status = response.get("ResponseMetadata", {}).get("HTTPStatusCode")
+    return status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN) or response["Error"].get("Code") in _TOKEN_CODES
+
+
 class Bucket:
     """The objects below one path of a bucket. All methods raise CopyError.
 
@@ -59,32 +111,16 @@ class Bucket:
 
     def __init__(self, address: str, check_cancelled: Callable[[], None] = lambda: None) -> None:
         """`check_cancelled` is called before each request, and may raise CopyError."""
-        self._name, path = parse_address(address)
+        name, path = parse_address(address)
         self._prefix = f"{path}/" if path else ""
-        self.address = f"{SCHEME}{self._name}/{path}".rstrip("/")
-        try:
-            import botocore.config
-            import botocore.session
-        except ImportError as error:
-            raise CopyError("Backups in S3 need an extra: pip install 'littlehorse-engine[s3]'") from error
+        self.address = f"{SCHEME}{name}/{path}".rstrip("/")
         # The library logs signed headers, and the output of programs that provide credentials.
         logging.getLogger("botocore").setLevel(logging.CRITICAL)
-        with self._as_copy_errors("opened"):
-            session = botocore.session.Session()
-            session.register_component("data_loader", _model_loader())
-            config = botocore.config.Config(
-                connect_timeout=TIMEOUT_SECONDS,
-                read_timeout=TIMEOUT_SECONDS,
-                retries={
-                    "mode": "standard",
-                    "total_max_attempts": session.get_config_variable("max_attempts") or ATTEMPTS,
-                },
-                # Many servers other than AWS reject checksums in trailers. `put` sends Content-MD5 instead.
-                request_checksum_calculation="when_required",
-                response_checksum_validation="when_required",
-            )
-            self._client = session.create_client("s3", config=config)
-        self._client.meta.events.register("before-send.s3", lambda **_: check_cancelled())
+        try:
+            with self._as_copy_errors("opened"):
+                self._request = _Client(name, check_cancelled).request
+        except ImportError as error:
+            raise CopyError("Backups in S3 need an extra: pip install 'littlehorse-engine[s3]'") from error
 
     def below(self, folder: str) -> Bucket:
         """Returns the objects in a folder, with the same connections."""
@@ -95,28 +131,29 @@ class Bucket:
     def folders(self) -> list[str]:
         """Returns the sorted names of the folders directly below the path."""
         with self._as_copy_errors("listed"):
-            paginator = self._client.get_paginator("list_objects_v2")
-            pages = paginator.paginate(Bucket=self._name, Prefix=self._prefix, Delimiter="/")
-            prefixes = [it["Prefix"] for page in pages for it in page.get("CommonPrefixes", [])]
-        return sorted(prefix.removeprefix(self._prefix).rstrip("/") for prefix in prefixes)
+            entries = list_all(self._request, self._prefix, Delimiter="/")
+        # A server that ignores the delimiter lists the objects in the folders instead.
+        return sorted({name.partition("/")[0] for name in entries if "/" in name})
 
     def put(self, key: str, content: bytes) -> None:
         """Creates or replaces an object. The S3 server rejects content that was changed on the way."""
         digest = base64.b64encode(hashlib.md5(content, usedforsecurity=False).digest()).decode()
         with self._as_copy_errors("written"):
-            self._client.put_object(Bucket=self._name, Key=self._prefix + key, Body=content, ContentMD5=digest)
+            self._request("put_object", Key=self._prefix + key, Body=content, ContentMD5=digest)
 
     def get(self, key: str) -> bytes | None:
         """Returns the content of an object; None if it does not exist."""
-        from botocore.exceptions import IncompleteReadError, ReadTimeoutError, ResponseStreamingError
+        from botocore.exceptions import ClientError, IncompleteReadError, ReadTimeoutError, ResponseStreamingError
 
         attempts = 1
         with self._as_copy_errors("read"):
             while True:
                 try:
-                    body = self._client.get_object(Bucket=self._name, Key=self._prefix + key)["Body"]
-                except self._client.exceptions.NoSuchKey:
-                    return None
+                    body = self._request("get_object", Key=self._prefix + key)["Body"]
+                except ClientError as error:
+                    if error.response["Error"].get("Code") == "NoSuchKey":
+                        return None
+                    raise
                 try:
                     with closing(body):
                         return bytes(body.read())
@@ -130,22 +167,24 @@ class Bucket:
         """Returns the bytes of all objects in a folder ("" = all), by their names within it."""
         prefix = f"{self._prefix}{folder}/" if folder else self._prefix
         with self._as_copy_errors("listed"):
-            pages = self._client.get_paginator("list_objects_v2").paginate(Bucket=self._name, Prefix=prefix)
-            return {it["Key"].removeprefix(prefix): it["Size"] for page in pages for it in page.get("Contents", [])}
+            return {name: size for name, size in list_all(self._request, prefix).items() if size is not None}
 
     def delete(self, key: str) -> None:
         """Deletes one object. Servers disagree about the checksum of a request that deletes several."""
         with self._as_copy_errors("cleaned up"):
-            self._client.delete_object(Bucket=self._name, Key=self._prefix + key)
+            self._request("delete_object", Key=self._prefix + key)
 
     @contextmanager
     def _as_copy_errors(self, verb: str) -> Iterator[None]:
         """Reports only the code of an error: its text may quote a key, or an endpoint with a password."""
         from botocore.exceptions import BotoCoreError, ClientError
+        from botocore.parsers import ResponseParserError
 
         try:
             yield
-        except (BotoCoreError, ClientError, ValueError) as error:
+        except IncompleteListing as error:
+            raise CopyError(f"{self.address} cannot be listed completely by its S3 server: {error}.") from None
+        except (BotoCoreError, ClientError, ResponseParserError, ValueError) as error:
             code = error.response["Error"].get("Code") if isinstance(error, ClientError) else type(error).__name__
             advice = f": {_ADVICE[code]}" if code in _ADVICE else ""
             raise CopyError(f"{self.address} cannot be {verb} ({code}){advice}.") from None

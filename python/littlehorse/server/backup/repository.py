@@ -17,6 +17,7 @@ import hashlib
 import json
 import logging
 import re
+from collections.abc import Collection, Iterator
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path, PurePosixPath
@@ -107,7 +108,7 @@ class Repository:
         stored = self._bucket.sizes(folder)
         directories: list[str] = []
         files: dict[str, list[str]] = {}
-        for path in sorted(directory.rglob("*")):
+        for path in sorted(_paths_below(directory)):
             name = path.relative_to(directory).as_posix()
             if path.is_dir():
                 directories.append(name)
@@ -173,15 +174,21 @@ class Repository:
                 if manifest.name != latest.name and 0 < manifest.kept_until_ms < latest.created_ms:
                     self._bucket.delete(f"backups/{manifest.name}")
                     deleted.append(self.address_of(manifest.name))
-            self.delete_unused_chunks(latest.owner)
+            self.delete_unused_chunks(latest.owner, [latest.name])
         except CopyError as error:
             logger.warning("the backup is complete, but expired backups may remain: %s", error)
         return deleted
 
-    def delete_unused_chunks(self, owner: str) -> None:
-        """Deletes the chunks that no backup needs. The owner must not be saving one. A damaged manifest may need any
-        chunk, so it prevents this."""
-        needed = {chunk for manifest in self._manifests(owner) for chunk in manifest.chunks}
+    def delete_unused_chunks(self, owner: str, known: Collection[str]) -> None:
+        """Deletes the chunks that no backup needs. The owner must not be saving one.
+
+        `known` has the names of backups that exist. A listing that lacks one of them may lack others too, and a damaged
+        manifest may need any chunk, so both prevent the deletion.
+        """
+        manifests = self._manifests(owner)
+        if missing := set(known) - {manifest.name for manifest in manifests}:
+            raise CopyError(f"The bucket does not list {self.address_of(min(missing))}, so no chunks are deleted.")
+        needed = {chunk for manifest in manifests for chunk in manifest.chunks}
         for chunk in self._bucket.sizes(f"chunks/{owner}").keys() - needed:
             self._bucket.delete(f"chunks/{owner}/{chunk}")
 
@@ -213,6 +220,14 @@ def find_backup(address: str) -> tuple[Repository, BackupManifest]:
         repository = Repository(Bucket(address))
         name = repository.latest()
     return repository, repository.read(name)
+
+
+def _paths_below(directory: Path) -> Iterator[Path]:
+    """Yields all files and folders. Unlike `rglob`, it raises OSError for a folder that cannot be listed."""
+    for path in directory.iterdir():
+        yield path
+        if path.is_dir():
+            yield from _paths_below(path)
 
 
 def _digest(content: bytes) -> str:
