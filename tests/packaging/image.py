@@ -92,8 +92,8 @@ def build(containerfile: Path, wheel: Path, folder: Path) -> Image:
             case "FROM", [base, *alias]:
                 name = alias[-1] if alias else "last"
                 image = stages[name] = Image(_copy_debian(base, folder, name))
-            case "RUN", words if "/source" in words:
-                _download(wheel, image)
+            case "RUN", _ if sources := re.search(r"/source(\[[\w,-]+\])?", text):
+                _download(f"{wheel}{sources[1] or ''}", image)
                 image.run(
                     "export PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels; " + text.replace("/source", "littlehorse-engine")
                 )
@@ -128,11 +128,11 @@ def _copy_debian(base: str, folder: Path, name: str) -> Path:
     return folder / name
 
 
-def _download(wheel: Path, image: Image) -> None:
-    """Puts the wheel and its dependencies into /wheels, by the pip of this machine, which has its settings."""
+def _download(wheel: str, image: Image) -> None:
+    """Puts the wheel, which may name extras, and its dependencies into /wheels, by the pip of this machine."""
     version = image.run("python3 --version").split()[1]
     options = ["--python-version", version, "--only-binary", ":all:", "--dest", str(image.root / "wheels")]
-    _host(sys.executable, "-m", "pip", "download", *options, str(wheel))
+    _host(sys.executable, "-m", "pip", "download", *options, wheel)
 
 
 def _host(*command: str) -> str:

@@ -16,6 +16,7 @@ import pytest
 from tests.packaging.environment import CAFE, read_line
 from tests.packaging.image import PROGRAMS, Container, Image, build
 from tests.support.driver import eventually
+from tests.support.s3 import aws_environment
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
@@ -85,6 +86,13 @@ def test_it_has_time_zones_and_root_certificates(image: Image) -> None:
     """Python takes both from the system."""
     assert image.run("python -c 'import zoneinfo; print(zoneinfo.ZoneInfo(\"Asia/Tokyo\"))'") == "Asia/Tokyo\n"
     assert int(image.run(f'python -c "{COUNT_ROOTS}"')) > 100
+
+
+def test_it_can_open_a_bucket(image: Image) -> None:
+    """That needs the extra `s3`. No request is sent."""
+    settings = " ".join(f"{name}={value}" for name, value in aws_environment(1).items())
+    program = "from littlehorse.server.backup.bucket import Bucket; print(Bucket('s3://acme/lh').address)"
+    assert image.run(f'{settings} python -c "{program}"') == "s3://acme/lh\n"
 
 
 def test_a_webhook_over_tls_needs_the_root_certificates(image: Image, tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import subprocess
+import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -129,6 +130,13 @@ def test_the_container_has_the_ports_of_the_server(folder: Path) -> None:
     assert {int(port) for port in re.findall(r"^EXPOSE (.*)$", text, re.MULTILINE)[0].split()} == PORTS
     assert f"VOLUME {dict(variables)['LHS_STATE_DIR']}" in text
     assert re.search(r"^USER [1-9]\d*$", text, re.MULTILINE)
+
+
+def test_the_container_has_the_extra_for_buckets(folder: Path) -> None:
+    """Nothing can be installed in a running container. pip only warns about an extra that does not exist."""
+    extras = tomllib.loads((folder.parent / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    [names] = re.findall(r"pip install .*/source(?:\[(.*)\])?", (folder / "Containerfile").read_text())
+    assert any(package.startswith("botocore") for name in names.split(",") if name for package in extras[name])
 
 
 def test_compose(folder: Path) -> None:
