@@ -181,6 +181,11 @@ def _delay_in_trailers(code: grpc.StatusCode | None, trailers: Iterable[Any] | N
     """Returns the delay in seconds that the server requests, or None if the call must not be retried (PY-14)."""
     if code is not grpc.StatusCode.RESOURCE_EXHAUSTED:
         return None
+    return retry_info_seconds(trailers) or None
+
+
+def retry_info_seconds(trailers: Iterable[Any] | None) -> float | None:
+    """Returns the delay in the `RetryInfo` of a failed call's trailers, or None if they have none."""
     for key, value in trailers or ():
         if key != STATUS_DETAILS_HEADER:
             continue
@@ -191,8 +196,7 @@ def _delay_in_trailers(code: grpc.StatusCode | None, trailers: Iterable[Any] | N
         for detail in details:
             info = RetryInfo()
             if detail.Is(RetryInfo.DESCRIPTOR) and detail.Unpack(info):
-                seconds = info.retry_delay.seconds + info.retry_delay.nanos / 1_000_000_000
-                return seconds if seconds > 0 else None
+                return max(0.0, float(info.retry_delay.seconds + info.retry_delay.nanos / 1_000_000_000))
     return None
 
 

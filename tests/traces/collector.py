@@ -65,6 +65,8 @@ class Collector:
         """Path and headers of each request, including the refused ones."""
         self.refusals: list[Any] = []
         """HTTP statuses or gRPC codes for the next requests."""
+        self.refusal_headers: dict[str, Any] = {}
+        """Headers or trailers of a refusal."""
         self.answer = ExportTraceServiceResponse()
         self.may_answer = threading.Event()
         self.may_answer.set()
@@ -127,6 +129,8 @@ def http_collector(tls: ssl.SSLContext | None = None) -> Iterator[Collector]:
             answer = collector.answer.SerializeToString()
             with suppress(ConnectionError):  # the request has timed out
                 self.send_response(status)
+                for name, value in collector.refusal_headers.items():
+                    self.send_header(name, value)
                 self.send_header("Content-Type", "application/x-protobuf")
                 self.send_header("Content-Length", str(len(answer)))
                 self.end_headers()
@@ -157,6 +161,7 @@ def grpc_collector(credentials: grpc.ServerCredentials | None = None) -> Iterato
     class Service(trace_service_pb2_grpc.TraceServiceServicer):
         def Export(self, request: Any, context: Any) -> Any:
             if code := collector.receive("", dict(context.invocation_metadata()), request.SerializeToString()):
+                context.set_trailing_metadata(tuple(collector.refusal_headers.items()))
                 context.abort(code, "refused")
             return collector.answer
 

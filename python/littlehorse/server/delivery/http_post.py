@@ -6,13 +6,12 @@ import http.client
 import socket
 import ssl
 import threading
-import time
 from collections.abc import Mapping
-from email.utils import mktime_tz, parsedate_tz
 from http import HTTPStatus
 from urllib.parse import SplitResult, urlsplit
 
 from littlehorse.server.delivery.errors import DeliveryRejected, MessageTooLarge, ReceiverGone
+from littlehorse.server.delivery.retry_after import retry_after_ms
 
 # A delivery that takes longer has failed.
 RESPONSE_TIMEOUT = 10.0
@@ -99,7 +98,7 @@ def post(url: str, body: bytes, headers: Mapping[str, str]) -> None:
         raise ReceiverGone(answer, body=reason)
     if not 200 <= status < 300:
         note = " (the server does not follow redirects)" if 300 <= status < 400 else ""
-        raise DeliveryRejected(answer + note, _delay_ms(retry_after), reason)
+        raise DeliveryRejected(answer + note, retry_after_ms(retry_after), reason)
 
 
 def _beginning(response: http.client.HTTPResponse) -> str:
@@ -109,16 +108,6 @@ def _beginning(response: http.client.HTTPResponse) -> str:
     except (OSError, ValueError, http.client.HTTPException):
         return "(the body cannot be read)"
     return " ".join("".join(it if it.isprintable() else " " for it in text).split())
-
-
-def _delay_ms(retry_after: str) -> int:
-    """Returns the delay in a header `Retry-After`, which has seconds or a date; 0 if it has neither."""
-    try:
-        date = parsedate_tz(retry_after)
-        seconds = float(retry_after) if date is None else mktime_tz(date) - time.time()
-        return max(0, round(seconds * 1000))
-    except (ValueError, OverflowError):
-        return 0
 
 
 def _exchange(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import random
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -17,6 +18,8 @@ logger = logging.getLogger(__name__)
 
 # Pauses between the attempts of one request. Together they outlast the restart of a collector.
 RETRY_SECONDS = (0.25, 0.5, 1, 2, 4, 8, 15, 15, 15)
+# Each pause varies by this share, so that the servers of a cluster do not return at the same moment.
+RETRY_JITTER = 0.2
 # A collector may request a longer pause, up to this one.
 RETRY_SECONDS_MAX = 60
 # Time that a stopping server spends on the last spans. It must fit between the drain and the kill of a container.
@@ -98,11 +101,13 @@ class SpanExporter:
                 rejected, reason = send(request)
             except ExportFailed as error:
                 self._warn(str(error))
-                pause = next(pauses, None)
-                if not error.may_retry or pause is None or self._stopping.is_set():
+                if not error.may_retry or self._stopping.is_set():
                     return spans
-                self._stopping.wait(min(max(pause, error.delay_seconds), RETRY_SECONDS_MAX))
-                if self._is_abandoned:
+                pause = next(pauses, None)
+                backoff = (pause or 0) * random.uniform(1 - RETRY_JITTER, 1 + RETRY_JITTER)
+                # After the last attempt, the requested delay applies to the next request.
+                self._stopping.wait(min(max(backoff, error.delay_seconds), RETRY_SECONDS_MAX))
+                if pause is None or self._is_abandoned:
                     return spans
             except Exception as error:  # a bug must not end the export of later spans
                 self._warn(repr(error), error)

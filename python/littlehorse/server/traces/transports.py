@@ -12,8 +12,9 @@ from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import DecodeError
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from littlehorse.client_interceptors import retry_delay_seconds
+from littlehorse.client_interceptors import retry_info_seconds
 from littlehorse.connection.proxies import channel_options, request_proxies
+from littlehorse.server.delivery.retry_after import retry_after_ms
 from littlehorse.server.traces.errors import ExportFailed
 from littlehorse.server.traces.variables import Collector
 
@@ -25,13 +26,21 @@ RECONNECT_MS_MAX = 5_000
 
 _EXPORT = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 _PROTOBUF = "application/x-protobuf"
+# The answers that the specification of OTLP calls retryable. RESOURCE_EXHAUSTED is one only with a `RetryInfo`.
 _TEMPORARY_STATUSES = (
     HTTPStatus.TOO_MANY_REQUESTS,
     HTTPStatus.BAD_GATEWAY,
     HTTPStatus.SERVICE_UNAVAILABLE,
     HTTPStatus.GATEWAY_TIMEOUT,
 )
-_TEMPORARY_CODES = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.ABORTED)
+_TEMPORARY_CODES = (
+    grpc.StatusCode.CANCELLED,
+    grpc.StatusCode.DEADLINE_EXCEEDED,
+    grpc.StatusCode.ABORTED,
+    grpc.StatusCode.OUT_OF_RANGE,
+    grpc.StatusCode.UNAVAILABLE,
+    grpc.StatusCode.DATA_LOSS,
+)
 
 
 class HttpTransport:
@@ -69,11 +78,10 @@ class HttpTransport:
                 answer = b""
         if HTTPStatus.OK <= response.status_code < HTTPStatus.MULTIPLE_CHOICES:
             return _rejected(answer) if response.headers.get("Content-Type") == _PROTOBUF else (0, "")
-        retry_after = response.headers.get("Retry-After", "")
         raise ExportFailed(
             f"it answered {response.status_code}",
             may_retry=response.status_code in _TEMPORARY_STATUSES,
-            delay_seconds=float(retry_after) if retry_after.isdecimal() else 0,
+            delay_seconds=retry_after_ms(response.headers.get("Retry-After", "")) / 1000,
         )
 
     def close(self) -> None:
@@ -82,41 +90,54 @@ class HttpTransport:
 
 
 class GrpcTransport:
-    """Calls `Export` over one channel."""
+    """Calls `Export` over one channel, which is replaced when its certificates are renewed."""
 
     def __init__(self, collector: Collector) -> None:
-        """Raises OSError if a certificate cannot be read."""
         self._collector = collector
-        is_secure = collector.url.scheme == "https"
-        address = collector.address if collector.url.port else f"{collector.address}:{443 if is_secure else 80}"
-        options = [*channel_options(address), ("grpc.max_reconnect_backoff_ms", RECONNECT_MS_MAX)]
-        compression = grpc.Compression.Gzip if collector.uses_gzip else None
-        if is_secure:
-            authority = collector.certificate.read_bytes() if collector.certificate else None
-            chain, key = (
-                (file.read_bytes() for file in collector.client_files) if collector.client_files else [None] * 2
-            )
-            credentials = grpc.ssl_channel_credentials(authority, key, chain)
-            self._channel = grpc.secure_channel(address, credentials, options, compression)
-        else:
-            self._channel = grpc.insecure_channel(address, options, compression)
+        self._channel: grpc.Channel | None = None
+        self._certificates: list[bytes | None] = []
 
     def send(self, request: bytes) -> tuple[int, str]:
         """Returns how many spans the collector has rejected, and why. Raises ExportFailed."""
-        export, metadata = self._channel.unary_unary(_EXPORT, None, None), tuple(self._collector.headers.items())
+        export = self._current_channel().unary_unary(_EXPORT, None, None)
+        metadata = tuple(self._collector.headers.items())
         try:
             return _rejected(export(request, timeout=self._collector.timeout_seconds, metadata=metadata))
         except grpc.RpcError as error:
-            delay = retry_delay_seconds(error)
+            code, delay = error.code(), retry_info_seconds(error.trailing_metadata())
             raise ExportFailed(
-                f"{error.code().name}: {_one_line(error.details() or '')}",
-                may_retry=delay is not None or error.code() in _TEMPORARY_CODES,
+                f"{code.name}: {_one_line(error.details() or '')}",
+                may_retry=code in _TEMPORARY_CODES
+                or (code is grpc.StatusCode.RESOURCE_EXHAUSTED and delay is not None),
                 delay_seconds=delay or 0,
             ) from error
 
     def close(self) -> None:
         """Closes the channel."""
-        self._channel.close()
+        if self._channel is not None:
+            self._channel.close()
+
+    def _current_channel(self) -> grpc.Channel:
+        collector = self._collector
+        is_secure = collector.url.scheme == "https"
+        chain, key = collector.client_files or (None, None)
+        try:
+            certificates = [it.read_bytes() if it and is_secure else None for it in (collector.certificate, key, chain)]
+        except OSError as error:
+            raise ExportFailed(f"{error.filename} cannot be read: {error.strerror}", may_retry=True) from error
+        if self._channel is None or certificates != self._certificates:
+            address = collector.address if collector.url.port else f"{collector.address}:{443 if is_secure else 80}"
+            options = [*channel_options(address), ("grpc.max_reconnect_backoff_ms", RECONNECT_MS_MAX)]
+            compression = grpc.Compression.Gzip if collector.uses_gzip else None
+            if is_secure:
+                channel = grpc.secure_channel(
+                    address, grpc.ssl_channel_credentials(*certificates), options, compression
+                )
+            else:
+                channel = grpc.insecure_channel(address, options, compression)
+            self.close()
+            self._channel, self._certificates = channel, certificates
+        return self._channel
 
 
 def _rejected(answer: bytes) -> tuple[int, str]:
