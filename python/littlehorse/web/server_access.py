@@ -16,7 +16,12 @@ from littlehorse.client.direct import AsyncDirectChannel
 from littlehorse.client.waiting import ServerWaits
 from littlehorse.connection.proxies import proxy_of
 from littlehorse.web.dashboard.response import RequestError
-from littlehorse.web.dashboard.server_channel import ServerChannel, channel_arguments
+from littlehorse.web.dashboard.server_channel import (
+    CertificateVersion,
+    ServerChannel,
+    certificate_version,
+    channel_arguments,
+)
 from littlehorse.web_settings.process import WebSettings
 
 # Tokens with some hundred groups have half of this.
@@ -59,6 +64,7 @@ class ServerAccess:
         self.shared = ServerChannel(settings.server)
         self._is_published = settings.is_published
         self._channel: grpc.aio.Channel | None = None
+        self._version: CertificateVersion = None
         self._direct_channel: AsyncDirectChannel | None = None
         self.waits = ServerWaits()
         self._check: asyncio.Future[bool] | None = None
@@ -66,7 +72,8 @@ class ServerAccess:
 
     def channel(self) -> grpc.aio.Channel:
         """Returns the channel, which connects on first use. Raises RequestError."""
-        if self._channel is None:
+        version = certificate_version(self.target)
+        if self._channel is None or version not in (None, self._version):
             address, credentials, options = channel_arguments(self.target)
             if credentials is None:
                 self._channel = grpc.aio.insecure_channel(address, options)
@@ -74,6 +81,7 @@ class ServerAccess:
                     self._direct_channel = AsyncDirectChannel(address, **_DIRECT_SETTINGS)
             else:
                 self._channel = grpc.aio.secure_channel(address, credentials, options)
+            self._version = version
         return self._channel
 
     def direct_channel(self) -> AsyncDirectChannel | None:

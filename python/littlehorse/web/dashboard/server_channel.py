@@ -15,6 +15,8 @@ from littlehorse.web_settings.address import ServerTarget
 
 REPLY_BYTES_MAX = 64 << 20
 
+CertificateVersion = tuple[int, int, int] | None
+
 
 class ServerChannel:
     """A gRPC channel with the stub of the contract and the client of administrative RPCs."""
@@ -23,6 +25,7 @@ class ServerChannel:
         self._target = target
         self._lock = threading.Lock()
         self._connected: tuple[grpc.Channel, Any, AdminClient] | None = None
+        self._version: CertificateVersion = None
         self._is_closed = False
 
     def connect(self) -> tuple[grpc.Channel, Any, AdminClient]:
@@ -30,13 +33,16 @@ class ServerChannel:
         with self._lock:
             if self._is_closed:
                 raise RequestError(503, "UNAVAILABLE", "The dashboard is stopping.")
-            if self._connected is None:
+            version = certificate_version(self._target)
+            # Calls in progress keep the previous channel, which closes when it is collected.
+            if self._connected is None or version not in (None, self._version):
                 address, credentials, options = channel_arguments(self._target)
                 if credentials is None:
                     channel = grpc.insecure_channel(address, options)
                 else:
                     channel = grpc.secure_channel(address, credentials, options)
                 self._connected = channel, LittleHorseStub(channel), AdminClient(channel)
+                self._version = version
             return self._connected
 
     def close(self) -> None:
@@ -45,6 +51,18 @@ class ServerChannel:
             self._is_closed = True
             if self._connected is not None:
                 self._connected[0].close()
+
+
+def certificate_version(target: ServerTarget) -> CertificateVersion:
+    """Returns a value that changes when the certificate is renewed: a channel would refuse the new one when it
+    reconnects. Returns None without a certificate, and while the file is missing because it is being replaced."""
+    if target.certificate is None:
+        return None
+    try:
+        found = target.certificate.stat()
+    except OSError:
+        return None
+    return found.st_ino, found.st_size, found.st_mtime_ns
 
 
 def channel_arguments(target: ServerTarget) -> tuple[str, grpc.ChannelCredentials | None, list[tuple[str, Any]]]:
