@@ -26,7 +26,7 @@ ROOT = Path(__file__).resolve().parents[2]
 # Makefile targets that these pages mention are public.
 PAGES = ("README.md", "CONTRIBUTING.md")
 # Public modules that the published SDK lacks.
-OWN_MODULES = ("littlehorse.client", "littlehorse.testing", "littlehorse.pydantic_ai")
+OWN_MODULES = ("littlehorse.client", "littlehorse.durable", "littlehorse.testing", "littlehorse.pydantic_ai")
 _MAKE = re.compile(r"\bmake ([a-z][a-z-]+)")
 
 Names = dict[str, Any]

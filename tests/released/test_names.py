@@ -11,11 +11,7 @@ from tests.sdk.test_published_names import accepts
 ALSO_TAKES = {None: ("?", "+", "*"), "?": ("*",), "+": ("*",)}
 
 # Deliberate changes, each with its reason; cleared when a release renews `names.txt`.
-_MARKED_DEFAULTS = "the defaults mean the same, but show whether an option collides with a parameter of the task"
-DECIDED = {
-    "coroutine littlehorse.client.AsyncClient.run_task": _MARKED_DEFAULTS,
-    "function littlehorse.client.Client.run_task": _MARKED_DEFAULTS,
-}
+DECIDED: dict[str, str] = {}
 
 
 def is_compatible(kind: str, now: Any, then: Any) -> bool:
