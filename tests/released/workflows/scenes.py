@@ -80,8 +80,10 @@ async def cancel(_client: AsyncClient, run: AsyncRun) -> None:
 
 
 async def _user_task(run: AsyncRun) -> AsyncUserTask:
-    await async_until(run.waits_for, seconds=SECONDS)
-    (found,) = [it async for it in run.user_tasks()]
+    async def look() -> list[AsyncUserTask]:
+        return [it async for it in run.user_tasks()]
+
+    (found,) = await async_until(look, f"{run.id} has a user task", SECONDS)
     return found
 
 
