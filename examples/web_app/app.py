@@ -74,7 +74,7 @@ def create_app() -> FastAPI:
     @app.post("/payments/{reference:path}", status_code=204)
     async def settle(reference: str, amount: float) -> None:
         """Receives the payment provider's callback. It contains only the reference, and may arrive more than once."""
-        sent = await client().send_event("paid", reference, amount)
+        sent = await client().send_event("paid", reference, amount, event_id=reference)
         if not sent.is_taken:
             logger.warning("A payment for %s has arrived, but no order waits for it.", reference)
 

@@ -1,6 +1,7 @@
 """Status, results, events, following, cancellation and search."""
 
 import json
+from functools import partial
 
 import httpx
 import pytest
@@ -18,11 +19,14 @@ def test_a_run_waits_for_a_correlated_event(api: httpx.Client) -> None:
     assert [(each["kind"], each["subject"]) for each in started["reasons"]] == [("event", "paid")]
     assert ok(api.get(result), 202)["status"] == "RUNNING"
     assert "content must be a number" in problem(api.post("/events/paid", json={"key": "2026/7", "content": "9"}), 422)
-    assert ok(api.post("/events/paid", json={"key": "2026/7", "content": 9}), 201)["is_new"]
+    send = partial(api.post, "/events/paid", headers={"Idempotency-Key": "transfer/1"})
+    assert ok(send(json={"key": "2026/7", "content": 9}), 201)["is_new"]
     assert ok(api.get(result, params={"wait": 50}))["result"] == 9
-    again = ok(api.post("/events/paid", json={"key": "2026/7", "content": 9}))
+    again = ok(send(json={"key": "2026/7", "content": 9}))
     assert again == {"is_new": False, "is_taken": True, "runs": [run]}
-    assert "other content" in problem(api.post("/events/paid", json={"key": "2026/7", "content": 10}), 409)
+    assert "other content" in problem(send(json={"key": "2026/7", "content": 10}), 422)
+    further = ok(api.post("/events/paid", json={"key": "2026/7", "content": 9}), 201)
+    assert further == {"is_new": True, "is_taken": False, "runs": []}
     (event,) = ok(api.get(f"/runs/{run}/events"))["events"]
     assert (event["name"], event["content"]) == ("booked", 9)
     assert "not of parcel" in problem(api.get(f"/workflows/parcel/runs/{run}/result"), 404)

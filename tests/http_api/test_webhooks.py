@@ -36,6 +36,7 @@ secret_file = "standard"
 rules = [
   { when = { "/type" = "short" }, start = "fleeting" },
   { when = { "/type" = "consumed" }, event = "consumed", key = "/type" },
+  { when = { "/type" = "kept" }, event = "kept", key = "/type", content = "/amount" },
   { when = { "/type" = "missing" }, start = "missing" },
   { start = "checkout", inputs = { customer = "/customer", order = "/order", count = "/count" } },
 ]
@@ -164,14 +165,23 @@ def test_github_is_identified_by_its_body(api: httpx.Client) -> None:
         assert ok(from_github(api, ignored)) == {"outcome": "ignored"}
 
 
-def test_stripe_sends_a_correlated_event(api: httpx.Client, caplog: pytest.LogCaptureFixture) -> None:
-    """It may arrive before the run. A second one for the key is not lost silently."""
+def test_stripe_sends_a_correlated_event(api: httpx.Client) -> None:
+    """It may arrive before the run. Each delivery is one event of its key (05/E-87)."""
     assert ok(api.post(**from_stripe("evt_1", "in_1", 5, livemode=1))) == {"outcome": "ignored"}
-    outcomes = [ok(api.post(**from_stripe(id, "in_1", amount))) for id, amount in (("a", 7), ("a", 7), ("b", 8))]
-    assert [each["outcome"] for each in outcomes] == ["sent", "duplicate", "dropped"]
-    assert "'b' of webhook payments was dropped" in caplog.text
+    deliveries = (("a", 7), ("a", 7), ("b", 7), ("d", 8), ("a", 7))
+    outcomes = [ok(api.post(**from_stripe(id, "in_1", amount))) for id, amount in deliveries]
+    assert [each["outcome"] for each in outcomes] == ["sent", "duplicate", "sent", "sent", "duplicate"]
     assert ok(api.post("/workflows/invoice/runs?wait=50", json={"reference": "in_1"}), 201)["result"] == 7
     assert "/data/lines/0/a~1b" in problem(api.post(**from_stripe("c", "in_2", 7, data={})), 422)
+
+
+def test_a_second_event_is_not_lost_silently(api: httpx.Client, caplog: pytest.LogCaptureFixture) -> None:
+    """No Python workflow waits for this event, so its key takes one only."""
+    deliveries = (("a", 7), ("a", 7), ("b", 8))
+    outcomes = [ok(api.post(**standard(id, {"type": "kept", "amount": amount}))) for id, amount in deliveries]
+    assert [each["outcome"] for each in outcomes] == ["sent", "duplicate", "dropped"]
+    assert "'b' of webhook shop was dropped" in caplog.text
+    assert "other content" in problem(api.post("/events/kept", json={"key": "kept", "content": 9}), 409)
 
 
 @pytest.mark.parametrize(
@@ -212,7 +222,7 @@ def test_once_with_several_processes_and_a_crash(file: Path, tmp_path: Path) -> 
     ("old", "new", "reason"),
     [
         ('"stripe"\nsecret', '"paypal"\nsecret', "webhook payments: provider must be one of"),
-        ("content =", "contents =", "rule 1: there is no key contents"),
+        ("\ncontent =", "\ncontents =", "rule 1: there is no key contents"),
         ('"/data/amount"', '"data.amount"', "is not a JSON Pointer"),
         ('file = "stripe"', 'file = "github"', "hub and payments have the same secret"),
         ('file = "stripe"', 'file = "none"', "none cannot be read"),

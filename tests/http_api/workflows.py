@@ -174,6 +174,7 @@ def deploy_all(config: LHConfig) -> None:
     create_workflow_spec(Workflow("doomed", doomed), config)
     once = CorrelatedEventConfig(delete_after_first_correlation=True)
     create_external_event_def("consumed", config, correlated_event_config=once)
+    create_external_event_def("kept", config, correlated_event_config=CorrelatedEventConfig())
     text = TypeDefinition(primitive_type=VariableType.STR)
     fields = {
         "street": StructFieldDef(field_type=text),

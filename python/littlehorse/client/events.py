@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
 
+from littlehorse.client.errors import Conflict
+from littlehorse.connection.event_ids import SENT_BEFORE
 from littlehorse.model import CorrelatedEvent, ExternalEvent
 from littlehorse.text.run_ids import run_name
 
@@ -31,7 +33,7 @@ class Event:
 class SentEvent(_Truth):  # type: ignore[misc]
     """The result of `send_event`.
 
-    It is true if the event is new, and false if the server already had one with this key. `is_taken` says whether a run
+    It is true if the event is new, and false if the server already had it. `is_taken` says whether a run
     has received the event:
 
         if not client.send_event("paid", "invoice-7", 9.9).is_taken:
@@ -40,7 +42,7 @@ class SentEvent(_Truth):  # type: ignore[misc]
 
     is_taken: bool | None
     """Whether a run has taken the event. A run that reaches the step later takes it then; one that has ended does not.
-    None for an event that was sent before, if the client may not read events, or if it was deleted since."""
+    None for an event that was sent before if that is unknown, e.g. because the client may not read events."""
 
     runs: tuple[str, ...]
     """Ids of the runs that have taken the event, as in `run.id`."""
@@ -62,7 +64,15 @@ class SentEvent(_Truth):  # type: ignore[misc]
         """Returns the result for an event with a correlation key; None if it could not be read."""
         if event is None:
             return cls(is_new)
-        return cls(is_new, bool(event.external_events), tuple(run_name(id.wf_run_id) for id in event.external_events))
+        runs = tuple(dict.fromkeys(run_name(id.wf_run_id) for id in event.external_events))
+        return cls(is_new, bool(runs), runs)
+
+    @classmethod
+    def after_conflict(cls, conflict: Conflict, newest: CorrelatedEvent | None) -> Self:
+        """Returns the result for an event that its key has refused as a duplicate, from the key's newest event."""
+        # A run that has the newest event of a series has the earlier ones. Otherwise, nothing is known about them.
+        is_unknown = conflict.message == SENT_BEFORE and newest is not None and not newest.external_events
+        return cls.to_key(None if is_unknown else newest, is_new=False)
 
     @classmethod
     def to_run(cls, event: ExternalEvent | None, is_new: bool) -> Self:

@@ -62,14 +62,14 @@ class Rpcs(_Rpcs):
         super().__init__(config, is_async=False)
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
-        def call(request: Any, timeout: float) -> Any:
+        def call(request: Any, timeout: float, **options: Any) -> Any:
             for _ in self._config.bootstrap_servers[1:]:
                 try:
-                    return self._rpc(name)(request, timeout=timeout, **call_options(name))
+                    return self._rpc(name)(request, timeout=timeout, **call_options(name), **options)
                 except grpc.RpcError as error:
                     if not can_try_another(name, error):
                         raise
-            return self._rpc(name)(request, timeout=timeout, **call_options(name))
+            return self._rpc(name)(request, timeout=timeout, **call_options(name), **options)
 
         return call
 
@@ -81,13 +81,13 @@ class AsyncRpcs(_Rpcs):
         super().__init__(config, is_async=True)
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
-        async def call(request: Any, timeout: float) -> Any:
+        async def call(request: Any, timeout: float, **options: Any) -> Any:
             for _ in self._config.bootstrap_servers[1:]:
                 try:
-                    return await self._rpc(name)(request, timeout=timeout, **call_options(name))
+                    return await self._rpc(name)(request, timeout=timeout, **call_options(name), **options)
                 except grpc.RpcError as error:
                     if not can_try_another(name, error):
                         raise
-            return await self._rpc(name)(request, timeout=timeout, **call_options(name))
+            return await self._rpc(name)(request, timeout=timeout, **call_options(name), **options)
 
         return call

@@ -29,6 +29,8 @@ pub struct CompiledWfSpec {
     pub variable_types: BTreeMap<String, pb::TypeDefinition>,
     /// Definitions of the variables that have index entries, by name.
     pub indexed_variables: BTreeMap<String, pb::ThreadVarDef>,
+    /// Names of the events that its nodes await with a correlation key.
+    pub keyed_events: BTreeSet<String>,
     /// Whether a ThreadSpec has its completed threads archived after some time.
     pub archives_threads: bool,
     /// Access level of each variable, by name.
@@ -61,6 +63,15 @@ pub struct CompiledThreadSpec {
     pub next_task_defs: NextTaskDefs,
 }
 
+fn keyed_events(wf_spec: &pb::WfSpec) -> BTreeSet<String> {
+    let nodes = wf_spec.thread_specs.values().flat_map(|thread| thread.nodes.values());
+    let definitions = nodes.filter_map(|node| match &node.node {
+        Some(pb::node::Node::ExternalEvent(it)) if it.correlation_key.is_some() => it.external_event_def_id.as_ref(),
+        _ => None,
+    });
+    definitions.map(|id| id.name.clone()).collect()
+}
+
 impl CompiledWfSpec {
     /// Derives the data of a stored WfSpec.
     pub fn new(uid: u64, wf_spec: pb::WfSpec) -> Self {
@@ -79,6 +90,7 @@ impl CompiledWfSpec {
             }
         }
         let unsupported_feature = unsupported_feature(&wf_spec);
+        let keyed_events = keyed_events(&wf_spec);
         let archives_threads = wf_spec.thread_specs.values().any(|thread| thread.retention_policy.is_some());
         let nodes = wf_spec.thread_specs.values().flat_map(|thread| thread.nodes.values());
         let uses_user_tasks = nodes.into_iter().any(|node| matches!(node.node, Some(pb::node::Node::UserTask(_))));
@@ -98,6 +110,7 @@ impl CompiledWfSpec {
             threads,
             variable_types,
             indexed_variables,
+            keyed_events,
             archives_threads,
             access_levels,
             inherits_variables,

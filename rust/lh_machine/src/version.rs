@@ -18,7 +18,7 @@ impl MachineVersion {
     pub const FIRST: Self = Self(0);
 
     /// Version that this machine stamps its batches with.
-    pub const CURRENT: Self = Self(10);
+    pub const CURRENT: Self = Self(11);
 
     /// Returns the version that a batch was written with.
     pub fn from_stamp(stamp: &Stamp) -> Self {
@@ -267,6 +267,12 @@ impl MachineVersion {
     /// (06/U-90).
     pub fn has_inboxes(self) -> bool {
         self.0 >= 10
+    }
+
+    /// Returns whether a key of a Python workflow has a series of events, of which a run receives each once. Before
+    /// version 11, it had one event, which every wait received again (05/E-86, E-88).
+    pub fn has_event_series(self) -> bool {
+        self.0 >= 11
     }
 
     /// Returns whether runs can be cancelled. Before version 9, the command for it was rejected (03/E-710).

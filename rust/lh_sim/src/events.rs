@@ -101,7 +101,8 @@ pub async fn correlate(simulation: Arc<Simulation>, id: String, mut random: Rand
     simulation.remember_correlated(&id);
     for _ in 0..ATTEMPTS_MAX {
         let token = format!("{id} {}", random.bits());
-        let request = pb::PutCorrelatedEventRequest {
+        let request = lh_machine::internal::PutCorrelatedEvent {
+            event_id: String::new(),
             key: key.to_owned(),
             external_event_def_id: Some(pb::ExternalEventDefId { name: definition.to_owned() }),
             content: Some(content(&token)),

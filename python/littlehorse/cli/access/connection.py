@@ -133,11 +133,13 @@ class Connection:
         """The channel and its two clients, for code that calls them itself. Their calls name no tenant."""
         return self._channel, self._stub, self._admin
 
-    def call(self, rpc: str, request: Any, seconds: float = CALL_SECONDS) -> Any:
-        """Calls an RPC with this timeout; returns its response."""
+    def call(
+        self, rpc: str, request: Any, seconds: float = CALL_SECONDS, metadata: tuple[tuple[str, str], ...] = ()
+    ) -> Any:
+        """Calls an RPC with this timeout, and one of the contract with further metadata; returns its response."""
         if is_admin_rpc(rpc):
             return self.call_admin(rpc, request, seconds)
-        return getattr(self._stub, rpc)(request, timeout=seconds, metadata=self._metadata)
+        return getattr(self._stub, rpc)(request, timeout=seconds, metadata=(*self._metadata, *metadata))
 
     def call_admin(self, rpc: str, request: Message, seconds: float = CALL_SECONDS) -> Any:
         """Calls an administrative RPC with this timeout; returns its response."""

@@ -11,6 +11,8 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import whole_number
+from littlehorse.client.keys import id_of_key
+from littlehorse.connection.event_ids import event_metadata
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -52,6 +54,9 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     )
     correlated.add_argument("key", metavar="KEY", help="the key that the runs are waiting for, e.g. a payment's number")
     _add_content(correlated)
+    correlated.add_argument(
+        "--event-id", metavar="ID", help="id of this one event: the key refuses a second one with it"
+    )
     correlated.set_defaults(carry_out=post_correlated_event)
 
 
@@ -105,12 +110,15 @@ def _event_state(connection: Connection, event: ExternalEvent) -> str:
 
 def post_correlated_event(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls PutCorrelatedEvent."""
+    if arguments.event_id == "":
+        raise CliError("--event-id is empty: give an id, or leave out --event-id.", exit_code=2)
+    event_id = None if arguments.event_id is None else id_of_key(arguments.event_id)
     request = PutCorrelatedEventRequest(
         key=arguments.key,
         external_event_def_id=ExternalEventDefId(name=arguments.event),
         content=_content(connection, arguments),
     )
-    reply: CorrelatedEvent = connection.call("PutCorrelatedEvent", request)
+    reply: CorrelatedEvent = connection.call("PutCorrelatedEvent", request, metadata=event_metadata(event_id))
     note = "" if reply.external_events else "No run is waiting for this key. The event is kept until one is."
     return CommandResult(reply, show.correlated_event(reply), note)
 

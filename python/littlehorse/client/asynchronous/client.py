@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
 from datetime import datetime, timedelta
+from functools import partial
 from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, overload
 
@@ -33,6 +34,7 @@ from littlehorse.client.waiting import Status
 from littlehorse.client.workflow_call import AnyWorkflow, require_clear_options, workflow_name
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest
+from littlehorse.connection.event_ids import event_metadata
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.limit import Limit
 from littlehorse.model import (
@@ -438,29 +440,35 @@ class AsyncClient:
                 return
             request.bookmark = page.bookmark
 
-    async def send_event(self, name: str, key: Key, content: Any = None) -> SentEvent:
+    async def send_event(self, name: str, key: Key, content: Any = None, *, event_id: Key | None = None) -> SentEvent:
         """Sends an event to any run that waits for this key, now or later. The sender does not need a run id.
 
-        The result is false if the server already has an event with this name and key; the call then has no effect. Its
-        attribute `is_taken` says whether a run has taken the event: if not, it stays until one waits for it. Raises
-        InvalidRequest for an unknown event, or one that is not correlated. To send an event to a known run, see
-        `Run.send_event`.
+        A run of a Python workflow receives each event of a key once, in order. Otherwise, a key takes one event.
+        The result is false if the key has that one already, or one with this `event_id`; the call then has no effect.
+        Its attribute `is_taken` says whether a run has taken the event: if not, it stays until one waits for it. Raises
+        InvalidRequest for an unknown event, one that is not correlated, or an id that was used for other content, and
+        ClientError if the key is full. To send an event to a known run, see `Run.send_event`.
 
         Args:
             name: Name of the event, as in `receive(name, key=...)` or `wait_for_event(name, correlation_id=...)`.
             key: The `correlation_id` that the run waits for, such as the reference of a payment. An integer or a UUID
                 is converted to a string.
             content: The content of the event.
+            event_id: Identifies this one event among those of its key, such as the id of a transaction. It makes
+                repeated calls safe. Without it, each call sends a further event.
         """
         definition, rpcs = ExternalEventDefId(name=name), self._connection.rpcs
         request = PutCorrelatedEventRequest(
             key=key_text(key), external_event_def_id=definition, content=to_request_value(content, name)
         )
+        put = partial(
+            rpcs.PutCorrelatedEvent, metadata=event_metadata(None if event_id is None else id_of_key(event_id))
+        )
         try:
-            return SentEvent.to_key(await self._connection.call(rpcs.PutCorrelatedEvent, request), is_new=True)
-        except Conflict:  # PutCorrelatedEvent returns this status for a duplicate key only (05/E-46)
+            return SentEvent.to_key(await self._connection.call(put, request), is_new=True)
+        except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)
             id = CorrelatedEventId(key=request.key, external_event_def_id=definition)
-            return SentEvent.to_key(await self._connection.read(rpcs.GetCorrelatedEvent, id), is_new=False)
+            return SentEvent.after_conflict(conflict, await self._connection.read(rpcs.GetCorrelatedEvent, id))
 
     async def put_limit(self, limit: Limit) -> None:
         """Stores a limit, or replaces the one with its name. It applies immediately, including to waiting work.

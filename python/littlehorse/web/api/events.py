@@ -11,6 +11,7 @@ from littlehorse.client.catalog.descriptions import time_text
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.errors import Conflict, NotAllowed
 from littlehorse.client.events import SentEvent
+from littlehorse.connection.event_ids import SENT_BEFORE, event_metadata
 from littlehorse.model import (
     CorrelatedEventId,
     ExternalEventDefId,
@@ -31,17 +32,19 @@ from littlehorse.web.api.responses import Problem, json_response
 
 
 async def send_to_key(
-    connection: CallerConnection, name: str, key: str, content: VariableValue
+    connection: CallerConnection, name: str, key: str, content: VariableValue, event_id: str | None
 ) -> tuple[SentEvent, bool]:
-    """Sends a correlated event. Also returns whether it was dropped because its key has one with other content."""
+    """Sends a correlated event. Also returns whether it was dropped because its key takes one only, and has another."""
     definition, rpcs = ExternalEventDefId(name=name), connection.rpcs
     request = PutCorrelatedEventRequest(key=key, external_event_def_id=definition, content=content)
+    put = connection.with_metadata(event_metadata(event_id)).rpcs.PutCorrelatedEvent
     try:
-        return SentEvent.to_key(await connection.call(rpcs.PutCorrelatedEvent, request), is_new=True), False
-    except Conflict:  # only a duplicate key has this status (05/E-46)
+        return SentEvent.to_key(await connection.call(put, request), is_new=True), False
+    except Conflict as conflict:  # only a duplicate has this status (05/E-46, E-87)
         id = CorrelatedEventId(key=key, external_event_def_id=definition)
-        earlier = await connection.read(rpcs.GetCorrelatedEvent, id)
-        return SentEvent.to_key(earlier, is_new=False), earlier is not None and differs(content, earlier.content)
+        stored = await connection.read(rpcs.GetCorrelatedEvent, id)
+        is_dropped = conflict.message != SENT_BEFORE and stored is not None and differs(content, stored.content)
+        return SentEvent.after_conflict(conflict, stored), is_dropped
 
 
 def _response(sent: SentEvent) -> Response:
@@ -57,7 +60,7 @@ async def _post_to_key(call: Call) -> Response:
     name, fields = call.path["event"], await call.fields()
 
     async def send(event: EventInterface) -> tuple[SentEvent, bool]:
-        return await send_to_key(call.connection, name, fields["key"], await _content(call, event, fields))
+        return await send_to_key(call.connection, name, fields["key"], await _content(call, event, fields), call.key_id)
 
     sent, is_dropped = await call.services.events.use(call.connection, name, send)
     if is_dropped:
@@ -133,10 +136,11 @@ OPERATIONS = [
         "POST",
         "/events/{event}",
         "send_event_to_key",
-        "Send an event to the runs that wait for a key, now or later; 409 if the key has another one",
+        "Send an event to the runs that wait for a key, now or later; 409 if the key takes no further one",
         _post_to_key,
         _RESPONSES,
         body=record_schema({"key": schemas.NAME, "content": _CONTENT}, ["key"]),
+        has_key=True,
     ),
     Operation(
         "GET",

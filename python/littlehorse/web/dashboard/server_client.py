@@ -9,6 +9,7 @@ import grpc
 from google.protobuf.message import Message
 
 from littlehorse.connection.admin.client import is_admin_rpc
+from littlehorse.connection.event_ids import event_metadata
 from littlehorse.model import (
     TaskDefId,
     TaskWorkerGroup,
@@ -103,7 +104,9 @@ class ServerClient:
         """Calls an RPC; returns its response. Raises grpc.RpcError."""
         if is_admin_rpc(rpc):
             return self.call_admin(rpc, request)
-        return getattr(self._channel.connect()[1], rpc)(request, timeout=CALL_SECONDS, metadata=self._metadata())
+        # Each event that a person sends is a new one.
+        metadata = self._metadata() + (event_metadata() if rpc == "PutCorrelatedEvent" else ())
+        return getattr(self._channel.connect()[1], rpc)(request, timeout=CALL_SECONDS, metadata=metadata)
 
     def call_with_metadata(self, rpc: str, request: Any) -> tuple[Any, dict[str, str | bytes]]:
         """Calls an RPC; returns its response and the initial metadata."""

@@ -4,7 +4,11 @@
 //! Each pair of key and definition has one record, in the shard given by the hash of both: the event, if it was put,
 //! and the NodeRuns that wait for it. The record is stored like that of a run without a WfSpec, so that fetching,
 //! eviction, timers and index entries work as for runs (decision 013). When an event and waiting NodeRuns match, each
-//! NodeRun gets an ExternalEvent by message.
+//! NodeRun gets an ExternalEvent by message. A key of a Python workflow can have a [`series`] of events.
+
+mod series;
+
+use std::collections::BTreeMap;
 
 use super::{auxiliary_record, put_external_event};
 use crate::{
@@ -21,7 +25,7 @@ pub fn record_id(definition: &str, correlation_key: &str) -> pb::WfRunId {
 }
 
 /// Returns the key of the record that an event would be put into.
-pub fn put_key(tenant: &str, request: &pb::PutCorrelatedEventRequest) -> Vec<u8> {
+pub fn put_key(tenant: &str, request: &internal::PutCorrelatedEvent) -> Vec<u8> {
     let definition = request.external_event_def_id.as_ref().map_or("", |id| &id.name);
     key::run(tenant, &record_id(definition, &request.key))
 }
@@ -38,7 +42,7 @@ pub(crate) fn definition_of(id: &pb::CorrelatedEventId) -> &str {
 /// Maximum size of the ExternalEvents that one command creates, in bytes: each waiting NodeRun gets the whole content.
 const COPIES_BYTES_MAX: usize = 32 << 20;
 
-impl CommandBehavior for pb::PutCorrelatedEventRequest {
+impl CommandBehavior for internal::PutCorrelatedEvent {
     fn properties(&self) -> CommandProperties<'_> {
         CommandProperties::new("PutCorrelatedEvent", AdmissionClass::ExistingWork).deferrable()
     }
@@ -51,8 +55,10 @@ impl CommandBehavior for pb::PutCorrelatedEventRequest {
     ///
     /// # Errors
     /// In the order of 05/E-44..46: `INVALID_ARGUMENT` for the key, the definition and the content, `ALREADY_EXISTS`.
+    /// For a further event of a series, those of 05/E-87 and E-89.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        if !correlation::is_key(&self.key, MachineVersion::from_stamp(stamp)) {
+        let version = MachineVersion::from_stamp(stamp);
+        if !correlation::is_key(&self.key, version) {
             return Err(Rejection::invalid("The key must not be empty."));
         }
         let id =
@@ -70,15 +76,16 @@ impl CommandBehavior for pb::PutCorrelatedEventRequest {
         let content = self.content.clone().unwrap_or_default();
         check_content(state, tenant, &definition, content.clone())?;
         let record_key = record_key(tenant, &id);
-        let mut record = match state.take_auxiliary(&record_key) {
-            Some(record) if event_of(&record).is_some() => {
+        let mut record = state.take_auxiliary(&record_key).unwrap_or_else(|| Box::new(empty(tenant, &id)));
+        if let Some(correlation) = record.kind.correlation().filter(|correlation| correlation.event.is_some()) {
+            // A rejected command changes nothing, so expired events are removed from a copy.
+            let mut current = correlation.clone();
+            series::remove_expired(&mut current, config.ttl_seconds, stamp.now_ms);
+            if let Err(rejection) = check_further(self, state, stamp, tenant, &current, &content) {
                 state.return_run(record);
-                let text = format!("CorrelatedEvent {}/{name} already exists.", id.key);
-                return Err(Rejection::new(RejectionCode::AlreadyExists, text));
+                return Err(rejection);
             }
-            Some(record) => record,
-            None => Box::new(empty(tenant, &id)),
-        };
+        }
         let waiting = record.kind.correlation().map_or(0, |correlation| correlation.waiting.len());
         if waiting.saturating_mul(prost::Message::encoded_len(&content)) > COPIES_BYTES_MAX {
             state.return_run(record);
@@ -91,7 +98,8 @@ impl CommandBehavior for pb::PutCorrelatedEventRequest {
             content: Some(content),
             external_events: Vec::new(),
         };
-        record.kind.as_key().event = Some(event);
+        series::push(record.kind.as_key(), event, version.has_event_series().then(|| self.event_id.clone()));
+        record.deadlines.clear();
         if let Some(seconds) = config.ttl_seconds {
             let due_ms = stamp.now_ms.saturating_add(seconds.saturating_mul(1000));
             deadline::add(
@@ -101,10 +109,27 @@ impl CommandBehavior for pb::PutCorrelatedEventRequest {
                 Kind::CorrelatedEventTtl(internal::deadline::CorrelatedEventTtl {}),
             );
         }
-        let event = correlate(state, stamp, &mut record, effects).unwrap_or_default();
+        let event = correlate(state, stamp, &mut record, 0, effects).unwrap_or_default();
         auxiliary_record::put_back_or_delete(state, stamp, record, effects);
         Ok(Reply::CorrelatedEvent(Box::new(event)))
     }
+}
+
+/// Checks that a key that has an event accepts this one, too (05/E-46, E-86).
+fn check_further(
+    put: &internal::PutCorrelatedEvent,
+    state: &State,
+    stamp: &Stamp,
+    tenant: &str,
+    correlation: &internal::Correlation,
+    content: &pb::VariableValue,
+) -> Result<(), Rejection> {
+    let name = put.external_event_def_id.as_ref().map_or("", |id| &id.name);
+    let has_id = MachineVersion::from_stamp(stamp).has_event_series() && !put.event_id.is_empty();
+    if has_id && state.definitions.has_event_series(tenant, name) {
+        return series::check_new(correlation, &put.event_id, content, stamp.now_ms);
+    }
+    Err(Rejection::new(RejectionCode::AlreadyExists, format!("CorrelatedEvent {}/{name} already exists.", put.key)))
 }
 
 impl CommandBehavior for pb::DeleteCorrelatedEventRequest {
@@ -131,14 +156,15 @@ pub(super) fn await_key(
     state: &mut State,
     stamp: &Stamp,
     tenant: &str,
-    id: &pb::CorrelatedEventId,
-    node_run_id: &pb::NodeRunId,
+    message: &internal::AwaitCorrelation,
     effects: &mut Effects,
 ) {
+    let (Some(id), Some(node_run_id)) = (&message.id, &message.node_run_id) else { return };
     let record = state.take_auxiliary(&record_key(tenant, id));
     let mut record = record.unwrap_or_else(|| Box::new(empty(tenant, id)));
-    record.kind.as_key().waiting.push(node_run_id.clone());
-    correlate(state, stamp, &mut record, effects);
+    let first_new = record.kind.as_key().waiting.len();
+    series::add_waiter(record.kind.as_key(), node_run_id.clone(), message.received.clone());
+    correlate(state, stamp, &mut record, first_new, effects);
     auxiliary_record::put_back_or_delete(state, stamp, record, effects);
 }
 
@@ -153,20 +179,17 @@ pub(super) fn stop_awaiting_key(
 ) {
     let Some(mut record) = state.take_auxiliary(&record_key(tenant, id)) else { return };
     if let Some(correlation) = record.kind.correlation_mut() {
-        correlation.waiting.retain(|waiting| waiting != node_run_id);
+        let others = series::take_waiters(correlation).into_iter().filter(|(waiting, _)| waiting != node_run_id);
+        others.for_each(|(waiting, received)| series::add_waiter(correlation, waiting, received));
     }
     auxiliary_record::put_back_or_delete(state, stamp, record, effects);
 }
 
-/// Returns the event of this record, if it was put.
-pub fn event_of(record: &Run) -> Option<&pb::CorrelatedEvent> {
-    record.kind.correlation()?.event.as_ref()
-}
-
-/// Removes an event that has expired or was deleted.
+/// Removes an event that has expired or was deleted, and the earlier ones of its series.
 pub(super) fn remove_event(record: &mut Run) {
     if let Some(correlation) = record.kind.correlation_mut() {
-        correlation.event = None;
+        (correlation.event, correlation.event_id) = (None, None);
+        correlation.earlier.clear();
         correlation.sent.clear();
     }
     record.deadlines.clear();
@@ -181,46 +204,72 @@ fn empty(tenant: &str, id: &pb::CorrelatedEventId) -> Run {
     tree_record::new_auxiliary(tenant, &record_id(definition_of(id), &id.key), Default::default())
 }
 
-/// Sends an ExternalEvent to each waiting NodeRun, if there is an event (05/E-50). Returns the updated event, even if
-/// it was deleted by its first correlation. If the definition was replaced and no longer accepts the content, the event
-/// remains without effect.
-fn correlate(state: &mut State, stamp: &Stamp, record: &mut Run, effects: &mut Effects) -> Option<pb::CorrelatedEvent> {
+/// Sends each waiting NodeRun its next event, if there is one (05/E-50, E-88). Returns the updated newest event, even
+/// if it was deleted by its first correlation. If the definition was replaced and no longer accepts a content, the
+/// event remains without effect. `first_new` as in [`series::next_indexes`].
+fn correlate(
+    state: &mut State,
+    stamp: &Stamp,
+    record: &mut Run,
+    first_new: usize,
+    effects: &mut Effects,
+) -> Option<pb::CorrelatedEvent> {
     let tenant = record.tenant.clone();
     let correlation = record.kind.correlation_mut()?;
-    let event = correlation.event.as_mut()?;
-    let name = definition_of(event.id.as_ref()?).to_owned();
-    let definition = state.definitions.external_event_def(&tenant, &name);
-    let correlatable = definition.filter(|definition| definition.correlated_event_config.is_some());
-    let Some(definition) = correlatable.filter(|_| !correlation.waiting.is_empty()) else { return Some(event.clone()) };
-    let Ok(content) = check_content(state, &tenant, &definition, event.content.clone().unwrap_or_default()) else {
-        return Some(event.clone());
+    let id = correlation.event.as_ref()?.id.clone()?;
+    let Some(definition) = state.definitions.external_event_def(&tenant, definition_of(&id)) else {
+        return correlation.event.clone();
     };
-    for waiting in std::mem::take(&mut correlation.waiting) {
+    let Some(config) = definition.correlated_event_config else { return correlation.event.clone() };
+    series::remove_expired(correlation, config.ttl_seconds, stamp.now_ms);
+    let (indexes, newest) = (series::next_indexes(correlation, first_new), correlation.earlier.len());
+    let (mut contents, mut last_sent) = (BTreeMap::new(), None);
+    for ((waiting, received), index) in series::take_waiters(correlation).into_iter().zip(indexes) {
+        let next = index.and_then(|index| {
+            let event = series::event_mut(correlation, index)?;
+            let checked = || check_content(state, &tenant, &definition, event.content.clone().unwrap_or_default()).ok();
+            let content = contents.entry(index).or_insert_with(checked).clone()?;
+            Some((event, content))
+        });
+        let Some((event, content)) = next else {
+            series::add_waiter(correlation, waiting, received);
+            continue;
+        };
         let Some(wf_run_id) = waiting.wf_run_id else { continue };
         let target = state.slots.route(&tenant, key::root_id(&wf_run_id));
-        let id = pb::ExternalEventId {
+        let made_id = pb::ExternalEventId {
             wf_run_id: Some(wf_run_id),
-            external_event_def_id: event.id.as_ref()?.external_event_def_id.clone(),
+            external_event_def_id: id.external_event_def_id.clone(),
             guid: guid(state, stamp),
         };
+        event.external_events.push(made_id.clone());
         let made = pb::ExternalEvent {
-            id: Some(id.clone()),
+            id: Some(made_id),
             created_at: Some(timestamp(stamp.now_ms)),
-            content: Some(content.clone()),
+            content: Some(content),
             thread_run_number: Some(waiting.thread_run_number),
             node_run_position: Some(waiting.position),
             claimed: false,
         };
-        let message = Message::DeliverCorrelatedEvent(internal::DeliverCorrelatedEvent { event: Some(made) });
-        let sequence = outbox::send(state, target, &tenant, message, effects);
-        correlation.sent.push(Sent { target_shard: target, sequence });
-        event.external_events.push(id);
+        let mut message = internal::DeliverCorrelatedEvent { event: Some(made), ..Default::default() };
+        if MachineVersion::from_stamp(stamp).has_event_series() || !received.is_empty() {
+            message.key.clone_from(&id.key);
+            let follows = received.into_iter().next().unwrap_or_default();
+            message.follows = Some(follows).filter(|_| !config.delete_after_first_correlation);
+        }
+        let sequence = outbox::send(state, target, &tenant, Message::DeliverCorrelatedEvent(message), effects);
+        if index == Some(newest) {
+            correlation.sent.push(Sent { target_shard: target, sequence });
+        }
+        last_sent = last_sent.max(index);
     }
-    let event = event.clone();
-    if definition.correlated_event_config.is_some_and(|config| config.delete_after_first_correlation) {
-        remove_event(record);
+    let event = correlation.event.clone();
+    match last_sent.filter(|_| config.delete_after_first_correlation) {
+        Some(index) if index == newest => remove_event(record),
+        Some(index) => drop(correlation.earlier.drain(..=index)),
+        None => {}
     }
-    Some(event)
+    event
 }
 
 /// Returns a unique guid: shard and sequence of the message make it unique, the seed of the

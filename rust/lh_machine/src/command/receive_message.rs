@@ -3,7 +3,7 @@
 
 use super::{correlated_event, run_wf, scheduled_wf_run};
 use crate::{
-    Effects, Rejection, Reply, Stamp, State,
+    Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{self, PermitDecision, permit_decision, receive_message::Message},
     key,
@@ -11,7 +11,7 @@ use crate::{
     missing_records::{ancestor_records, family_records},
     mutants::{self, Mutant},
     outbox, pb,
-    run::{Run, advance, edge, events},
+    run::{NodeRunRef, Run, advance, correlation, edge, events},
 };
 
 /// The record that a message concerns.
@@ -103,17 +103,13 @@ impl CommandBehavior for internal::ReceiveMessage {
         }
         match &self.message {
             Some(Message::AwaitCorrelation(message)) => {
-                let (Some(id), Some(node_run_id)) = (&message.id, &message.node_run_id) else { return Ok(Reply::Done) };
-                correlated_event::await_key(state, stamp, tenant, id, node_run_id, effects);
+                correlated_event::await_key(state, stamp, tenant, message, effects)
             }
             Some(Message::StopAwaitingCorrelation(message)) => {
                 let (Some(id), Some(node_run_id)) = (&message.id, &message.node_run_id) else { return Ok(Reply::Done) };
                 correlated_event::stop_awaiting_key(state, stamp, tenant, id, node_run_id, effects);
             }
-            Some(Message::DeliverCorrelatedEvent(message)) => {
-                let Some(event) = &message.event else { return Ok(Reply::Done) };
-                deliver_event(state, stamp, tenant, event, effects);
-            }
+            Some(Message::DeliverCorrelatedEvent(message)) => deliver_event(state, stamp, tenant, message, effects),
             Some(Message::VariableWritten(message)) => {
                 let Some(id) = &message.wf_run_id else { return Ok(Reply::Done) };
                 recheck(state, stamp, tenant, id, effects);
@@ -164,13 +160,25 @@ fn recheck(state: &mut State, stamp: &Stamp, tenant: &str, id: &pb::WfRunId, eff
 
 /// Adds the event to those of its run and advances the run. A deleted run gets none (05/E-50, E-52), nor does a NodeRun
 /// that already has it: it may have stopped waiting and started again while the event was in transit. The event
-/// triggers no interrupts (05/E-56).
-fn deliver_event(state: &mut State, stamp: &Stamp, tenant: &str, event: &pb::ExternalEvent, effects: &mut Effects) {
+/// triggers no interrupts (05/E-56). Under Python rules, the event is for the run instead of the NodeRun (05/E-88).
+fn deliver_event(
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    message: &internal::DeliverCorrelatedEvent,
+    effects: &mut Effects,
+) {
+    let Some(event) = &message.event else { return };
     let Some(id) = &event.id else { return };
     let Some(wf_run_id) = &id.wf_run_id else { return };
     let (name, _) = events::names(id);
     let run_key = key::run(tenant, wf_run_id);
-    let has_it = |run: &Run| run.events.has_duplicate(event) && !mutants::is_on(Mutant::MessageTakenTwice);
+    let node_ref = NodeRunRef::new(event.thread_run_number(), event.node_run_position());
+    let is_of_series = |run: &Run| {
+        !message.key.is_empty() && correlation::reads_series(run, node_ref, MachineVersion::from_stamp(stamp))
+    };
+    let has_it =
+        |run: &Run| !is_of_series(run) && run.events.has_duplicate(event) && !mutants::is_on(Mutant::MessageTakenTwice);
     if state.run(&run_key).is_none_or(has_it) {
         return;
     }
@@ -178,7 +186,11 @@ fn deliver_event(state: &mut State, stamp: &Stamp, tenant: &str, event: &pb::Ext
     // If the definition was deleted meanwhile, the event has no retention period.
     let definition = state.definitions.external_event_def(tenant, &name).unwrap_or_default();
     let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
-    events::post(&mut run, event.clone(), &definition);
+    if is_of_series(&run) {
+        correlation::receive_next(&mut run, node_ref, message, &definition, &mut context);
+    } else {
+        events::post(&mut run, event.clone(), &definition);
+    }
     let run = advance::advance(run, &mut context);
     let related_runs = context.related_runs;
     state.put_back(run, related_runs);

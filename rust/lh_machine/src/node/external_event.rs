@@ -99,7 +99,7 @@ fn is_older_event_awaited(run: &Run, node_ref: NodeRunRef) -> bool {
         let record = run.nodes.get(&node_ref).filter(|record| !record.is_abandoned)?;
         let node_run = record.node_run.as_ref().filter(|node_run| node_run.failures.is_empty())?;
         let Some(pb::node_run::NodeType::ExternalEvent(waiting)) = &node_run.node_type else { return None };
-        run.events.eligible_sequence(&waiting.external_event_def_id.as_ref()?.name, node_ref)
+        events::eligible(run, &waiting.external_event_def_id.as_ref()?.name, node_ref).map(|posted| posted.sequence)
     };
     let Some(own) = sequence(node_ref) else { return false };
     let running = run.wf_run.thread_runs.iter().filter(|thread| thread.status() == pb::LhStatus::Running);
@@ -109,7 +109,8 @@ fn is_older_event_awaited(run: &Run, node_ref: NodeRunRef) -> bool {
 /// Returns whether the next event for a node that has timed out arrived before that, while its thread was halted.
 fn has_event_in_time(run: &Run, definition: &str, node_ref: NodeRunRef) -> bool {
     let timeout_ms = run.nodes.get(&node_ref).map(|record| record.event_timeout_ms).filter(|ms| *ms != 0);
-    let created = run.events.eligible(definition, node_ref).and_then(|event| event.created_at.as_ref());
+    let created =
+        events::eligible(run, definition, node_ref).and_then(|posted| posted.event.as_ref()?.created_at.as_ref());
     timeout_ms.zip(created).is_some_and(|(timeout_ms, created)| milliseconds(created) <= timeout_ms)
 }
 
@@ -124,7 +125,7 @@ pub fn time_out(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) {
     waiting.timed_out = true;
     let definition = waiting.external_event_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
     if context.machine_version.takes_events_in_time()
-        && run.events.eligible(&definition, node_ref).is_some()
+        && events::eligible(run, &definition, node_ref).is_some()
         && let Some(record) = run.nodes.get_mut(&node_ref)
     {
         record.event_timeout_ms = context.now_ms;

@@ -4,9 +4,9 @@
 //! The registrations are derived from the state of the run and compared once per command, so that every exit from a
 //! node is covered.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeRunRef, Run, halt, is_terminal};
+use super::{NodeRunRef, Run, events, halt, is_terminal};
 use crate::{
     MachineVersion,
     effects::PendingMessage,
@@ -31,9 +31,47 @@ pub fn update_registrations(run: &mut Run, context: &mut Context<'_>) {
         send(run, id, Message::StopAwaitingCorrelation(message), context);
     }
     for (node_ref, id) in run.registrations.iter().filter(|(node_ref, id)| known.get(node_ref) != Some(id)) {
-        let message =
-            internal::AwaitCorrelation { id: Some(id.clone()), node_run_id: Some(run.node_run_id(*node_ref)) };
+        let received = match &id.external_event_def_id {
+            Some(definition) if reads_series(run, *node_ref, context.machine_version) => {
+                run.events.latest_of_key(&definition.name, &id.key)
+            }
+            _ => Vec::new(),
+        };
+        let message = internal::AwaitCorrelation {
+            id: Some(id.clone()),
+            node_run_id: Some(run.node_run_id(*node_ref)),
+            received,
+        };
         send(run, id, Message::AwaitCorrelation(message), context);
+    }
+}
+
+/// Returns whether a NodeRun wants the next event of its key that its run does not have (05/E-88).
+pub fn reads_series(run: &Run, node_ref: NodeRunRef, machine_version: MachineVersion) -> bool {
+    machine_version.has_event_series() && run.has_python_rules(node_ref.thread, machine_version)
+}
+
+/// Stores an event that was sent to this NodeRun for any NodeRun that waits for its key, now or later. It is ignored if
+/// the run has received another one since the NodeRun asked: both may be copies of one event. The key still has it.
+pub fn receive_next(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    message: &internal::DeliverCorrelatedEvent,
+    definition: &pb::ExternalEventDef,
+    context: &mut Context<'_>,
+) {
+    let Some(event) = &message.event else { return };
+    let Some((name, _)) = event.id.as_ref().map(events::names) else { return };
+    // If the NodeRun still waits after this command, it registers again.
+    if let Some(id) = run.registrations.remove(&node_ref) {
+        let stop =
+            internal::StopAwaitingCorrelation { id: Some(id.clone()), node_run_id: Some(run.node_run_id(node_ref)) };
+        send(run, &id, Message::StopAwaitingCorrelation(stop), context);
+    }
+    let latest = run.events.latest_of_key(&name, &message.key).into_iter().next().unwrap_or_default();
+    if message.follows.as_ref().is_none_or(|follows| *follows == latest) {
+        let event = pb::ExternalEvent { thread_run_number: None, node_run_position: None, ..event.clone() };
+        events::post_for_key(run, event, message.key.clone(), definition);
     }
 }
 
@@ -47,7 +85,7 @@ pub fn unregister_all(run: &mut Run, context: &mut Context<'_>) {
 }
 
 /// Returns the NodeRuns that a correlated event should reach. A NodeRun that can claim an event that has already
-/// arrived is not among them, even if its thread is halted.
+/// arrived is not among them, even if its thread is halted. Of those that read the same series, only the first is.
 fn waiting(run: &Run, machine_version: MachineVersion) -> Registrations {
     let threads = run.wf_run.thread_runs.iter().filter(|thread| match thread.status() {
         LhStatus::Running | LhStatus::Halting => !run.is_cancelled(),
@@ -55,6 +93,7 @@ fn waiting(run: &Run, machine_version: MachineVersion) -> Registrations {
         LhStatus::Halted => !run.is_terminal() && !halt::stays_halted(run, thread),
         _ => false,
     });
+    let mut series = BTreeSet::new();
     let waiting = threads.filter_map(|thread| {
         let node_run = run.current_node(thread).filter(|record| !record.is_abandoned)?.node_run.as_ref()?;
         let Some(NodeType::ExternalEvent(waiting)) = &node_run.node_type else { return None };
@@ -62,13 +101,16 @@ fn waiting(run: &Run, machine_version: MachineVersion) -> Registrations {
         if is_terminal(node_run.status()) || waiting.timed_out || waiting.external_event_id.is_some() {
             return None;
         }
-        let external_event_def_id = waiting.external_event_def_id.clone();
-        let definition = external_event_def_id.as_ref().map_or("", |id| &id.name);
-        if run.events.eligible(definition, NodeRunRef::current(thread)).is_some() {
+        let node_ref = NodeRunRef::current(thread);
+        let definition = waiting.external_event_def_id.as_ref().map_or("", |id| &id.name);
+        if events::eligible(run, definition, node_ref).is_some()
+            || (reads_series(run, node_ref, machine_version) && !series.insert((definition, key)))
+        {
             return None;
         }
-        let id = pb::CorrelatedEventId { key: key.clone(), external_event_def_id };
-        Some((NodeRunRef::current(thread), id))
+        let id =
+            pb::CorrelatedEventId { key: key.clone(), external_event_def_id: waiting.external_event_def_id.clone() };
+        Some((node_ref, id))
     });
     waiting.collect()
 }

@@ -33,6 +33,10 @@ pub struct RunEvents {
 /// that a run that throws thousands does not rewrite all of them each time.
 pub const WORKFLOW_EVENTS_INLINE_MAX: usize = 64;
 
+/// Number of events by which a run tells a correlation key what it has received. One suffices, unless the key's shard was
+/// restored to an earlier time, or the events are from before machine version 11.
+const LATEST_GUIDS_MAX: usize = 32;
+
 impl RunEvents {
     /// Reads the events of a stored record.
     pub fn of_record(
@@ -156,20 +160,21 @@ impl RunEvents {
         self.external_events.insert((definition, guid), posted);
     }
 
-    /// Returns the oldest unclaimed event of a definition that this NodeRun may claim (05/E-23, E-24).
-    pub fn eligible(&self, definition: &str, node_ref: NodeRunRef) -> Option<&pb::ExternalEvent> {
-        let range = (definition.to_owned(), 0)..=(definition.to_owned(), u64::MAX);
-        self.unclaimed.range(range).filter_map(|((_, _), guid)| self.external(definition, guid)).find(|event| {
-            event.thread_run_number.is_none_or(|thread| thread == node_ref.thread)
-                && event.node_run_position.is_none_or(|position| position == node_ref.position)
-                || event.claimed && mutants::is_on(Mutant::EventClaimedAgain)
-        })
-    }
-
-    /// Returns the place in the order of arrival of the event that [`Self::eligible`] returns.
-    pub fn eligible_sequence(&self, definition: &str, node_ref: NodeRunRef) -> Option<u64> {
-        let id = self.eligible(definition, node_ref)?.id.as_ref()?;
-        self.external_events.get(&names(id)).map(|posted| posted.sequence)
+    /// Returns the guids of the latest events of a correlation key, the newest first. If there are none, returns those
+    /// of claimed events without a key: before machine version 11, no event had one.
+    pub fn latest_of_key(&self, definition: &str, key: &str) -> Vec<String> {
+        let from = (definition.to_owned(), String::new());
+        let latest = |is_wanted: &dyn Fn(&internal::PostedEvent) -> bool| {
+            let all = self.external_events.range(from.clone()..).take_while(|(names, _)| names.0 == definition);
+            let mut found: Vec<_> = all.filter(|(_, posted)| is_wanted(posted)).collect();
+            found.sort_unstable_by_key(|(_, posted)| std::cmp::Reverse(posted.sequence));
+            found.into_iter().take(LATEST_GUIDS_MAX).map(|(names, _)| names.1.clone()).collect::<Vec<_>>()
+        };
+        let of_key = latest(&|posted| posted.key == key);
+        if !of_key.is_empty() {
+            return of_key;
+        }
+        latest(&|posted| posted.key.is_empty() && posted.event.as_ref().is_some_and(|event| event.claimed))
     }
 
     /// Returns whether there is an event with the same definition, target and content.
@@ -221,6 +226,11 @@ pub fn workflow_event_def_name(id: &pb::WorkflowEventId) -> &str {
 
 /// Stores a new ExternalEvent and starts its retention period (05/E-27).
 pub fn post(run: &mut Run, event: pb::ExternalEvent, definition: &pb::ExternalEventDef) {
+    post_for_key(run, event, String::new(), definition);
+}
+
+/// Does the same for an event that only NodeRuns with this correlation key can claim, unless the key is empty.
+pub fn post_for_key(run: &mut Run, event: pb::ExternalEvent, key: String, definition: &pb::ExternalEventDef) {
     use pb::external_event_retention_policy::ExtEvtGcPolicy::SecondsAfterPut;
     let policy = definition.retention_policy.as_ref().and_then(|policy| policy.ext_evt_gc_policy);
     if let (Some(SecondsAfterPut(seconds)), Some(id), Some(created)) = (policy, &event.id, &event.created_at) {
@@ -229,14 +239,34 @@ pub fn post(run: &mut Run, event: pb::ExternalEvent, definition: &pb::ExternalEv
         let kind = Kind::EventRetention(internal::deadline::EventRetention { external_event_def, guid });
         deadline::add(run, deadline::RUN_LEVEL, due_ms, kind);
     }
-    run.add_grown_bytes(prost::Message::encoded_len(&event));
+    run.add_grown_bytes(prost::Message::encoded_len(&event) + key.len());
     let sequence = run.events.last_sequence + 1;
-    run.events.insert(internal::PostedEvent { event: Some(event), sequence });
+    run.events.insert(internal::PostedEvent { event: Some(event), sequence, key });
+}
+
+/// Returns the oldest unclaimed event of a definition that this NodeRun may claim (05/E-23, E-24, E-88).
+pub fn eligible<'a>(run: &'a Run, definition: &str, node_ref: NodeRunRef) -> Option<&'a internal::PostedEvent> {
+    let awaited_key = || match run.node_run(node_ref)?.node_type.as_ref()? {
+        pb::node_run::NodeType::ExternalEvent(waiting) => waiting.correlation_key.as_ref(),
+        _ => None,
+    };
+    let is_for_node = |event: &pb::ExternalEvent| {
+        event.thread_run_number.is_none_or(|thread| thread == node_ref.thread)
+            && event.node_run_position.is_none_or(|position| position == node_ref.position)
+            || event.claimed && mutants::is_on(Mutant::EventClaimedAgain)
+    };
+    let unclaimed = run.events.unclaimed.range((definition.to_owned(), 0)..=(definition.to_owned(), u64::MAX));
+    unclaimed.filter_map(|(_, guid)| run.events.external_events.get(&(definition.to_owned(), guid.clone()))).find(
+        |posted| {
+            (posted.key.is_empty() || awaited_key() == Some(&posted.key))
+                && posted.event.as_ref().is_some_and(is_for_node)
+        },
+    )
 }
 
 /// Claims the oldest eligible event for a NodeRun, if there is one (05/E-22, E-23).
 pub fn claim_for_node(run: &mut Run, definition: &str, node_ref: NodeRunRef) -> Option<pb::ExternalEvent> {
-    let id = run.events.eligible(definition, node_ref)?.id.clone()?;
+    let id = eligible(run, definition, node_ref)?.event.as_ref()?.id.clone()?;
     let event = run.events.claim(&id)?;
     event.thread_run_number = Some(node_ref.thread);
     event.node_run_position = Some(node_ref.position);

@@ -64,6 +64,13 @@ impl Definitions {
         self.external_event_defs.get(&key::meta(MetaKind::ExternalEventDef, tenant, name, &[])).cloned()
     }
 
+    /// Returns whether a WfSpec with Python rules waits for this event with a correlation key (05/E-86).
+    pub fn has_event_series(&self, tenant: &str, name: &str) -> bool {
+        let prefix = key::meta_prefix(MetaKind::WfSpec, tenant);
+        let mut specs = self.specs.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+        specs.any(|(_, spec)| spec.has_python_rules && spec.keyed_events.contains(name))
+    }
+
     /// Returns the WorkflowEventDef with this name.
     pub fn workflow_event_def(&self, tenant: &str, name: &str) -> Option<Arc<pb::WorkflowEventDef>> {
         self.workflow_event_defs.get(&key::meta(MetaKind::WorkflowEventDef, tenant, name, &[])).cloned()

@@ -1,6 +1,8 @@
 //! Tests correlated events on two shards. As in the server, messages go from the outbox to the machine of the target
 //! and are acknowledged.
 
+mod series;
+
 use std::collections::BTreeMap;
 
 use lh_machine::{
@@ -151,7 +153,8 @@ impl Shards {
     }
 
     fn put_content(&mut self, content: Option<Value>) -> Result<pb::CorrelatedEvent, Rejection> {
-        let request = pb::PutCorrelatedEventRequest {
+        let request = internal::PutCorrelatedEvent {
+            event_id: String::new(),
             key: "order-1".to_owned(),
             external_event_def_id: Some(pb::ExternalEventDefId { name: "paid".to_owned() }),
             content: content.map(|value| pb::VariableValue { value: Some(value) }),
@@ -162,7 +165,7 @@ impl Shards {
     fn put_request(
         &mut self,
         key_shard: usize,
-        request: pb::PutCorrelatedEventRequest,
+        request: internal::PutCorrelatedEvent,
     ) -> Result<pb::CorrelatedEvent, Rejection> {
         match self.apply_all(key_shard, Kind::PutCorrelatedEvent(request))? {
             Reply::CorrelatedEvent(event) => Ok(*event),
@@ -302,7 +305,8 @@ fn messages_in_a_group() {
         assert!(sent.len() > 1);
         assert_eq!(deliver(&mut shards, source, sent).1, []);
     }
-    let request = pb::PutCorrelatedEventRequest {
+    let request = internal::PutCorrelatedEvent {
+        event_id: String::new(),
         key: "order-1".to_owned(),
         external_event_def_id: Some(pb::ExternalEventDefId { name: "paid".to_owned() }),
         content: None,
@@ -342,7 +346,8 @@ fn an_event_reaches_the_runs_that_wait_for_its_key() {
 fn any_text_is_a_key() {
     let mut shards = Shards::new(false);
     let key_shard = placement::shard_of(TENANT, &placement::correlation_root("paid", "2026/001~a"), 2);
-    let request = pb::PutCorrelatedEventRequest {
+    let request = internal::PutCorrelatedEvent {
+        event_id: String::new(),
         key: "2026/001~a".to_owned(),
         external_event_def_id: Some(pb::ExternalEventDefId { name: "paid".to_owned() }),
         content: None,
@@ -367,7 +372,8 @@ fn any_text_is_a_key() {
 #[test]
 fn the_empty_key_is_invalid() {
     let mut shards = Shards::new(false);
-    let request = pb::PutCorrelatedEventRequest {
+    let request = internal::PutCorrelatedEvent {
+        event_id: String::new(),
         external_event_def_id: Some(pb::ExternalEventDefId { name: "paid".to_owned() }),
         ..Default::default()
     };

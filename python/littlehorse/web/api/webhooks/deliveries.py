@@ -1,7 +1,7 @@
 """Executes each authentic delivery once. The server decides what is a repetition, so the web process keeps no state.
 
-A start has an id that is derived from the delivery, and the server accepts each id once. It accepts one correlated
-event for each key. Both hold as long as the run or the event is stored.
+A start or an event has an id that is derived from the delivery, and the server accepts each id once, as long as the run
+or the event is stored.
 """
 
 from __future__ import annotations
@@ -96,13 +96,13 @@ async def _receive(call: Call) -> Response:
 
 async def _execute(call: Call, webhook: Webhook, rule: Rule, delivery: str, payload: Any) -> _Outcome:
     connection = call.services.connect(await _credentials(webhook), webhook.tenant)
+    # The name separates the ids of senders. This id must be the same in every release.
+    digest = hashlib.sha256(f"{webhook.name} {delivery}".encode(errors="surrogatepass")).hexdigest()
     if rule.event:
-        outcome = await _send(call, connection, rule, payload)
+        outcome = await _send(call, connection, rule, digest[:32], payload)
         if outcome["outcome"] == "dropped":
             logger.warning("Delivery %r of webhook %s was dropped: its key has an event", delivery, webhook.name)
         return outcome
-    # The name separates the ids of senders. This id must be the same in every release.
-    digest = hashlib.sha256(f"{webhook.name} {delivery}".encode(errors="surrogatepass")).hexdigest()
     return await _start(call, connection, rule, f"{webhook.name}-{digest[:32]}", payload)
 
 
@@ -120,7 +120,7 @@ async def _start(call: Call, connection: CallerConnection, rule: Rule, id: str, 
     return {"outcome": "started" if is_new else "duplicate", "run": id}
 
 
-async def _send(call: Call, connection: CallerConnection, rule: Rule, payload: Any) -> _Outcome:
+async def _send(call: Call, connection: CallerConnection, rule: Rule, id: str, payload: Any) -> _Outcome:
     key = find(payload, rule.key)
     content = None if rule.content is None else find(payload, rule.content)
     if type(key) not in (str, int) or not str(key).isprintable():
@@ -134,7 +134,7 @@ async def _send(call: Call, connection: CallerConnection, rule: Rule, payload: A
     seconds = config.ttl_seconds if config.HasField("ttl_seconds") else None
     _require_retention(f"events {rule.event}", 0 if config.delete_after_first_correlation else seconds)
     value = await process(call.body, lambda: event.read_content(content, drops_unknown=True))
-    sent, is_dropped = await send_to_key(connection, rule.event, str(key), value)
+    sent, is_dropped = await send_to_key(connection, rule.event, str(key), value, id)
     return {"outcome": "sent" if sent else "dropped" if is_dropped else "duplicate"}
 
 

@@ -154,6 +154,8 @@ pub struct Caller {
     pub group_principals: Box<[String]>,
     /// Place in a trace of the run that the call starts, if that run is traced.
     pub trace: Option<Box<lh_machine::internal::TraceContext>>,
+    /// The sender's id of the correlated event that the call puts (05/E-86).
+    pub event_id: Option<Box<[u8]>>,
     /// Addresses of all servers; only for RPCs that return them.
     pub worker_hosts: Box<[pb::LhHostInfo]>,
     /// The user behind the call; only for RPCs whose requests name the acting user, on listeners with authentication.
@@ -269,6 +271,7 @@ impl Identities {
             principal,
             group_principals,
             trace: None,
+            event_id: headers.get("lh-event-id").map(|value| value.as_bytes().into()),
             worker_hosts: Box::default(),
             authenticated_user: None,
             task_run_filter: None,

@@ -87,7 +87,7 @@ fn a_correlated_event_reaches_the_wait() {
         world.migrate(&format!(": nop -> event go key=str:{key} -> exit"), "1>2").unwrap();
         for put in [if key == "old" { "new" } else { "old" }, key] {
             assert_eq!(world.status(), LhStatus::Running);
-            world.accept(Kind::PutCorrelatedEvent(pb::PutCorrelatedEventRequest {
+            world.accept(Kind::PutCorrelatedEvent(lh_machine::internal::PutCorrelatedEvent {
                 key: put.to_owned(),
                 external_event_def_id: Some(pb::ExternalEventDefId { name: "go".to_owned() }),
                 ..Default::default()

@@ -1,0 +1,13 @@
+"""Identifies an event with a correlation key, so that the server can tell a further one from a retry (05/E-86)."""
+
+from __future__ import annotations
+
+import uuid
+
+SENT_BEFORE = "This event was sent before."
+"""Details of `ALREADY_EXISTS` for a repeated id. With other details, the key takes one event only (05/E-87)."""
+
+
+def event_metadata(event_id: str | None = None) -> tuple[tuple[str, str], ...]:
+    """Returns the metadata for a call of PutCorrelatedEvent. Without an id, the event is a new one."""
+    return (("lh-event-id", event_id or uuid.uuid4().hex),)

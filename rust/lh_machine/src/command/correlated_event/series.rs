@@ -1,0 +1,136 @@
+//! Keeps the series of events of a key that a Python workflow waits for, and finds each run's place in it (05 section
+//! 6.7, decision 054).
+//!
+//! The newest event is the key's CorrelatedEvent. Events leave a series at its old end only.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+
+use crate::{
+    Rejection, RejectionCode,
+    internal::{Correlation, correlation::EarlierEvent},
+    pb,
+    run::milliseconds,
+};
+
+/// Maximum number of events of one key. Each change rewrites all of them.
+const EVENTS_MAX: usize = 1_000;
+
+/// Maximum size of their contents, in bytes: two of the largest values fit.
+const CONTENTS_BYTES_MAX: usize = 8 << 20;
+
+/// Time in which an event from before machine version 11, which has no id, is recognised by its content, in
+/// milliseconds. It covers the retries of a sender whose response was lost during the upgrade.
+const RETRY_WITHOUT_ID_MS: i64 = 3_600_000;
+
+/// Returns the events with their ids, the oldest first.
+fn entries(correlation: &Correlation) -> impl Iterator<Item = (&pb::CorrelatedEvent, Option<&str>)> {
+    let earlier = correlation.earlier.iter().filter_map(|it| Some((it.event.as_ref()?, it.event_id.as_deref())));
+    earlier.chain(correlation.event.iter().map(|event| (event, correlation.event_id.as_deref())))
+}
+
+fn created_ms(event: &pb::CorrelatedEvent) -> i64 {
+    event.created_at.as_ref().map_or(0, milliseconds)
+}
+
+/// Checks that an event is new and that the series has room for it.
+///
+/// # Errors
+/// `ALREADY_EXISTS` and `INVALID_ARGUMENT` (05/E-87), `RESOURCE_EXHAUSTED` (05/E-89).
+pub(super) fn check_new(
+    correlation: &Correlation,
+    event_id: &str,
+    content: &pb::VariableValue,
+    now_ms: i64,
+) -> Result<(), Rejection> {
+    let (mut count, mut bytes) = (1, content.encoded_len());
+    for (event, id) in entries(correlation) {
+        let has_content = || event.content.as_ref() == Some(content);
+        let is_same = match id {
+            Some(id) => id == event_id,
+            None => now_ms - created_ms(event) < RETRY_WITHOUT_ID_MS && has_content(),
+        };
+        if is_same && has_content() {
+            // `python/littlehorse/connection/event_ids.py` recognises this text.
+            return Err(Rejection::new(RejectionCode::AlreadyExists, "This event was sent before."));
+        }
+        if is_same {
+            return Err(Rejection::invalid("This id has already sent an event with other content."));
+        }
+        count += 1;
+        bytes += event.content.as_ref().map_or(0, Message::encoded_len);
+    }
+    if count > EVENTS_MAX || bytes > CONTENTS_BYTES_MAX {
+        let text = format!(
+            "This key is full: it keeps at most {EVENTS_MAX} events and {} MiB. Use another key, or delete its events.",
+            CONTENTS_BYTES_MAX >> 20
+        );
+        return Err(Rejection::new(RejectionCode::ResourceExhausted, text));
+    }
+    Ok(())
+}
+
+/// Adds an event, which becomes the key's CorrelatedEvent.
+pub(super) fn push(correlation: &mut Correlation, event: pb::CorrelatedEvent, event_id: Option<String>) {
+    let event_id = std::mem::replace(&mut correlation.event_id, event_id);
+    if let Some(event) = correlation.event.replace(event) {
+        correlation.earlier.push(EarlierEvent { event: Some(event), event_id });
+    }
+    correlation.sent.clear();
+}
+
+/// Removes the earlier events whose time to live has ended. The newest one has a timer, which removes all.
+pub(super) fn remove_expired(correlation: &mut Correlation, ttl_seconds: Option<i64>, now_ms: i64) {
+    let Some(seconds) = ttl_seconds else { return };
+    let is_expired = |event: &pb::CorrelatedEvent| now_ms - created_ms(event) >= seconds.saturating_mul(1000);
+    let expired = correlation.earlier.iter().take_while(|it| it.event.as_ref().is_none_or(is_expired)).count();
+    correlation.earlier.drain(..expired);
+}
+
+/// Returns the event at this index, from the oldest.
+pub(super) fn event_mut(correlation: &mut Correlation, index: usize) -> Option<&mut pb::CorrelatedEvent> {
+    let is_newest = index == correlation.earlier.len();
+    match correlation.earlier.get_mut(index) {
+        Some(earlier) => earlier.event.as_mut(),
+        None => correlation.event.as_mut().filter(|_| is_newest),
+    }
+}
+
+/// Returns the index of the next event for each waiting NodeRun; `None` if there is none. NodeRuns before `first_new`
+/// that have received events are known to have all of them.
+pub(super) fn next_indexes(correlation: &Correlation, first_new: usize) -> Vec<Option<usize>> {
+    let new_guids = correlation.received.iter().skip(first_new).flat_map(|received| &received.guids);
+    // If the series has none of a run's events, they have left it, and all that remain are newer.
+    let mut next: BTreeMap<&str, usize> = new_guids.map(|guid| (guid.as_str(), 0)).collect();
+    let mut count = 0;
+    for (event, _) in entries(correlation) {
+        count += 1;
+        for id in &event.external_events {
+            if let Some(index) = next.get_mut(id.guid.as_str()) {
+                *index = count;
+            }
+        }
+    }
+    let index_of = |waiter: usize| match correlation.received.get(waiter).filter(|it| !it.guids.is_empty()) {
+        None => Some(0),
+        Some(_) if waiter < first_new => None,
+        Some(received) => received.guids.iter().filter_map(|guid| next.get(guid.as_str()).copied()).max(),
+    };
+    (0..correlation.waiting.len()).map(|waiter| index_of(waiter).filter(|index| *index < count)).collect()
+}
+
+/// Registers a NodeRun with the guids of the latest events that its run has received.
+pub(super) fn add_waiter(correlation: &mut Correlation, node_run_id: pb::NodeRunId, guids: Vec<String>) {
+    if !guids.is_empty() {
+        correlation.received.resize_with(correlation.waiting.len(), Default::default);
+        correlation.received.push(crate::internal::correlation::ReceivedEvents { guids });
+    }
+    correlation.waiting.push(node_run_id);
+}
+
+/// Unregisters all NodeRuns, and returns them with the arguments of [`add_waiter`].
+pub(super) fn take_waiters(correlation: &mut Correlation) -> Vec<(pb::NodeRunId, Vec<String>)> {
+    let guids = std::mem::take(&mut correlation.received).into_iter().map(|received| received.guids);
+    std::mem::take(&mut correlation.waiting).into_iter().zip(guids.chain(std::iter::repeat(Vec::new()))).collect()
+}
