@@ -9,6 +9,9 @@ from littlehorse.durable.steps.execution import execute
 from tests.durable.compiler import shop
 
 STR, INT, UUID = ["str", None], ["int", None], ["text", ":UUID"]
+ANY = ["any", None]
+CLASS = (ANY, {"$python": ["class", ":int"]})
+CLASSES = (ANY, [CLASS[1]])
 
 
 def output_of(call: list[str], values: list[tuple[Any, Any]], result: Any = STR) -> dict[str, Any]:
@@ -21,6 +24,17 @@ def test_a_function_that_the_workflow_no_longer_uses_is_found_in_its_module() ->
     assert output_of(["code", "halve"], [(INT, 8)], INT) == {"value": 4}
 
 
+def test_a_format_reads_public_attributes_and_keeps_its_errors() -> None:
+    assert output_of(["method", "format"], [(STR, "{.real:{}}"), (INT, 1), (INT, 3)]) == {"value": "  1"}
+    assert "IndexError" in output_of(["method", "format"], [(STR, "{1.real}"), (INT, 1)])["failure"]["classes"]
+
+
+@pytest.mark.parametrize("name", ["object.__getattribute__", "NoneType.__getattribute__", "NoneType.__new__"])
+def test_a_step_without_code_of_the_user_finds_no_function(name: str) -> None:
+    with pytest.raises(LookupError):
+        UserCode({}).find(name)
+
+
 @pytest.mark.parametrize(
     ("call", "values", "reason"),
     [
@@ -28,6 +42,12 @@ def test_a_function_that_the_workflow_no_longer_uses_is_found_in_its_module() ->
         (["code", "defaultdict"], [], "has no defaultdict"),
         (["attribute", "__class__"], [(STR, "a")], "cannot use __class__"),
         (["method", "format"], [(STR, "{0.__class__}"), (UUID, "0" * 32)], "cannot use format"),
+        (["attribute", "real.__class__.__name__"], [(INT, 1)], "cannot use real.__class__"),
+        (["other", "upper"], [(STR, "a")], "no operation of the kind other"),
+        (["method", "format"], [(STR, "{0.mro}"), CLASS], "cannot use mro of this type"),
+        (["method", "format"], [(STR, "{}{:{[0].mro}}"), (INT, 1), (INT, 1), CLASSES], "cannot use mro of this type"),
+        (["method", "format"], [(STR, "{0.__class__.}"), (INT, 1)], "It reads __class__"),
+        (["method", "format_map"], [(STR, "{a.mro}"), (["dict", None, STR, ANY], {"a": CLASS[1]})], "cannot use mro"),
         (["code", "halve"], [(INT, 8)], "class int is where the annotations promise str"),
         (["code", "fill"], [(["list", None, INT], []), (INT, 1)], "fill has changed an argument"),
     ],

@@ -18,12 +18,12 @@ from __future__ import annotations
 
 import functools
 import json
-import operator
 from collections.abc import Callable
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
-from littlehorse.durable.steps.operations import OPERATIONS, require_public
+from littlehorse.durable.steps.attributes import require_public, require_public_fields
+from littlehorse.durable.steps.operations import OPERATIONS
 from littlehorse.durable.steps.user_code import UserCode
 from littlehorse.durable.values.encoding import Encoding
 from littlehorse.durable.values.failures import failure_of
@@ -62,14 +62,15 @@ def execute(operation: dict[str, Any], data: list[Any], code: UserCode) -> dict[
     try:
         types = [encoding.read_type(each) for each in operation["types"]]
         values = list(map(encoding.decode, data, types))
-        function = _function(operation["call"], values, code)
+        positional = len(values) - len(operation["keywords"])
+        arguments, keywords = values[:positional], dict(zip(operation["keywords"], values[positional:], strict=True))
+        function = _function(operation["call"], arguments, keywords, code)
     except (LookupError, TypeError, ValueError) as error:
         return _fatal(error)
     changed, changed_type = operation["changes"] or (None, [])
-    positional = len(values) - len(operation["keywords"])
     before = list(map(repr, values)) if operation["raises"] else []
     try:
-        result = function(*values[:positional], **dict(zip(operation["keywords"], values[positional:], strict=True)))
+        result = function(*arguments, **keywords)
     except Unstorable as error:
         return _fatal(error)
     except Exception as error:  # the workflow raises it
@@ -91,14 +92,18 @@ def execute(operation: dict[str, Any], data: list[Any], code: UserCode) -> dict[
     return output
 
 
-def _function(call: list[str], values: list[Any], code: UserCode) -> Callable[..., Any]:
+def _function(call: list[str], arguments: list[Any], keywords: dict[str, Any], code: UserCode) -> Callable[..., Any]:
     kind, name = call
     if kind in ("builtin", "code"):
         found: Callable[..., Any] = OPERATIONS[name] if kind == "builtin" else code.find(name)
         return found
-    require_public(name, values[0])
+    if kind not in ("attribute", "method"):
+        raise LookupError(f"There is no operation of the kind {kind}")
+    require_public(name, arguments[0])
     if kind == "attribute":
-        return operator.attrgetter(name)
+        return lambda receiver, /: getattr(receiver, name)
+    if isinstance(arguments[0], str) and name in ("format", "format_map"):
+        require_public_fields(arguments[0], name, arguments[1:], keywords)
 
     def call_method(receiver: Any, /, *arguments: Any, **keywords: Any) -> Any:
         result = getattr(receiver, name)(*arguments, **keywords)

@@ -11,7 +11,6 @@ import operator
 import random
 import re
 import statistics
-import string
 import sys
 import time
 import uuid
@@ -120,25 +119,3 @@ SYNTAX: dict[str, Function] = {
 """Operations that the compiler uses for Python's syntax."""
 
 OPERATIONS = PURE | IMPURE | SYNTAX
-
-MODEL_METHODS = ("model_copy", "model_dump", "model_dump_json")
-"""The methods that a pydantic model inherits and a step may call."""
-
-
-def require_public(name: str, receiver: Any) -> None:
-    """Raises LookupError unless a step may use this attribute of a value, so that a WfSpec reaches no other code."""
-    is_private = name.startswith("__") or isinstance(receiver, type)
-    if not is_private and isinstance(receiver, str) and name in ("format", "format_map"):
-        is_private = _reads_private_attribute(receiver)
-    owner = next((cls for cls in type(receiver).__mro__ if name in vars(cls)), None)
-    is_inherited = owner is not None and owner.__module__.startswith("pydantic") and name not in MODEL_METHODS
-    if is_private or is_inherited:
-        raise LookupError(f"A step cannot use {name} of this {type(receiver).__name__}")
-
-
-def _reads_private_attribute(template: str) -> bool:
-    try:
-        fields = list(string.Formatter().parse(template))
-    except ValueError:  # `format` raises it, too, but only behind the fields before the mistake
-        return "._" in template
-    return any("._" in (name or "") or "._" in (spec or "") for _, name, spec, _ in fields)

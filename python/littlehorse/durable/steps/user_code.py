@@ -36,7 +36,7 @@ class UserCode:
         first, *rest = name.split(".")
         found = self._namespace.get(first)
         for part in rest:
-            found = getattr(found, part, None)
+            found = getattr(found, part, None) if isinstance(found, type) else None
         is_own = getattr(found, "__module__", None) == self._namespace.get("__name__")
         if not is_own or getattr(found, "__qualname__", None) != name:
             raise LookupError(f"The worker's code has no {name}. Keep it until the runs that use it have ended")

@@ -26,7 +26,7 @@ from littlehorse.durable.compiler.lower.steps import Operation, compute, compute
 from littlehorse.durable.compiler.lower.value import NO_VALUE, NONE_VALUE, Value, known
 from littlehorse.durable.compiler.parse.changes import CHANGING_METHODS, changed_parameters
 from littlehorse.durable.compiler.parse.names import has_effects
-from littlehorse.durable.steps.operations import MODEL_METHODS
+from littlehorse.durable.steps.attributes import MODEL_METHODS
 from littlehorse.durable.values.annotations import class_of
 from littlehorse.durable.values.types import ANY, DYNAMIC, JSON, STR, Kind, Type, container, fits, join
 from littlehorse.worker.task_definition import resolved_signature
