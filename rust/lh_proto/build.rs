@@ -6,9 +6,15 @@ use protox::prost_reflect::prost_types::{
     field_descriptor_proto::{Label, Type},
 };
 
-/// Fields in which a task carries the W3C trace context of its attempt. Published workers ignore them;
-/// `python/littlehorse/connection/trace_context.py` has the same numbers.
-const TRACE_FIELDS: [(&str, i32); 2] = [("traceparent", 1000), ("tracestate", 1001)];
+/// Text fields that we add to messages of the contract. Published workers and servers ignore them. A task carries the
+/// W3C trace context of its attempt (`python/littlehorse/connection/trace_context.py`), and a worker of built-in steps
+/// names its workflow (`python/littlehorse/worker/step_workers.py`).
+const ADDED_FIELDS: [(&str, &str, i32); 4] = [
+    ("ScheduledTask", "traceparent", 1000),
+    ("ScheduledTask", "tracestate", 1001),
+    ("PollTaskRequest", "workflow", 1000),
+    ("RegisterTaskWorkerRequest", "workflow", 1000),
+];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
@@ -28,7 +34,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut descriptors = protox::compile(&files, &includes)?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;
-    add_trace_fields(&mut descriptors)?;
+    add_fields(&mut descriptors)?;
     let mut config = prost_build::Config::new();
     // The field is large, and few NodeRuns have it.
     config.btree_map(["."]).boxed(".lhinternal.NodeRecord.user_task_run");
@@ -40,24 +46,27 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.ThreadState.cause").boxed(".lhinternal.ThreadState.origin");
     config.boxed(".lhinternal.RunHistory.cancellation");
     config.boxed(".lhinternal.RunHistory.trace").boxed(".lhinternal.RunWf.trace").boxed(".lhinternal.RerunWfRun.trace");
+    for message in ["RunHistory", "RunWf", "RerunWfRun"] {
+        config.boxed(format!(".lhinternal.{message}.unsampled_trace"));
+    }
     config.compile_fds(descriptors).map_err(io::Error::other)?;
     Ok(())
 }
 
-/// Adds [`TRACE_FIELDS`] to `ScheduledTask`. The files of the contract must not change, and prost keeps no unknown fields.
-fn add_trace_fields(descriptors: &mut FileDescriptorSet) -> Result<(), &'static str> {
+/// Adds [`ADDED_FIELDS`]. The files of the contract must not change, and prost keeps no unknown fields.
+fn add_fields(descriptors: &mut FileDescriptorSet) -> Result<(), &'static str> {
     let file = descriptors.file.iter_mut().find(|file| file.name() == "service.proto").ok_or("no service.proto")?;
     // prost would look for the comments of the new fields.
     file.source_code_info = None;
-    let task = file.message_type.iter_mut().find(|message| message.name() == "ScheduledTask");
-    task.ok_or("the contract has no ScheduledTask")?.field.extend(TRACE_FIELDS.map(|(name, number)| {
-        FieldDescriptorProto {
+    for (message, name, number) in ADDED_FIELDS {
+        let message = file.message_type.iter_mut().find(|it| it.name() == message);
+        message.ok_or("the contract lacks a message of ADDED_FIELDS")?.field.push(FieldDescriptorProto {
             name: Some(name.to_owned()),
             number: Some(number),
             label: Some(Label::Optional.into()),
             r#type: Some(Type::String.into()),
             ..Default::default()
-        }
-    }));
+        });
+    }
     Ok(())
 }

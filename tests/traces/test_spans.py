@@ -127,7 +127,7 @@ def test_one_trace_leads_from_the_caller_into_the_functions(server: Server, coll
 
 
 def test_a_function_in_a_process_continues_the_trace(server: Server, collector: Collector) -> None:
-    """The process keeps no context for the next task, whose caller has not sampled its trace."""
+    """The next task of the process gets the context of its own caller, who has not sampled the trace."""
     unsampled = trace.NonRecordingSpan(trace.SpanContext(1, 1, is_remote=True))
 
     async def scenario() -> tuple[str, str, str]:
@@ -142,7 +142,35 @@ def test_a_function_in_a_process_continues_the_trace(server: Server, collector: 
 
     run_id, seen, seen_without_trace = asyncio.run(scenario())
     attempt = collector.wait_for("attempt current-span", run_id)
-    assert (seen, seen_without_trace) == (f"{attempt.trace}-{attempt.id}", f"{0:032}-{0:016}")
+    assert (seen, seen_without_trace) == (f"{attempt.trace}-{attempt.id}", f"{1:032}-{1:016}")
+
+
+@task
+async def current_context() -> str:
+    context = trace.get_current_span().get_span_context()
+    return f"{current_span()} {context.trace_flags.sampled} {context.trace_state.to_header()}"
+
+
+@workflow
+async def inner_context() -> str:
+    return await current_context()
+
+
+@workflow
+async def contexts() -> list[str]:
+    return [await current_context(), await inner_context()]
+
+
+def test_the_decision_not_to_sample_reaches_the_tasks_of_a_run_and_its_children(server: Server) -> None:
+    caller = trace.SpanContext(7, 8, is_remote=True, trace_state=trace.TraceState([("shop", "a")]))
+
+    async def scenario() -> list[str]:
+        async with server.workers(contexts), AsyncClient() as client:
+            with trace.use_span(trace.NonRecordingSpan(caller)):
+                run = await client.start(contexts)
+            return await run.result(timeout=DEADLINE_SECONDS)
+
+    assert asyncio.run(scenario()) == [f"{7:032}-{8:016} False shop=a"] * 2
 
 
 def test_every_way_to_start_sends_the_context(server: Server, collector: Collector) -> None:

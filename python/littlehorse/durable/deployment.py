@@ -10,10 +10,12 @@ from google.protobuf.message import Message
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
+from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_release import set_release
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.limit import Limit
+from littlehorse.durable.steps import BUILT_IN_STEPS, BUILT_IN_TASK
 from littlehorse.durable.values.unions import require_distinct_members
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (
@@ -27,6 +29,7 @@ from littlehorse.model import (
     WorkflowEventDefId,
 )
 from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.worker.step_workers import TaskFunctions
 from littlehorse.worker.task import check_declaration
 from littlehorse.workflow import Workflow, create_task_def, create_workflow_spec
 
@@ -116,9 +119,12 @@ class Deployment:
         definitions: list[AnyDefinition] = [*self.tasks.values(), *self.workflows]
         return [limit for definition in definitions for limit in definition.options.limits]
 
-    def task_functions(self) -> dict[str, Callable[..., Any]]:
+    def task_functions(self) -> TaskFunctions:
         """Returns all functions that workers execute, by the names of their TaskDefs."""
-        return self._steps | {name: task.implementation for name, task in self.tasks.items() if not task.is_external}
+        tasks = {name: task.implementation for name, task in self.tasks.items() if not task.is_external}
+        compiled = [name for name, it in self._workflows.items() if PYTHON_RULES in it.compiled.request.thread_specs]
+        served = [] if BUILT_IN_TASK in tasks else compiled
+        return TaskFunctions(self._steps | tasks, dict.fromkeys(served, BUILT_IN_STEPS[BUILT_IN_TASK]))
 
     def register(self, config: LHConfig) -> None:
         """Registers everything. Unchanged definitions get no new version. Raises DeploymentError and grpc.RpcError."""

@@ -27,6 +27,7 @@ from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
 from littlehorse.worker.progress import ProgressSender
 from littlehorse.worker.slots import Slots
+from littlehorse.worker.step_workers import for_workflow
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.transport import Transport, open_transport
 
@@ -83,11 +84,12 @@ class LHConnection:
 
     def _poll(self) -> PollTaskRequest:
         """Returns the request of all polls of this connection (PY-32)."""
-        return PollTaskRequest(
+        poll = PollTaskRequest(
             client_id=self._config.task_worker_id,
             task_worker_version=self._config.worker_version,
             task_def_id=self._task.task_def.id,
         )
+        return for_workflow(poll, self._task.workflow)
 
     def _threads(self) -> Executor:
         """Returns the thread pool for plain functions. It has one thread for each task that may run."""

@@ -54,6 +54,8 @@ class LHTask:
         processes: ProcessPool | None = None,
     ) -> None:
         self.task_def = task_def
+        self.workflow = ""
+        """The workflow whose built-in steps it executes; empty if it takes every task of its TaskDef."""
         signature = resolved_signature(callable)
         parameters = list(signature.parameters.values())
         _check_parameters(parameters)

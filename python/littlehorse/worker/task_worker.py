@@ -21,6 +21,7 @@ from littlehorse.worker.calling.forks import isolate_forks
 from littlehorse.worker.connection import LHConnection, describe
 from littlehorse.worker.failover import first_response
 from littlehorse.worker.health import LHLivenessController, LHTaskWorkerHealth
+from littlehorse.worker.step_workers import for_workflow
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_registration import register_task_def
 
@@ -167,6 +168,7 @@ class LHTaskWorker:
     async def _heartbeats(self, task: LHTask) -> None:
         """Sends heartbeats regularly, and connects to the servers that the responses list."""
         request = RegisterTaskWorkerRequest(task_worker_id=self._config.task_worker_id, task_def_id=task.task_def.id)
+        request = for_workflow(request, task.workflow)
         retry_after = settings.RECONNECT_MIN_SECONDS
         while self.is_running:
             try:

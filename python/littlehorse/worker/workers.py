@@ -12,13 +12,16 @@ import grpc.aio
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.model.object_id_pb2 import TaskDefId
+from littlehorse.model.service_pb2 import RegisterTaskWorkerRequest
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout, heartbeat_timeout_of
 from littlehorse.worker.calling.hooks import Hook, check_hooks
 from littlehorse.worker.calling.processes import ProcessPool, check_for_process
 from littlehorse.worker.connection import describe
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
+from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_definition import (
     implementation_of,
@@ -39,7 +42,7 @@ class Definition(Protocol):
 
 def functions_of(definitions: Iterable[Definition]) -> dict[str, Callable[..., Any]]:
     """Returns the functions of definitions. Of two with the same name, the later one applies. Raises TypeError."""
-    functions: dict[str, Callable[..., Any]] = {}
+    functions = TaskFunctions()
     for definition in definitions:
         if not hasattr(definition, "task_functions"):
             raise TypeError(f"{definition!r} has neither @task nor @workflow: add one, or give functions by name")
@@ -77,6 +80,7 @@ class _RetryingWorker(LHTaskWorker):
         hooks: Sequence[Hook],
         processes: ProcessPool | None,
         heartbeat_timeout: float,
+        workflow: str,
     ) -> None:
         require_name(name)
         if processes is not None:
@@ -90,11 +94,14 @@ class _RetryingWorker(LHTaskWorker):
         self._concurrency = concurrency
         self._heartbeat_timeout = heartbeat_timeout
         self._hooks = hooks
+        self._workflow = workflow
         self._processes = processes
         self._liveness.notify_worker_failure()  # until the first successful heartbeat
 
     def _create_task(self, task_def: TaskDef) -> LHTask:
-        return LHTask(self._callable, task_def, self._hooks, self._processes)
+        task = LHTask(self._callable, task_def, self._hooks, self._processes)
+        task.workflow = self._workflow
+        return task
 
     def _drain_seconds(self) -> float:
         return self._seconds
@@ -140,6 +147,33 @@ class _RetryingWorker(LHTaskWorker):
                 self._log.warning("waiting for its server and its TaskDef: %s", problem)
             await self._sleep(delay)
             delay = min(delay * 2, settings.RECONNECT_MAX_SECONDS)
+        return None
+
+
+class _EarlierStepsWorker(_RetryingWorker):
+    """Executes the built-in steps that only open runs of a workflow's earlier versions can have, if it has the right.
+
+    It polls the queue of the workflow by name, so it gets nothing from a server that has one queue for all workflows.
+    """
+
+    async def _fetch_task_def(self) -> TaskDef | None:
+        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
+        queue, timeout = TaskDefId(name=f"{COMPUTING_TASK}/{self._workflow}"), settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
+        request = RegisterTaskWorkerRequest(task_worker_id=self._config.task_worker_id, task_def_id=queue)
+        while self.is_running:
+            try:
+                task_def: TaskDef = await client.GetTaskDef(TaskDefId(name=COMPUTING_TASK), timeout=timeout)
+                if differences(task_def, self._request):  # a task of the user has this name
+                    return None
+                await self._register(None, request)
+            except grpc.aio.AioRpcError as error:
+                self._log.debug("it takes no steps of earlier versions of %s: %s", self._workflow, describe(error))
+                if error.code() in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
+                    return None
+                await self._sleep(settings.RECONNECT_MAX_SECONDS)
+            else:
+                task_def.id.CopyFrom(queue)
+                return task_def
         return None
 
 
@@ -198,8 +232,11 @@ class Workers:
         self._processes = ProcessPool()
         effective_config = config or self._own_config
         assert effective_config is not None
-        self._workers = {
-            name: _RetryingWorker(
+
+        def create(
+            cls: type[_RetryingWorker], name: str, function: Callable[..., Any], workflow: str
+        ) -> _RetryingWorker:
+            return cls(
                 implementation_of(function),
                 name,
                 effective_config,
@@ -208,20 +245,30 @@ class Workers:
                 limits.get(name),
                 checked_hooks,
                 self._processes if name in in_processes else None,
-                timeouts[name],
+                timeouts.get(name, 0),
+                workflow,
             )
+
+        steps = built_in_steps_of(functions)
+        self._workers = {
+            f"{name}/{workflow}" if workflow else name: create(_RetryingWorker, name, function, workflow)
             for name, function in functions.items()
+            for workflow in (steps if steps and name == COMPUTING_TASK else [""])
         }
+        # The present code does not depend on these, so they count neither for readiness nor for health.
+        earlier = {} if COMPUTING_TASK in functions else steps
+        self._all = list(self._workers.values())
+        self._all += [create(_EarlierStepsWorker, COMPUTING_TASK, step, name) for name, step in earlier.items()]
         self._running: list[asyncio.Task[None]] = []
 
     async def __aenter__(self) -> Self:
-        self._running = [asyncio.create_task(worker.start()) for worker in self._workers.values()]
+        self._running = [asyncio.create_task(worker.start()) for worker in self._all]
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        for worker in self._workers.values():
+        for worker in self._all:
             worker.stop()
         try:
             await asyncio.gather(*self._running, return_exceptions=True)  # each worker has logged its errors
@@ -239,8 +286,9 @@ class Workers:
 
         registration = asyncio.create_task(all_registered())
         try:
-            await asyncio.wait([registration, *self._running], return_when=asyncio.FIRST_COMPLETED)
-            for running in self._running:
+            needed = self._running[: len(self._workers)]
+            await asyncio.wait([registration, *needed], return_when=asyncio.FIRST_COMPLETED)
+            for running in needed:
                 if running.done():
                     running.result()
         finally:
@@ -254,9 +302,5 @@ class Workers:
 
     def problems(self) -> dict[str, str]:
         """Returns the problem of each unhealthy worker, by the name of its TaskDef."""
-        healths = {name: worker.health() for name, worker in self._workers.items()}
-        return {
-            name: self._workers[name].problem or health.reason.value
-            for name, health in healths.items()
-            if not health.healthy
-        }
+        healths = [(name.partition("/")[0], it.problem, it.health()) for name, it in self._workers.items()]
+        return {name: problem or health.reason.value for name, problem, health in healths if not health.healthy}

@@ -199,6 +199,7 @@ fn rare_command(source: &mut Source<'_>, history: &EffectHistory) -> Kind {
         }),
         1 => Kind::RegisterTaskWorker(internal::RegisterTaskWorker {
             request: Some(pb::RegisterTaskWorkerRequest {
+                workflow: String::new(),
                 task_worker_id: source.text(),
                 task_def_id: Some(pb::TaskDefId { name: source.pick(&TASK_DEFS).to_owned() }),
             }),

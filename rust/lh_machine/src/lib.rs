@@ -37,6 +37,7 @@ pub mod salvage;
 pub mod spec;
 mod spec_registry;
 pub mod state;
+pub mod step_queues;
 pub mod trace;
 pub mod value;
 pub mod verify;

@@ -150,10 +150,13 @@ impl CompiledWfSpec {
         self.access_levels.get(variable).copied()
     }
 
-    /// Returns the TaskDefs that can get a task once `node` of `thread` is finished.
+    /// Returns the queues that can get a task once `node` of `thread` is finished.
     pub fn feeds(&self, thread: &str, node: &str) -> &[String] {
         let Some(compiled) = self.threads.get(thread) else { return &[] };
-        compiled.next_task_defs.after(node, || next_tasks::next_task_defs(&self.wf_spec, &self.threads, thread, node))
+        compiled.next_task_defs.after(node, || {
+            let task_defs = next_tasks::next_task_defs(&self.wf_spec, &self.threads, thread, node);
+            task_defs.iter().map(|name| crate::step_queues::of_worker(name, &self.id.name).into_owned()).collect()
+        })
     }
 }
 

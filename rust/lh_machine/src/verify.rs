@@ -344,8 +344,8 @@ fn queue_entry(
         return None;
     }
     let entry = task::queue_entry(run.id(), at, &task_run.attempts, state);
-    let name = &task_run.task_def_id.as_ref()?.name;
-    Some((key::queue(&run.tenant, name, state.queue_sequence), record::with_format(&entry)))
+    let queue = crate::step_queues::of_attempt(task_run, state);
+    Some((key::queue(&run.tenant, &queue, state.queue_sequence), record::with_format(&entry)))
 }
 
 /// Returns the 128-bit FNV-1a digest of the key's length, the key and the value.

@@ -343,6 +343,17 @@ impl MachineVersion {
         self.0 >= 10
     }
 
+    /// Returns whether only its own workflow can schedule a built-in step, and each workflow has its own queue of them.
+    /// Before version 11, any WfSpec could, and all shared one queue (04/TW-78, TW-79).
+    pub fn confines_steps(self) -> bool {
+        self.0 >= 11
+    }
+
+    /// Returns whether tasks get the trace context of a caller that is not sampled. Before version 11, they got none.
+    pub fn passes_unsampled_traces(self) -> bool {
+        self.0 >= 11
+    }
+
     /// Returns whether the store contains the machine version that it was written with, so that no older program opens
     /// it. Programs up to version 6 do not check it.
     pub fn is_stored(self) -> bool {

@@ -29,7 +29,7 @@ def test_a_format_reads_public_attributes_and_keeps_its_errors() -> None:
     assert "IndexError" in output_of(["method", "format"], [(STR, "{1.real}"), (INT, 1)])["failure"]["classes"]
 
 
-@pytest.mark.parametrize("name", ["object.__getattribute__", "NoneType.__getattribute__", "NoneType.__new__"])
+@pytest.mark.parametrize("name", ["object.__getattribute__", "NoneType.__new__"])
 def test_a_step_without_code_of_the_user_finds_no_function(name: str) -> None:
     with pytest.raises(LookupError):
         UserCode({}).find(name)

@@ -13,9 +13,11 @@
 //! other one is notified that a poll waits (`waiting_shards.rs`). Polls that no local shard needs are forwarded to
 //! leaders on other servers (`dispatcher/forwarding.rs`).
 
+mod claim_source;
 mod forwarding;
 mod notification;
 mod reservation;
+mod step_polls;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
@@ -27,7 +29,8 @@ use std::{
 
 use lh_machine::{
     Command, TaskDispatch,
-    internal::{ClaimTask, UnclaimTask, command},
+    extensions::COMPUTING_TASK,
+    internal::{UnclaimTask, command},
     pb,
 };
 use prost::Message;
@@ -38,12 +41,12 @@ use tokio::{
 
 use self::{
     forwarding::{ForwardOrigin, ForwardResults, RemoteBacklogs},
-    notification::{PollNotification, Subscribers, poll_waiting},
+    notification::{PollNotification, Subscribers},
     reservation::PollReservation,
 };
 use crate::{
     effects::{limits, shard_registry::ShardRegistry, waiting_shards::WaitingShards},
-    ports::{ClaimSource, Delivery, ForwardedPoll, PollDemand, PollService, ShardError, ShardMessage, TaskBacklog},
+    ports::{ClusterMachineVersion, Delivery, PollService, ShardError, ShardMessage},
 };
 
 /// Waiting polls of all streams of this server.
@@ -58,6 +61,7 @@ pub struct Dispatcher {
     has_remote_backlog: AtomicBool,
     /// Results of forwarded polls.
     forward_results: ForwardResults,
+    machine_version: ClusterMachineVersion,
 }
 
 #[derive(Default)]
@@ -77,6 +81,8 @@ struct DispatcherState {
     remote_backlogs: RemoteBacklogs,
     /// `last_number` at the latest check of forwarded polls.
     last_checked_poll: u64,
+    /// Whether polls that name a workflow wait in the queue of its steps.
+    separates_steps: bool,
 }
 
 /// Waiting polls of one TaskDef.
@@ -99,6 +105,8 @@ struct WaitingPoll {
     stream: u64,
     client_id: String,
     task_worker_version: Option<String>,
+    /// The workflow whose built-in steps it asks for; empty for any other poll.
+    workflow: String,
     heartbeat_timeout_ms: u32,
     /// Bytes that the poll uses.
     bytes: usize,
@@ -134,7 +142,7 @@ struct PollStream {
 
 impl Dispatcher {
     /// Creates a dispatcher without polls, which may use `poll_bytes_max` of memory.
-    pub fn new(shards: Arc<ShardRegistry>, poll_bytes_max: usize) -> Self {
+    pub fn new(shards: Arc<ShardRegistry>, poll_bytes_max: usize, machine_version: ClusterMachineVersion) -> Self {
         let (waiting, has_remote_backlog) = (AtomicUsize::new(0), AtomicBool::new(false));
         Self {
             shards,
@@ -143,6 +151,7 @@ impl Dispatcher {
             poll_bytes_max,
             has_remote_backlog,
             forward_results: ForwardResults::default(),
+            machine_version,
         }
     }
 
@@ -209,6 +218,7 @@ impl Dispatcher {
                 biased;
                 () = sleep_until(next_check) => {
                     next_check = Instant::now() + limits::CLAIM_CHECK_INTERVAL;
+                    self.regroup_step_polls(COMPUTING_TASK);
                     self.close_overdue();
                     self.release_unclaimed();
                     self.expire_forwarded();
@@ -311,6 +321,7 @@ impl DispatcherState {
         number: u64,
         ReservedPoll { poll, since, tenant, task_def }: ReservedPoll,
     ) -> PollNotification {
+        let task_def = if poll.workflow.is_empty() { task_def } else { self.step_queue(&poll.workflow) };
         if let Some(stream) = self.streams.get_mut(&poll.stream) {
             stream.waiting.insert(number, task_def.clone());
         }
@@ -422,6 +433,8 @@ impl PollService for Dispatcher {
 
     fn enqueue(&self, stream: u64, request: pb::PollTaskRequest) -> Result<(), ShardError> {
         let name = request.task_def_id.unwrap_or_default().name;
+        let workflow = if name == COMPUTING_TASK { request.workflow } else { String::new() };
+        self.regroup_step_polls(&name);
         let mut state = self.lock();
         if let Some(message) = &state.close_reason {
             return Err(ShardError::Unavailable(message.clone()));
@@ -434,7 +447,7 @@ impl PollService for Dispatcher {
         }
         let (tenant, heartbeat_timeout_ms) = (owner.tenant.clone(), owner.heartbeat_timeout_ms);
         let texts = name.len() + request.client_id.len() + request.task_worker_version.as_ref().map_or(0, String::len);
-        let bytes = limits::POLL_BYTES + texts;
+        let bytes = limits::POLL_BYTES + texts + workflow.len();
         if state.poll_bytes + bytes > self.poll_bytes_max {
             return Err(ShardError::Exhausted("too many polls are waiting on this server".to_owned()));
         }
@@ -449,6 +462,7 @@ impl PollService for Dispatcher {
             stream,
             client_id: request.client_id,
             task_worker_version: request.task_worker_version,
+            workflow,
             heartbeat_timeout_ms,
             bytes,
             forwarded_from: None,
@@ -515,74 +529,6 @@ impl PollService for Dispatcher {
         }
         let returned = state.return_forwarded(|_, _| true);
         self.waiting.fetch_sub(returned, Ordering::Relaxed);
-    }
-}
-
-impl ClaimSource for Dispatcher {
-    fn take_polls(&self, demand: PollDemand<'_>) -> Vec<ClaimTask> {
-        let PollDemand { shard, tenant, task_def, queued_tasks, expected_tasks, since_ms } = demand;
-        let limit = queued_tasks + expected_tasks;
-        let mut guard = self.lock();
-        let state = &mut *guard;
-        if state.close_reason.is_some() {
-            return Vec::new();
-        }
-        let Some((tenant, task_def)) = state.interned_names(tenant, task_def) else { return Vec::new() };
-        let DispatcherState { queues, streams, reserved, .. } = state;
-        let Some(queue) = queues.get_mut(&tenant).and_then(|queues| queues.get_mut(&task_def)) else {
-            return Vec::new();
-        };
-        if let Some(older_shard) = queue.waiting_shards.ahead_of(shard, since_ms).filter(|_| limit > 0) {
-            queue.waiting_shards.add(shard, since_ms);
-            queue.subscribers.add(shard);
-            if queue.has_polls() {
-                self.shards.send(older_shard, poll_waiting(&tenant, &task_def));
-            }
-            return Vec::new();
-        }
-        let limit = limit.min(queue.polls.len() + queue.forwarded_polls.len());
-        let mut reservation = PollReservation { streams, reserved, tenant: &tenant, task_def: &task_def };
-        let next_poll = || queue.polls.pop_first().or_else(|| queue.forwarded_polls.pop_first());
-        let (claims, skipped) = reservation.reserve(limit, next_poll);
-        let mut removed = claims.len() + skipped;
-        if claims.len() < queued_tasks + expected_tasks {
-            queue.subscribers.add(shard);
-        }
-        if claims.len() < queued_tasks {
-            queue.waiting_shards.add(shard, since_ms);
-        } else {
-            queue.waiting_shards.remove(shard);
-        }
-        if queue.has_polls() {
-            match queue.waiting_shards.oldest_except(shard) {
-                Some(next_shard) => {
-                    self.shards.send(next_shard, poll_waiting(&tenant, &task_def));
-                }
-                // Polls of other servers that no local shard needs are returned.
-                None => removed += std::mem::take(&mut queue.forwarded_polls).len(),
-            }
-        }
-        self.waiting.fetch_sub(removed, Ordering::Relaxed);
-        claims
-    }
-
-    fn has_waiting_polls(&self) -> bool {
-        // While other servers have backlogs, the local shards must report their demand, so that polls they need are not
-        // forwarded.
-        self.waiting_polls() > 0 || self.has_remote_backlog.load(Ordering::Relaxed)
-    }
-
-    fn on_remote_backlog(&self, shard: u32, backlogs: Vec<TaskBacklog>) {
-        self.record_remote_backlog(shard, backlogs);
-    }
-
-    fn accept_forwarded_poll(
-        &self,
-        demand: PollDemand<'_>,
-        poll: pb::PollTaskRequest,
-        forwarded_poll: ForwardedPoll,
-    ) -> bool {
-        self.accept_forwarded_poll(demand, poll, forwarded_poll)
     }
 }
 

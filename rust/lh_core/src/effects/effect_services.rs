@@ -56,7 +56,7 @@ impl EffectServices {
         Self {
             run_watches: RunWatches::new(clock.clone()),
             timers: Arc::new(Timers::new(clock, shards.clone())),
-            dispatcher: Arc::new(Dispatcher::new(shards.clone(), poll_bytes)),
+            dispatcher: Arc::new(Dispatcher::new(shards.clone(), poll_bytes, machine_version.clone())),
             outbox: Arc::new(Outbox::new(shards.clone(), on_undeliverable, machine_version)),
             event_waits: Arc::default(),
             tracer: None,

@@ -89,10 +89,11 @@ impl OutstandingTasks {
         }
     }
 
-    /// Records that a worker has polled for this TaskDef.
-    pub fn on_polled(&self, task_def: &str) {
+    /// Records that a worker has polled.
+    pub fn on_polled(&self, poll: &pb::PollTaskRequest) {
         if let Some(mut tracking) = self.tracking() {
-            tracking.registered_at.remove(task_def);
+            let task_def = poll.task_def_id.as_ref().map_or("", |id| &id.name);
+            tracking.registered_at.remove(&*lh_machine::step_queues::of_worker(task_def, &poll.workflow));
         }
     }
 

@@ -416,7 +416,7 @@ impl Frontend {
         if let Some(tracer) = &frontend.tracer
             && matches!(route.handler, Handler::Hot(HotRpc::RunWf | HotRpc::RerunWfRun))
         {
-            caller.trace = tracer.sampler.sample(&head.headers);
+            (caller.trace, caller.unsampled_trace) = tracer.sampler.sample(&head.headers);
         }
         if route.names_acting_user() {
             caller.authenticated_user = connection.authenticated_user(caller.identity.as_ref(), call_audit.clone());

@@ -41,28 +41,23 @@ impl Sampler {
         Self { threshold, follows_parent, seed: entropy.next_u64(), generated_ids: AtomicU64::new(0) }
     }
 
-    /// Returns the context of the run that a call starts; `None` = it is not traced. An invalid `traceparent` is ignored,
-    /// as W3C requires. Of several, the last one counts, because an interceptor appends that of its own span.
-    pub fn sample(&self, headers: &HeaderMap) -> Option<Box<TraceContext>> {
+    /// Returns the context of the run that a call starts if it is traced, and otherwise the caller's context, which its
+    /// tasks get. An invalid `traceparent` is ignored, as W3C requires. Of several, the last one counts, because an
+    /// interceptor appends that of its own span.
+    pub fn sample(&self, headers: &HeaderMap) -> (Option<Box<TraceContext>>, Option<Box<TraceContext>>) {
         let header = headers.get_all("traceparent").iter().next_back();
         let Some(parent) = header.and_then(|value| parse_traceparent(value.to_str().ok()?)) else {
-            return self.sample_root();
+            return (self.sample_root(), None);
         };
         let (trace_id_high, trace_id_low) = ((parent.trace_id >> 64) as u64, parent.trace_id as u64);
         let is_sampled = if self.follows_parent { parent.is_sampled } else { self.is_in_ratio(trace_id_low) };
-        is_sampled.then(|| {
-            let (span_seed, trace_state) = (self.generate_id(), trace_state(headers));
-            Box::new(TraceContext {
-                trace_id_high,
-                trace_id_low,
-                span_seed,
-                parent_span_id: parent.span_id,
-                trace_state,
-            })
-        })
+        let (span_seed, parent_span_id, trace_state) = (self.generate_id(), parent.span_id, trace_state(headers));
+        let context =
+            Some(Box::new(TraceContext { trace_id_high, trace_id_low, span_seed, parent_span_id, trace_state }));
+        if is_sampled { (context, None) } else { (None, context) }
     }
 
-    /// Does the same for a run without a caller's context.
+    /// Returns the context of a run without a caller's context; `None` = it is not traced.
     pub fn sample_root(&self) -> Option<Box<TraceContext>> {
         let trace_id_low = self.generate_id();
         self.is_in_ratio(trace_id_low).then(|| {

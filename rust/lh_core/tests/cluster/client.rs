@@ -73,7 +73,8 @@ impl Client {
     /// Waits until workers that register at this server get this number of hosts (04/TW-29).
     pub async fn wait_for_hosts(&self, servers: usize) {
         let task_def_id = Some(pb::TaskDefId { name: "task".to_owned() });
-        let request = pb::RegisterTaskWorkerRequest { task_worker_id: "w".to_owned(), task_def_id };
+        let request =
+            pb::RegisterTaskWorkerRequest { task_worker_id: "w".to_owned(), task_def_id, ..Default::default() };
         let started = Instant::now();
         loop {
             let response: pb::RegisterTaskWorkerResponse =
@@ -102,7 +103,7 @@ impl Client {
         grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
         let (polls, outgoing) = unbounded_channel();
         let task_def_id = Some(pb::TaskDefId { name: task_def.to_owned() });
-        let poll = pb::PollTaskRequest { task_def_id, client_id: "w".to_owned(), task_worker_version: None };
+        let poll = pb::PollTaskRequest { task_def_id, client_id: "w".to_owned(), ..Default::default() };
         polls.send(poll.clone()).unwrap();
         let path = PathAndQuery::from_static("/littlehorse.LittleHorse/PollTask");
         let request = Request::new(UnboundedReceiverStream::new(outgoing));

@@ -73,7 +73,7 @@ impl Bench {
         let registry = Arc::new(ShardRegistry::default());
         let meta = ShardHandle::new(MachineConfig::META_SHARD, unbounded_channel().0);
         registry.set_handles(ShardHandles { run: run.clone().into(), meta });
-        let dispatcher = Arc::new(Dispatcher::new(registry, usize::MAX));
+        let dispatcher = Arc::new(Dispatcher::new(registry, usize::MAX, Default::default()));
         let event_waits = Arc::<LocalEventWaits>::default();
         let (cold_sender, cold) = unbounded_channel();
         let identities = Arc::<Identities>::default();
@@ -224,9 +224,7 @@ impl Client {
 impl PollStream {
     pub fn poll(&self, task_def: &str) {
         let task_def_id = Some(pb::TaskDefId { name: task_def.into() });
-        self.requests
-            .send(pb::PollTaskRequest { task_def_id, client_id: "w".into(), task_worker_version: None })
-            .unwrap();
+        self.requests.send(pb::PollTaskRequest { task_def_id, client_id: "w".into(), ..Default::default() }).unwrap();
     }
 
     /// Returns the guid of the next task.

@@ -209,7 +209,7 @@ async fn register_task_worker() {
     let mut bench = Bench::start().await;
     let client = bench.client().await;
     let task_def_id = Some(pb::TaskDefId { name: "charge".into() });
-    let request = pb::RegisterTaskWorkerRequest { task_worker_id: "w".into(), task_def_id };
+    let request = pb::RegisterTaskWorkerRequest { task_worker_id: "w".into(), task_def_id, ..Default::default() };
     let call = tokio::spawn(async move {
         let path = "/littlehorse.LittleHorse/RegisterTaskWorker";
         client.call::<_, pb::RegisterTaskWorkerResponse>(path, request).await

@@ -69,6 +69,7 @@ pub async fn reconnects(attack: &Attack, outcome_counts: &Arc<OutcomeCounts>) ->
             workers.spawn(async move {
                 let Ok(connection) = Connection::open(&server).await else { return outcome_counts.record("refused") };
                 let heartbeat = RegisterTaskWorkerRequest {
+                    workflow: String::new(),
                     task_worker_id: format!("crowd-{number}"),
                     task_def_id: Some(TaskDefId { name: task_def.clone() }),
                 };
@@ -89,7 +90,7 @@ fn poll(task_def: &str) -> PollTaskRequest {
     PollTaskRequest {
         task_def_id: Some(TaskDefId { name: task_def.to_owned() }),
         client_id: "attack".to_owned(),
-        task_worker_version: None,
+        ..Default::default()
     }
 }
 

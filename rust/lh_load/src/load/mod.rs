@@ -80,7 +80,7 @@ fn open_streams(load: &Arc<Load>, task_def: &str, background: &mut JoinSet<()>) 
             let poll = PollTaskRequest {
                 task_def_id: Some(TaskDefId { name: task_def.to_owned() }),
                 client_id: format!("lh-load-{stream}"),
-                task_worker_version: None,
+                ..Default::default()
             };
             background.spawn(Arc::clone(load).work(connection, poll, polls));
         }

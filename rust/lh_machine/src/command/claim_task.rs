@@ -4,6 +4,7 @@
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State, TaskDispatch,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
+    extensions::COMPUTING_TASK,
     internal::{self, deadline},
     key,
     limits::{self, Requester},
@@ -11,8 +12,8 @@ use crate::{
     node::task_heartbeats,
     pb::{self, TaskStatus},
     run::{self, NodeRunRef, Run, TaskRunRef, control::withdrawal, deadline as run_deadline, inherited_variables},
-    state::metric_windows::record,
-    trace,
+    state::{Context, metric_windows::record},
+    step_queues, trace,
 };
 
 impl CommandBehavior for internal::ClaimTask {
@@ -45,19 +46,21 @@ impl CommandBehavior for internal::ClaimTask {
         assert!(state.is_run_known(&run_key), "the run at the head of a queue is fetched before a claim is applied");
         let left = mutants::is_on(Mutant::DoubleClaim).then(|| entry.clone());
         let entry = left.or_else(|| state.remove_from_queue(tenant, &self.task_def_name, sequence)).unwrap_or_default();
-        let mut claimed = None;
+        let (mut claimed, task_def) = (None, step_queues::task_def_of(&self.task_def_name));
         // The shard that gets the tree queues its tasks again.
         if state.has_tree(&run_key)
             && let Some(mut run) = state.take_run(&run_key)
         {
-            if !withdraw_if_stopped(state, stamp, &mut run, &entry, effects)
-                && may_start(state, stamp, &mut run, &self.task_def_name, (sequence, &entry), effects)
+            if self.task_def_name == COMPUTING_TASK && MachineVersion::from_stamp(stamp).confines_steps() {
+                move_to_workflow_queue(&mut run, (sequence, &entry), &mut state.context(stamp, effects));
+            } else if !withdraw_if_stopped(state, stamp, &mut run, &entry, effects)
+                && may_start(state, stamp, &mut run, task_def, (sequence, &entry), effects)
             {
                 claimed = claim(&mut run, &entry, sequence, stamp.now_ms, self);
             }
             if claimed.is_some() {
                 if MachineVersion::from_stamp(stamp).records_metrics() {
-                    let metrics = state.metrics.task(tenant, &self.task_def_name);
+                    let metrics = state.metrics.task(tenant, task_def);
                     record(&mut metrics.taskattempt_scheduled_to_running, stamp.now_ms - entry.scheduled_ms);
                 }
                 let mut context = state.context(stamp, effects);
@@ -72,7 +75,7 @@ impl CommandBehavior for internal::ClaimTask {
                 }
                 run_deadline::update_timer(&mut run, &mut context);
                 if !context.definitions.limits().is_empty() {
-                    limits::permits::on_started(&run, requester(&entry, &self.task_def_name), &mut context);
+                    limits::permits::on_started(&run, requester(&entry, task_def), &mut context);
                 }
             }
             state.put_run(run);
@@ -95,6 +98,15 @@ fn task_run_ref(entry: &internal::QueueEntry) -> TaskRunRef {
 
 fn requester<'a>(entry: &internal::QueueEntry, task_def: &'a str) -> Requester<'a> {
     Requester::Attempt { at: task_run_ref(entry), task_def }
+}
+
+/// Appends a step that was taken from the shared queue to that of its workflow, unless the entry is stale (04/TW-80).
+fn move_to_workflow_queue(run: &mut Run, (sequence, entry): (u64, &internal::QueueEntry), context: &mut Context<'_>) {
+    let at = task_run_ref(entry);
+    if let Some((_, state)) = run.task_mut(at).filter(|(_, state)| !entry.is_void && state.queue_sequence == sequence) {
+        state.has_workflow_queue = true;
+        limits::attempt::enqueue(run, at, context);
+    }
 }
 
 /// Withdraws an attempt that a stop before machine version 9 has left in the queue. Returns whether it did. A message

@@ -217,9 +217,8 @@ fn delete_tasks(state: &mut State, stamp: &Stamp, run: &Run, mut node: NodeRecor
         limits::permits::send(&run.tenant, messages, &state.slots, effects);
     }
     let node = &node;
-    for (task_run, sequence) in task_run_ref::queued_task_runs(node) {
-        let task_def = task_run.task_def_id.as_ref().map_or("", |id| &id.name);
-        state.queues.invalidate(&run.tenant, task_def, sequence, &mut state.pending_writes);
+    for (_, queue, sequence) in task_run_ref::queued_task_runs(node) {
+        state.queues.invalidate(&run.tenant, &queue, sequence, &mut state.pending_writes);
     }
     for task_run in task_run_ref::all(node) {
         let guid = task_run.id.as_ref().map_or("", |id| &id.task_guid);

@@ -70,6 +70,7 @@ impl CommandBehavior for internal::RunWf {
         };
         let mut run = Box::new(start::new_run(tenant, id, spec, stamp.now_ms));
         run.history.trace = trace;
+        run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
         run.adopt(below);
         if let Some(early_events) = early_events {
             early_events.move_to(&mut run);

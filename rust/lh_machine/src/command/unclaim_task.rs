@@ -14,6 +14,7 @@ use crate::{
         task_run_ref,
     },
     state::Context,
+    step_queues,
 };
 
 impl CommandBehavior for internal::UnclaimTask {
@@ -48,7 +49,7 @@ impl CommandBehavior for internal::UnclaimTask {
             let name = task_run.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
             let requester = Requester::Attempt { at, task_def: &name };
             if task_state.limits.is_none() || permits::on_unclaimed(&mut run, requester, &mut context) {
-                return_to_front(&mut run, at, &name, &mut context);
+                return_to_front(&mut run, at, &mut context);
             }
             is_undone = true;
         }
@@ -67,12 +68,13 @@ impl CommandBehavior for internal::UnclaimTask {
     }
 }
 
-fn return_to_front(run: &mut Run, at: TaskRunRef, task_def: &str, context: &mut Context<'_>) {
+fn return_to_front(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     let (id, tenant) = (run.id(), run.tenant.clone());
     let Some((task_run, state)) = run.task_mut(at) else { return };
+    let queue = step_queues::of_attempt(task_run, state);
     if let Some(order) = state.limits.as_mut().and_then(|limits| limits.order.as_mut()) {
-        context.queues.set_first_round(&tenant, task_def, order);
+        context.queues.set_first_round(&tenant, &queue, order);
     }
     let entry = task::queue_entry(id, at, &task_run.attempts, state);
-    state.queue_sequence = context.queues.push_front(&tenant, task_def, entry, context.writes);
+    state.queue_sequence = context.queues.push_front(&tenant, &queue, entry, context.writes);
 }

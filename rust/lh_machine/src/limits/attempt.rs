@@ -9,6 +9,7 @@ use crate::{
     node::task,
     run::{Run, TaskRunRef},
     state::Context,
+    step_queues,
 };
 
 /// Schedules the last attempt of a TaskRun: it waits for its permits, then in the queue, in the order that the limits of
@@ -19,19 +20,20 @@ pub fn schedule(run: &mut Run, at: TaskRunRef, task_def: &str, context: &mut Con
     let Some((_, state)) = run.task_mut(at) else { return };
     state.limits = order.map(|order| Box::new(LimitState { order: Some(order), ..Default::default() }));
     if permits::request_missing(run, requester, false, context) {
-        enqueue(run, at, task_def, context);
+        enqueue(run, at, context);
     }
 }
 
 /// Appends the last attempt to its queue.
-fn enqueue(run: &mut Run, at: TaskRunRef, task_def: &str, context: &mut Context<'_>) {
+pub(crate) fn enqueue(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     let (id, tenant) = (run.id(), run.tenant.clone());
     let Some((task_run, state)) = run.task_mut(at) else { return };
+    let queue = step_queues::of_attempt(task_run, state);
     if let Some(order) = state.limits.as_mut().and_then(|limits| limits.order.as_mut()) {
-        context.queues.set_next_round(&tenant, task_def, order);
+        context.queues.set_next_round(&tenant, &queue, order);
     }
     let entry = task::queue_entry(id, at, &task_run.attempts, state);
-    state.queue_sequence = context.queues.push(&tenant, task_def, entry, context.writes);
+    state.queue_sequence = context.queues.push(&tenant, &queue, entry, context.writes);
 }
 
 /// Records a permit that an attempt has got. The attempt is queued unless it needs another one.
@@ -44,7 +46,7 @@ pub(crate) fn on_granted(
 ) {
     let Some(holder) = &message.holder else { return };
     let requester = Requester::of_holder(holder);
-    let (Requester::Attempt { at, task_def }, Some(id)) = (requester, &holder.wf_run_id) else { return };
+    let (Requester::Attempt { at, .. }, Some(id)) = (requester, &holder.wf_run_id) else { return };
     let Some(mut run) = state.take_run(&key::run(tenant, id)) else { return };
     if !permits::record_grant(&mut run, message) {
         state.return_run(run);
@@ -52,7 +54,7 @@ pub(crate) fn on_granted(
     }
     let mut context = state.context(stamp, effects);
     if permits::request_missing(&mut run, requester, false, &mut context) {
-        enqueue(&mut run, at, task_def, &mut context);
+        enqueue(&mut run, at, &mut context);
     }
     state.put_run(run);
 }

@@ -71,6 +71,7 @@ pub(super) fn arrive(
     let trigger = pb::wf_run::ParentTriggerReference { triggering_node_run: Some(triggering), waiting_node_run: None };
     child.wf_run.parent_trigger = Some(trigger);
     child.history.trace = trace::of_child(run, node_ref, context.now_ms);
+    child.history.unsampled_trace.clone_from(&run.history.unsampled_trace);
     child.adopt(below);
     if let Some(early_events) = EarlyEvents::take_for_child(context, &child.key) {
         early_events.move_to(&mut child);

@@ -3,6 +3,7 @@
 use super::{NodeProgress, error_text};
 use crate::{
     MachineVersion,
+    extensions::COMPUTING_TASK,
     internal::{self, deadline},
     limits,
     mutants::{self, Mutant},
@@ -16,6 +17,7 @@ use crate::{
         size_limit, timestamp,
     },
     state::Context,
+    step_queues,
     value::{self, VarSubError, mask, truncate::truncate_middle},
 };
 
@@ -75,7 +77,7 @@ pub(super) fn new_task_run(
     size_limit::check_inputs(&task_run, bytes, context.machine_version)?;
     run.add_grown_bytes(bytes);
     let masks_output = run.has_python_rules(at.node_run.thread, context.machine_version)
-        && task_def_name(&task_run).ends_with(crate::extensions::COMPUTING_TASK)
+        && task_def_name(&task_run).ends_with(COMPUTING_TASK)
         && task_run
             .input_variables
             .iter()
@@ -86,7 +88,25 @@ pub(super) fn new_task_run(
     ))
 }
 
+/// Returns the TaskDef of a node, if the run may schedule it (04/TW-78).
 pub(crate) fn task_def(
+    run: &Run,
+    node_ref: NodeRunRef,
+    node: &pb::TaskNode,
+    context: &Context<'_>,
+) -> Result<std::sync::Arc<pb::TaskDef>, pb::Failure> {
+    let task_def = find_task_def(run, node_ref, node, context)?;
+    if context.machine_version.confines_steps() && step_queues::is_foreign_step(&task_def, run.spec_of(node_ref.thread))
+    {
+        let name = task_def.id.as_ref().map_or("", |id| &id.name);
+        let message =
+            format!("The TaskDef {name} is a built-in step, which only its own Python workflow can schedule.");
+        return Err(failure::technical("TASK_ERROR", message));
+    }
+    Ok(task_def)
+}
+
+fn find_task_def(
     run: &Run,
     node_ref: NodeRunRef,
     node: &pb::TaskNode,
@@ -167,13 +187,15 @@ pub fn schedule_attempt(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>
     }
     task_run.set_status(TaskStatus::TaskScheduled);
     let name = task_def_name(task_run).to_owned();
+    state.has_workflow_queue = name == COMPUTING_TASK && context.machine_version.confines_steps();
     metric_events::record_scheduled(task_run, &tenant, context);
     if !context.definitions.limits().is_empty() {
         return limits::attempt::schedule(run, at, &name, context);
     }
     state.limits = None;
     let entry = queue_entry(id, at, &task_run.attempts, state);
-    state.queue_sequence = context.queues.push(&tenant, &name, entry, context.writes);
+    state.queue_sequence =
+        context.queues.push(&tenant, &step_queues::of_attempt(task_run, state), entry, context.writes);
 }
 
 /// Ends a TaskRun whose corrected inputs cannot be evaluated. The error has no details, which could quote a masked value.

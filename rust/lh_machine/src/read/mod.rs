@@ -180,7 +180,8 @@ fn count_task_run(state: &State, tenant: &str, request: &pb::CountTaskRunRequest
     if request.status() != pb::TaskStatus::TaskScheduled {
         return Err(Rejection::invalid("Only TASK_SCHEDULED can be counted.").into());
     }
-    let count = state.queues.waiting(tenant, &request.task_def_name) as i64;
+    let queues = state.queues.served_by(tenant, &request.task_def_name);
+    let count = queues.map(|queue| state.queues.waiting(tenant, queue)).sum::<usize>() as i64;
     Ok(pb::Count { value: count }.encode_to_vec())
 }
 

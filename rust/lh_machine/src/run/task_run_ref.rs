@@ -109,12 +109,14 @@ pub fn all_mut(record: &mut NodeRecord) -> impl Iterator<Item = (TaskRunRef, &mu
     own.into_iter().chain(reminders)
 }
 
-/// Returns the queued TaskRuns of a NodeRun with their queue sequences.
-pub fn queued_task_runs(record: &NodeRecord) -> impl Iterator<Item = (&pb::TaskRun, u64)> {
+/// Returns the queued TaskRuns of a NodeRun with their queues and sequences.
+pub fn queued_task_runs(record: &NodeRecord) -> impl Iterator<Item = (&pb::TaskRun, std::borrow::Cow<'_, str>, u64)> {
     let reminders = record.reminders.iter().map(|reminder| (&reminder.task_run, &reminder.task_state));
     let all = std::iter::once((&record.task_run, &record.task_state)).chain(reminders);
-    let queued = all.filter_map(|(task_run, state)| Some((task_run.as_ref()?, state.as_ref()?.queue_sequence)));
-    queued.filter(|(_, sequence)| *sequence != 0)
+    let queued = all.filter_map(|(task_run, state)| {
+        Some((task_run.as_ref()?, state.as_ref().filter(|it| it.queue_sequence != 0)?))
+    });
+    queued.map(|(task_run, state)| (task_run, crate::step_queues::of_attempt(task_run, state), state.queue_sequence))
 }
 
 /// Returns whether an attempt is waiting or executing, or another one will follow.

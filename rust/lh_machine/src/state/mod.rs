@@ -24,6 +24,7 @@ use crate::{
     Command, Effects, MachineVersion, OutboxMessage, Stamp, TimerUpdate,
     change_feed::ChangeFeeds,
     command,
+    extensions::COMPUTING_TASK,
     internal::{self, QueueEntry},
     key,
     limits::{PermitPools, PoolUse, Priority},
@@ -31,6 +32,7 @@ use crate::{
     pb,
     placement::{PARKED, SlotTable},
     run::{Run, encoding::record, related_runs::RelatedRuns},
+    step_queues,
     trace::Span,
 };
 
@@ -358,9 +360,21 @@ impl State {
         kind.map_or_else(Vec::new, |kind| command::behavior(kind).fed_queues(self, &command.tenant))
     }
 
-    /// Returns the non-empty queues with their lengths (tenant, TaskDef, length).
+    /// Returns the non-empty queues with their lengths (tenant, name, length). The steps in the queues of workflows
+    /// count for `python-step` as well, because its polls get them.
     pub fn queues(&self) -> Vec<(&str, &str, usize)> {
-        self.queues.lengths()
+        let mut queues = self.queues.lengths();
+        let steps = queues.iter().filter(|(_, queue, _)| step_queues::is_step_queue(queue));
+        for tenant in steps.map(|(tenant, ..)| *tenant).collect::<BTreeSet<_>>() {
+            queues.retain(|(other, queue, _)| (*other, *queue) != (tenant, COMPUTING_TASK));
+            queues.push((tenant, COMPUTING_TASK, self.queue_length(tenant, COMPUTING_TASK)));
+        }
+        queues
+    }
+
+    /// Returns the non-empty queues of built-in steps.
+    pub fn step_queues(&self, tenant: &str) -> impl Iterator<Item = &str> + use<'_> {
+        self.queues.served_by(tenant, COMPUTING_TASK)
     }
 
     /// Returns the numbers of permits of all limits together.
@@ -368,23 +382,28 @@ impl State {
         self.permit_pools.total()
     }
 
-    /// Returns the length of one queue.
+    /// Returns the length of all queues that serve a poll for this name.
     pub fn queue_length(&self, tenant: &str, task_def: &str) -> usize {
-        self.queues.length(tenant, task_def)
+        self.queues.served_by(tenant, task_def).map(|queue| self.entry_count(tenant, queue)).sum()
+    }
+
+    /// Returns the length of one queue.
+    pub fn entry_count(&self, tenant: &str, queue: &str) -> usize {
+        self.queues.length(tenant, queue)
     }
 
     /// Returns the time at which the next entry of a queue was scheduled, in ms since the epoch. It is earlier by
     /// [`Priority::advantage_ms`]: shards compare their queues by this time.
     pub fn queued_since_ms(&self, tenant: &str, task_def: &str) -> Option<i64> {
-        let (_, entry) = self.queues.next(tenant, task_def, false)?;
-        Some(earlier_by_priority(entry.scheduled_ms, entry))
+        let heads = self.queues.served_by(tenant, task_def).filter_map(|queue| self.queues.next(tenant, queue, false));
+        heads.map(|(_, entry)| earlier_by_priority(entry.scheduled_ms, entry)).min()
     }
 
     /// Returns the same time as if the entry had been scheduled at `served_ms`, if the queue is shared fairly. Its
     /// shards take turns, because the tasks of one of them may all have the same key.
     pub fn fair_since_ms(&self, tenant: &str, task_def: &str, served_ms: i64) -> Option<i64> {
         let limits = self.definitions.limits();
-        if limits.is_empty() || !limits.is_fair(tenant, task_def) {
+        if limits.is_empty() || !limits.is_fair(tenant, step_queues::task_def_of(task_def)) {
             return None;
         }
         let (_, entry) = self.queues.next(tenant, task_def, false)?;

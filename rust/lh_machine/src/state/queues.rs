@@ -1,13 +1,15 @@
 //! Queues scheduled attempts per tenant and TaskDef, in the order of arrival (04/TW-20) unless limits define another one.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Bound};
 
 use super::Writes;
 use crate::{
+    extensions::COMPUTING_TASK,
     internal::{QueueEntry, QueueOrder},
     key,
     limits::WorkOrder,
     run::encoding::record,
+    step_queues,
 };
 
 /// First sequence number. The lower ones are for entries that return to the front.
@@ -223,6 +225,18 @@ impl TaskQueues {
     /// Returns the number of entries of a queue, including void ones.
     pub fn length(&self, tenant: &str, task_def: &str) -> usize {
         self.queue(tenant, task_def).map_or(0, |queue| queue.entries.len())
+    }
+
+    /// Returns the non-empty queues that serve a poll for this name: its own, and for `python-step` also those of all
+    /// workflows.
+    pub fn served_by<'a>(&'a self, tenant: &str, name: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let queues = self.by_tenant.get(tenant).into_iter();
+        let following =
+            queues.flat_map(move |queues| queues.range::<str, _>((Bound::Included(name), Bound::Unbounded)));
+        let names = following.map(|(queue, _)| queue.as_str());
+        let related =
+            names.take_while(move |queue| *queue == name || name == COMPUTING_TASK && queue.starts_with(name));
+        related.filter(move |queue| *queue == name || step_queues::task_def_of(queue) == name)
     }
 
     /// Returns all non-empty queues: tenant, TaskDef, length.

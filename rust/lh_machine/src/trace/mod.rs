@@ -49,6 +49,11 @@ pub(crate) fn of_start(
     })
 }
 
+/// Returns the context that a run passes to its tasks and child runs if it has no trace.
+pub(crate) fn unsampled(caller: Option<&TraceContext>, stamp: &Stamp) -> Option<Box<TraceContext>> {
+    caller.filter(|_| MachineVersion::from_stamp(stamp).passes_unsampled_traces()).cloned().map(Box::new)
+}
+
 /// Returns the trace of the child run that a node starts.
 pub(crate) fn of_child(parent: &Run, node_ref: NodeRunRef, now_ms: i64) -> Option<Box<RunTrace>> {
     let above = parent.history.trace.as_deref()?;
@@ -91,9 +96,18 @@ pub(crate) fn begin_step(run: &mut Run, node_ref: NodeRunRef, now_ms: i64) {
     });
 }
 
-/// Gives a claimed task the W3C trace context of its attempt, or that of the run if its node has no span.
+/// Gives a claimed task the W3C trace context of its attempt, or that of the run if its node has no span. In a run
+/// that is not sampled, it gets that of the caller.
 pub(crate) fn add_context(run: &Run, node_ref: NodeRunRef, task: &mut pb::ScheduledTask) {
-    let Some(trace) = run.history.trace.as_deref() else { return };
+    let Some(trace) = run.history.trace.as_deref() else {
+        if let Some(TraceContext { trace_id_high, trace_id_low, parent_span_id, trace_state, .. }) =
+            run.history.unsampled_trace.as_deref()
+        {
+            task.traceparent = format!("00-{trace_id_high:016x}{trace_id_low:016x}-{parent_span_id:016x}-00");
+            task.tracestate.clone_from(trace_state);
+        }
+        return;
+    };
     let span_id = match find_step(trace, node_ref) {
         Some(step) => span::attempt_id(trace, step, task.attempt_number.unsigned_abs()),
         None => span::run_id(trace),

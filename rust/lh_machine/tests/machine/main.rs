@@ -17,6 +17,7 @@ mod residence;
 mod scripted;
 mod scripts;
 mod spilled_events;
+mod step_queues;
 mod too_large;
 mod traits;
 mod value;

@@ -31,6 +31,7 @@ from littlehorse.cli.commands.tasks.supervisor import SAME_SIGNAL_SECONDS, Super
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.user_code import import_source, output_to_stderr, with_user_location, without_exit
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.runs.display.terminal import one_line
 from littlehorse.runs.story.generated_names import queue_title
 
@@ -152,6 +153,7 @@ def _create_workers(
     """Returns the workers of the chosen functions, and their names. Raises CliError."""
     from littlehorse.cli.access.command_config import CommandConfig
     from littlehorse.worker import Workers
+    from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
 
     if not functions:
         raise CliError(
@@ -161,7 +163,7 @@ def _create_workers(
     if unknown := sorted(set(arguments.only) - functions.keys()):
         raise CliError(f"{arguments.source} has no task {', '.join(unknown)}; it has {', '.join(sorted(functions))}.")
     chosen = {name: function for name, function in functions.items() if not arguments.only or name in arguments.only}
-    names = _titles(chosen)
+    names, takes_steps = _titles(chosen), not arguments.only or COMPUTING_TASK in chosen
     limits: dict[str, int] = {}
     for name, limit in sorted(arguments.concurrency):  # a limit for all comes first
         if name and name not in chosen:
@@ -171,7 +173,7 @@ def _create_workers(
         raise CliError(f"--in-processes names {', '.join(unknown)}, but this command works on {names}.")
     with with_user_location(arguments.source, module.__file__):
         workers = Workers(
-            chosen,
+            TaskFunctions(chosen, built_in_steps_of(functions) if takes_steps else {}),
             CommandConfig(connection.settings),
             in_processes=arguments.in_processes,
             drain_seconds=arguments.drain,

@@ -172,7 +172,7 @@ impl Dispatcher {
             forwarded
         {
             let task_def_id = Some(pb::TaskDefId { name: task_def_name });
-            let poll = pb::PollTaskRequest { task_def_id, client_id, task_worker_version };
+            let poll = pb::PollTaskRequest { task_def_id, client_id, task_worker_version, ..Default::default() };
             let mut forwarded_poll = ForwardedPoll::new(shard, poll_id, self.forward_results.sender.clone());
             forwarded_poll.heartbeat_timeout_ms = heartbeat_timeout_ms;
             // The local replica of the shard knows its leader. If the replica has stopped, the poll is returned.
@@ -221,6 +221,7 @@ impl Dispatcher {
                 stream: 0,
                 client_id,
                 task_worker_version,
+                workflow: String::new(),
                 heartbeat_timeout_ms,
                 bytes: 0,
                 forwarded_from: origin,
@@ -237,7 +238,7 @@ impl Dispatcher {
     pub(super) fn reoffer_forwarded(&self, reserved: ReservedPoll, origin: ForwardOrigin) {
         let ReservedPoll { poll: WaitingPoll { client_id, task_worker_version, .. }, tenant, task_def, .. } = reserved;
         let task_def_id = Some(pb::TaskDefId { name: task_def.to_string() });
-        let poll = pb::PollTaskRequest { task_def_id, client_id, task_worker_version };
+        let poll = pb::PollTaskRequest { task_def_id, client_id, task_worker_version, ..Default::default() };
         let message = ShardMessage::ForwardPoll { tenant: tenant.to_string(), poll, forwarded_poll: origin.poll };
         self.shards.send(origin.shard, message);
     }

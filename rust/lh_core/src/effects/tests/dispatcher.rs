@@ -7,6 +7,7 @@ use lh_machine::MachineConfig;
 use tokio::sync::mpsc::{UnboundedReceiver, error::TryRecvError, unbounded_channel};
 
 use super::*;
+use crate::ports::{ClaimSource, PollDemand};
 use crate::{effects::shard_registry::ShardHandles, ports::ShardHandle};
 
 const POLL_BYTES_MAX: usize = 10_000_000;
@@ -28,7 +29,7 @@ impl Bench {
         }
         let meta = ShardHandle::new(MachineConfig::META_SHARD, unbounded_channel().0);
         shards.set_handles(ShardHandles { run: Vec::into(run), meta });
-        Self { dispatcher: Dispatcher::new(shards, POLL_BYTES_MAX), inboxes }
+        Self { dispatcher: Dispatcher::new(shards, POLL_BYTES_MAX, Default::default()), inboxes }
     }
 
     fn poll(&self, stream: u64, task_def: &str, client: &str) {
@@ -81,6 +82,7 @@ fn request(task_def: &str, client: &str) -> pb::PollTaskRequest {
         task_def_id: Some(pb::TaskDefId { name: task_def.into() }),
         client_id: client.into(),
         task_worker_version: Some("7".into()),
+        ..Default::default()
     }
 }
 
@@ -438,4 +440,24 @@ fn a_stream_that_does_not_read_is_skipped() {
     assert_eq!(bench.take(10).1, ["slow"]);
     bench.dispatcher.close(slow, &mut unread);
     assert!(!bench.dispatcher.has_waiting_polls());
+}
+
+/// 04/TW-79: a poll that has waited since before the end of an upgrade gets no step of another workflow.
+#[test]
+fn a_poll_moves_to_the_queue_of_its_workflow_when_the_cluster_is_upgraded() {
+    let bench = Bench::new();
+    let take = |task_def, limit| -> Vec<String> {
+        let claims = bench.dispatcher.take_polls(PollDemand { task_def, ..demand(0, limit, 0) });
+        claims.into_iter().map(|claim| claim.client_id).collect()
+    };
+    bench.dispatcher.machine_version.set([10].into_iter());
+    let (stream, _deliveries) = bench.dispatcher.open_stream("default");
+    for (client, workflow) in [("first", "w"), ("second", "w"), ("released", "")] {
+        let poll = pb::PollTaskRequest { workflow: workflow.into(), ..request("python-step", client) };
+        bench.dispatcher.enqueue(stream, poll).unwrap();
+    }
+    assert_eq!(take("python-step", 1), ["first"]);
+    bench.dispatcher.machine_version.set([11].into_iter());
+    assert_eq!(take("python-step", 9), ["released"]);
+    assert_eq!(take("python-step/w", 9), ["second"]);
 }

@@ -39,7 +39,7 @@ impl Server {
             .unzip();
         let meta = ShardHandle::new(MachineConfig::META_SHARD, unbounded_channel().0);
         shards.set_handles(ShardHandles { run: Vec::into(run), meta });
-        let dispatcher = Dispatcher::new(shards, usize::MAX);
+        let dispatcher = Dispatcher::new(shards, usize::MAX, Default::default());
         let results = dispatcher.forward_results.receiver().unwrap();
         Self { dispatcher, inboxes, results }
     }
@@ -50,7 +50,7 @@ impl Server {
 
     fn poll(&self, stream: u64, client: &str) {
         let task_def_id = Some(pb::TaskDefId { name: "charge".to_owned() });
-        let request = pb::PollTaskRequest { task_def_id, client_id: client.to_owned(), task_worker_version: None };
+        let request = pb::PollTaskRequest { task_def_id, client_id: client.to_owned(), ..Default::default() };
         self.dispatcher.enqueue(stream, request).unwrap();
     }
 

@@ -156,6 +156,8 @@ pub struct Caller {
     pub trace: Option<Box<lh_machine::internal::TraceContext>>,
     /// The sender's id of the correlated event that the call puts (05/E-86).
     pub event_id: Option<Box<[u8]>>,
+    /// Trace context of a call that starts a run which is not traced.
+    pub unsampled_trace: Option<Box<lh_machine::internal::TraceContext>>,
     /// Addresses of all servers; only for RPCs that return them.
     pub worker_hosts: Box<[pb::LhHostInfo]>,
     /// The user behind the call; only for RPCs whose requests name the acting user, on listeners with authentication.
@@ -272,6 +274,7 @@ impl Identities {
             group_principals,
             trace: None,
             event_id: headers.get("lh-event-id").map(|value| value.as_bytes().into()),
+            unsampled_trace: None,
             worker_hosts: Box::default(),
             authenticated_user: None,
             task_run_filter: None,

@@ -218,7 +218,8 @@ impl PollBody {
                     let request: pb::PollTaskRequest = decode("PollTask", message)?;
                     // A poll for an unknown TaskDef waits like any other (TW-34e); one with an empty name could never
                     // be served.
-                    self.outstanding_tasks.on_polled(required_task_def(request.task_def_id.as_ref(), "task_def_id")?);
+                    required_task_def(request.task_def_id.as_ref(), "task_def_id")?;
+                    self.outstanding_tasks.on_polled(&request);
                     self.polls.enqueue(self.stream, request).map_err(|error| status::from_shard_error(&error))?;
                 }
                 Poll::Ready(Ok(None)) => {

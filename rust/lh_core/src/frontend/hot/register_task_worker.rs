@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use lh_machine::{
     internal::{RegisterTaskWorker, command},
-    pb,
+    pb, step_queues,
 };
 use tonic::Status;
 
@@ -21,10 +21,12 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     let task_def = required_task_def(request.task_def_id.as_ref(), "task_def_id")?;
     required_text(&request.task_worker_id, "task_worker_id")?;
     if let Some(test_clock) = &frontend.test_clock {
-        test_clock.on_worker_registered(frontend, &caller.tenant, task_def);
+        test_clock.on_worker_registered(frontend, &caller.tenant, &step_queues::of_worker(task_def, &request.workflow));
     }
     let shard = frontend.shard_of_task_def(&caller.tenant, task_def).clone();
     let hosts = caller.worker_hosts.to_vec();
+    // Servers of earlier releases do not know the workflow, and the worker group does not depend on it.
+    let request = pb::RegisterTaskWorkerRequest { workflow: String::new(), ..request };
     let command = RegisterTaskWorker { request: Some(request), hosts: hosts.clone() };
     frontend.propose(&shard, caller, command::Kind::RegisterTaskWorker(command)).await?;
     // `is_cluster_healthy` stays unset: clients then assume healthy (04/TW-32).

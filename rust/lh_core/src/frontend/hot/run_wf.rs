@@ -38,8 +38,14 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         None => request.id.as_deref().unwrap_or_default(),
     };
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
-    let trace = caller.trace.clone();
-    let command = command::Kind::RunWf(RunWf { request: Some(request), id_is_generated, trace, ..Default::default() });
+    let (trace, unsampled_trace) = (caller.trace.clone(), caller.unsampled_trace.clone());
+    let command = command::Kind::RunWf(RunWf {
+        request: Some(request),
+        id_is_generated,
+        trace,
+        unsampled_trace,
+        ..Default::default()
+    });
     match frontend.propose(&shard, caller, command).await? {
         Reply::WfRun(wf_run) => Ok(EncodedFrames::encode(wf_run.as_ref())),
         // Boxed, because few runs can be refused.

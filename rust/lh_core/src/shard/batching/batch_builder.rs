@@ -38,6 +38,7 @@ impl Leader {
             return;
         }
         let now_ns = core.parts.clock.monotonic_ns();
+        self.claims.set_machine_version(core.parts.machine_version.get(), &core.parts.state);
         if self.ready.is_empty() && !self.claims.has_candidates(&core.parts.state) {
             let heavy_ns = self.heavy.due_ns(now_ns);
             if heavy_ns.is_none_or(|due_ns| due_ns > now_ns) {

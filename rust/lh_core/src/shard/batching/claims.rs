@@ -1,14 +1,16 @@
-//! Plans the claims of a batch (04/TW-20 to TW-23). The whole policy is in this module.
+//! Plans the claims of a batch (04/TW-20 to TW-23). The whole policy is in this module and in `claims/steps.rs`.
 //!
 //! Each command that could add a task to a queue takes one waiting poll of it; a non-empty queue takes as many polls as
 //! it has entries. A wrong guess returns the poll to its position, and costs the shard one more batch.
 
+mod steps;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use lh_machine::{
-    Command, State,
+    Command, MachineVersion, State,
     internal::{ClaimTask, command::Kind},
-    missing_records,
+    missing_records, step_queues,
 };
 
 use crate::ports::{ClaimSource, PollDemand};
@@ -43,6 +45,8 @@ pub struct ClaimPlanner {
     fetching: BTreeSet<QueueKey>,
     /// Queues that limits order.
     ordered: BTreeMap<QueueKey, OrderedClaims>,
+    /// Whether each workflow has its own queue of built-in steps.
+    separates_steps: bool,
 }
 
 /// Claims of one batch.
@@ -71,6 +75,14 @@ impl ClaimPlanner {
             short_of_polls: BTreeSet::new(),
             fetching: BTreeSet::new(),
             ordered: BTreeMap::new(),
+            separates_steps: false,
+        }
+    }
+
+    /// Sets the machine version of the next batch.
+    pub fn set_machine_version(&mut self, version: MachineVersion, state: &State) {
+        if std::mem::replace(&mut self.separates_steps, version.confines_steps()) != self.separates_steps {
+            self.on_batch_applied(state);
         }
     }
 
@@ -90,7 +102,7 @@ impl ClaimPlanner {
     pub fn on_batch_applied(&mut self, state: &State) {
         for (tenant, task_def, _) in state.queues() {
             let queue = (tenant.to_owned(), task_def.to_owned());
-            if !self.short_of_polls.contains(&queue) {
+            if !self.short_of_polls.contains(&queue) || self.has_steps_to_move(state, tenant, task_def) {
                 self.candidates.insert(queue);
             }
         }
@@ -116,32 +128,51 @@ impl ClaimPlanner {
                 *demand.entry(queue).or_default() += 1;
             }
         }
+        let mut step_hints: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
         for ((tenant, task_def), hints) in demand {
             let queue = (tenant.to_owned(), task_def.to_owned());
             if plan.worker_bytes > limits::BATCH_BYTES {
                 self.candidates.insert(queue);
+            } else if step_queues::is_step_queue(task_def) {
+                step_hints.entry(tenant).or_default().insert(task_def, hints);
             } else if !self.fetching.contains(&queue) {
                 let queued = state.queue_length(tenant, task_def).min(limits::CLAIMS_PER_QUEUE);
                 if queued + hints > 0 || self.short_of_polls.contains(&queue) {
-                    let served_ms = self.ordered.get(&queue).map_or(0, |claims| claims.served_ms);
-                    let fair_since_ms = state.fair_since_ms(tenant, task_def, served_ms);
-                    let since_ms = fair_since_ms.or_else(|| state.queued_since_ms(tenant, task_def));
-                    let since_ms = since_ms.unwrap_or(now_ms);
-                    let shard = self.shard;
-                    let polls = source.take_polls(PollDemand {
-                        shard,
-                        tenant,
-                        task_def,
-                        queued_tasks: queued,
-                        expected_tasks: hints,
-                        since_ms,
-                    });
+                    let since_ms = self.since_ms(state, &queue).unwrap_or(now_ms);
+                    let polls = self.take_polls(source, &queue, (queued, hints), since_ms);
                     let polls = self.order_claims(now_ms, state, &queue, polls);
-                    self.claim(state, queue, queued + hints, polls, &mut plan);
+                    self.claim(state, queue, polls, &mut plan);
                 }
             }
         }
+        for (tenant, hints) in step_hints {
+            self.plan_steps(now_ms, (state, source), tenant, hints, &mut plan);
+        }
         plan
+    }
+
+    /// Returns the time by which the tasks of a queue are compared with those of other shards; `None` if it is empty.
+    fn since_ms(&self, state: &State, queue: &QueueKey) -> Option<i64> {
+        let served_ms = self.ordered.get(queue).map_or(0, |claims| claims.served_ms);
+        state.fair_since_ms(&queue.0, &queue.1, served_ms).or_else(|| state.queued_since_ms(&queue.0, &queue.1))
+    }
+
+    /// Takes polls for the queued and the expected tasks of a queue, and records whether there were too few.
+    fn take_polls(
+        &mut self,
+        source: &dyn ClaimSource,
+        queue: &QueueKey,
+        (queued_tasks, expected_tasks): (usize, usize),
+        since_ms: i64,
+    ) -> Vec<ClaimTask> {
+        let (shard, (tenant, task_def)) = (self.shard, queue);
+        let polls = source.take_polls(PollDemand { shard, tenant, task_def, queued_tasks, expected_tasks, since_ms });
+        if polls.len() < queued_tasks + expected_tasks {
+            self.short_of_polls.insert(queue.clone());
+        } else {
+            self.short_of_polls.remove(queue);
+        }
+        polls
     }
 
     /// Lets the first claim of an ordered queue take the oldest task, if it is time.
@@ -162,16 +193,11 @@ impl ClaimPlanner {
         polls
     }
 
-    fn claim(&mut self, state: &State, queue: QueueKey, limit: usize, polls: Vec<ClaimTask>, plan: &mut ClaimPlan) {
+    fn claim(&mut self, state: &State, queue: QueueKey, polls: Vec<ClaimTask>, plan: &mut ClaimPlan) {
         let (tenant, task_def) = &queue;
-        let queued = state.queue_length(tenant, task_def);
-        if polls.len() < limit {
-            self.short_of_polls.insert(queue.clone());
-        } else {
-            self.short_of_polls.remove(&queue);
-            if queued > limits::CLAIMS_PER_QUEUE {
-                self.candidates.insert(queue.clone());
-            }
+        let queued = state.entry_count(tenant, task_def);
+        if queued > limits::CLAIMS_PER_QUEUE && !self.short_of_polls.contains(&queue) {
+            self.candidates.insert(queue.clone());
         }
         if !polls.is_empty() {
             plan.waiting += queued;

@@ -67,6 +67,7 @@ impl CommandBehavior for internal::RerunWfRun {
         run.stored = StoreState::default();
         run.reported_status = None;
         run.history.trace = trace::of_rerun(self.trace.as_deref(), old, &new_key, stamp);
+        run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
         if MachineVersion::from_stamp(stamp).withdraws_attempts() {
             history::rerun_start::withdraw_copied_attempts(&mut run);
         }

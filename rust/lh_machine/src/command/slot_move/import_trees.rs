@@ -131,7 +131,7 @@ fn queue_tasks(state: &mut State, imported: &mut [ImportedRun]) {
     let mut waiting: Vec<(u64, usize, TaskRunRef)> = Vec::new();
     for (index, run) in imported.iter().enumerate() {
         let nodes = run.run.iter().flat_map(|run| run.nodes.values());
-        for (task_run, sequence) in nodes.flat_map(|node| task_run_ref::queued_task_runs(node)) {
+        for (task_run, _, sequence) in nodes.flat_map(|node| task_run_ref::queued_task_runs(node)) {
             let at = task_run.id.as_ref().and_then(|id| TaskRunRef::parse(&id.task_guid));
             waiting.extend(at.map(|at| (sequence, index, at)));
         }
@@ -144,12 +144,12 @@ fn queue_tasks(state: &mut State, imported: &mut [ImportedRun]) {
         let Some(run) = &mut imported[index].run else { continue };
         let (id, tenant) = (run.id(), run.tenant.clone());
         let Some((task_run, task_state)) = run.task_mut(at) else { continue };
-        let name = task_run.task_def_id.as_ref().map_or("", |id| &id.name);
+        let queue = crate::step_queues::of_attempt(task_run, task_state);
         if let Some(order) = task_state.limits.as_mut().and_then(|limits| limits.order.as_mut()) {
-            state.queues.set_next_round(&tenant, name, order);
+            state.queues.set_next_round(&tenant, &queue, order);
         }
         let entry = task::queue_entry(id, at, &task_run.attempts, task_state);
-        task_state.queue_sequence = state.queues.push(&tenant, name, entry, &mut state.pending_writes);
+        task_state.queue_sequence = state.queues.push(&tenant, &queue, entry, &mut state.pending_writes);
     }
 }
 

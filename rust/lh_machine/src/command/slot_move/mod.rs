@@ -107,9 +107,8 @@ fn delete_separate_records(state: &mut State, run: &Run) {
 /// Deletes a run that another shard has now: its record, index entries, queued tasks and timer, and its share of the
 /// counts.
 fn delete_run(state: &mut State, stamp: &Stamp, mut run: Box<Run>, effects: &mut Effects) {
-    for (task_run, sequence) in run.nodes.values().flat_map(|node| task_run_ref::queued_task_runs(node)) {
-        let task_def = task_run.task_def_id.as_ref().map_or("", |id| &id.name);
-        state.queues.invalidate(&run.tenant, task_def, sequence, &mut state.pending_writes);
+    for (_, queue, sequence) in run.nodes.values().flat_map(|node| task_run_ref::queued_task_runs(node)) {
+        state.queues.invalidate(&run.tenant, &queue, sequence, &mut state.pending_writes);
     }
     deadline::cancel_timer(&mut run, &mut state.context(stamp, effects));
     // Without its archived parts, the run has the index entries of all its data.

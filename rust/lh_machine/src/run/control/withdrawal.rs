@@ -59,7 +59,7 @@ pub(super) fn unschedule(run: &mut Run, at: TaskRunRef, context: &mut Context<'_
     let tenant = run.tenant.clone();
     let Some((task_run, state)) = run.task_mut(at) else { return };
     let sequence = std::mem::take(&mut state.queue_sequence);
-    context.queues.invalidate(&tenant, task::task_def_name(task_run), sequence, context.writes);
+    context.queues.invalidate(&tenant, &crate::step_queues::of_attempt(task_run, state), sequence, context.writes);
     permits::send(&tenant, permits::return_messages(task_run, state, at, 0), context.slots, context.effects);
     if let Some(attempt) = task_run.attempts.last_mut() {
         attempt.set_status(TaskStatus::TaskPending);

@@ -112,6 +112,7 @@ impl World {
             principal: "ann".to_owned(),
             node_name: String::new(),
             trace: None,
+            unsampled_trace: None,
         };
         self.reply_to(command)
     }

@@ -65,8 +65,18 @@ pub async fn rerun_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) 
     let id = std::iter::repeat_with(generate).take(GENERATED_IDS_MAX).find(is_there);
     let id = id.ok_or_else(|| Status::unavailable("No id for the new WfRun was found; repeat the call"))?;
     let principal = client_name(caller);
-    let (node_name, trace) = (String::new(), caller.trace.clone());
-    let command = RerunWfRun { wf_run_id, id, thread_run_number, position, variables, principal, node_name, trace };
+    let (node_name, trace, unsampled_trace) = (String::new(), caller.trace.clone(), caller.unsampled_trace.clone());
+    let command = RerunWfRun {
+        wf_run_id,
+        id,
+        thread_run_number,
+        position,
+        variables,
+        principal,
+        node_name,
+        trace,
+        unsampled_trace,
+    };
     match frontend.propose(&shard, caller, command::Kind::RerunWfRun(command)).await? {
         Reply::WfRun(wf_run) => Ok(EncodedFrames::encode(wf_run.as_ref())),
         _ => Err(status::unexpected_reply()),

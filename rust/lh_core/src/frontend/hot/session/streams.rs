@@ -185,7 +185,7 @@ impl SessionStream {
         while self.credits > 0 && self.refusal.is_none() {
             self.credits -= 1;
             frontend.metrics.polls.received.fetch_add(1, Relaxed);
-            frontend.outstanding_tasks.on_polled(self.poll.task_def_id.as_ref().map_or("", |id| &id.name));
+            frontend.outstanding_tasks.on_polled(&self.poll);
             let queued = frontend.parts.polls.enqueue(self.dispatcher_stream, self.poll.clone());
             self.refusal = queued.err().map(|error| status::from_shard_error(&error));
         }

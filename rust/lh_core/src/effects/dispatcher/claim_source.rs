@@ -1,0 +1,77 @@
+//! Gives waiting polls to the shards that ask for them.
+
+use std::sync::atomic::Ordering;
+
+use lh_machine::{internal::ClaimTask, pb};
+
+use super::{Dispatcher, DispatcherState, PollReservation, notification::poll_waiting};
+use crate::ports::{ClaimSource, ForwardedPoll, PollDemand, TaskBacklog};
+
+impl ClaimSource for Dispatcher {
+    fn take_polls(&self, demand: PollDemand<'_>) -> Vec<ClaimTask> {
+        let PollDemand { shard, tenant, task_def, queued_tasks, expected_tasks, since_ms } = demand;
+        let limit = queued_tasks + expected_tasks;
+        self.regroup_step_polls(task_def);
+        let mut guard = self.lock();
+        let state = &mut *guard;
+        if state.close_reason.is_some() {
+            return Vec::new();
+        }
+        let Some((tenant, task_def)) = state.interned_names(tenant, task_def) else { return Vec::new() };
+        let DispatcherState { queues, streams, reserved, .. } = state;
+        let Some(queue) = queues.get_mut(&tenant).and_then(|queues| queues.get_mut(&task_def)) else {
+            return Vec::new();
+        };
+        if let Some(older_shard) = queue.waiting_shards.ahead_of(shard, since_ms).filter(|_| limit > 0) {
+            queue.waiting_shards.add(shard, since_ms);
+            queue.subscribers.add(shard);
+            if queue.has_polls() {
+                self.shards.send(older_shard, poll_waiting(&tenant, &task_def));
+            }
+            return Vec::new();
+        }
+        let limit = limit.min(queue.polls.len() + queue.forwarded_polls.len());
+        let mut reservation = PollReservation { streams, reserved, tenant: &tenant, task_def: &task_def };
+        let next_poll = || queue.polls.pop_first().or_else(|| queue.forwarded_polls.pop_first());
+        let (claims, skipped) = reservation.reserve(limit, next_poll);
+        let mut removed = claims.len() + skipped;
+        if claims.len() < queued_tasks + expected_tasks {
+            queue.subscribers.add(shard);
+        }
+        if claims.len() < queued_tasks {
+            queue.waiting_shards.add(shard, since_ms);
+        } else {
+            queue.waiting_shards.remove(shard);
+        }
+        if queue.has_polls() {
+            match queue.waiting_shards.oldest_except(shard) {
+                Some(next_shard) => {
+                    self.shards.send(next_shard, poll_waiting(&tenant, &task_def));
+                }
+                // Polls of other servers that no local shard needs are returned.
+                None => removed += std::mem::take(&mut queue.forwarded_polls).len(),
+            }
+        }
+        self.waiting.fetch_sub(removed, Ordering::Relaxed);
+        claims
+    }
+
+    fn has_waiting_polls(&self) -> bool {
+        // While other servers have backlogs, the local shards must report their demand, so that polls they need are not
+        // forwarded.
+        self.waiting_polls() > 0 || self.has_remote_backlog.load(Ordering::Relaxed)
+    }
+
+    fn on_remote_backlog(&self, shard: u32, backlogs: Vec<TaskBacklog>) {
+        self.record_remote_backlog(shard, backlogs);
+    }
+
+    fn accept_forwarded_poll(
+        &self,
+        demand: PollDemand<'_>,
+        poll: pb::PollTaskRequest,
+        forwarded_poll: ForwardedPoll,
+    ) -> bool {
+        self.accept_forwarded_poll(demand, poll, forwarded_poll)
+    }
+}

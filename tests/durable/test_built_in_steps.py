@@ -1,0 +1,91 @@
+"""The hidden steps of a workflow run only for its own runs, and on its own workers."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import pytest
+
+from littlehorse.client import AsyncClient, RunFailed
+from littlehorse.config import LHConfig
+from littlehorse.durable import deploy, task, workflow
+from littlehorse.durable.steps import BUILT_IN_STEPS
+from littlehorse.model import CountTaskRunRequest, TaskStatus
+from littlehorse.worker import Workers
+from tests.support.driver import DEADLINE_SECONDS
+
+pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]
+
+
+@workflow
+async def title(text: str) -> str:
+    return text.title()
+
+
+@workflow
+async def shout(text: str) -> str:
+    return text.upper()
+
+
+@task
+async def upper(text: str) -> str:
+    return text.upper()
+
+
+@workflow(name="shout")
+async def shout_by_task(text: str) -> str:
+    return await upper(text)
+
+
+def waiting_steps() -> int:
+    request = CountTaskRunRequest(task_def_name="python-step", status=TaskStatus.TASK_SCHEDULED)
+    return LHConfig().stub().CountTaskRun(request).value
+
+
+async def test_a_worker_gets_only_the_steps_of_its_workflows() -> None:
+    """04/TW-79"""
+    deploy(title, shout)
+    calls: list[Any] = []
+
+    @contextmanager
+    def record(info: Any) -> Iterator[None]:
+        calls.append(info)
+        yield
+
+    async with AsyncClient() as client:
+        older = [await client.start(shout, "secret") for _ in range(20)]
+        async with Workers([title], hooks=[record]):
+            for _ in range(8):  # in every shard
+                assert await (await client.start(title, "ab")).result(timeout=DEADLINE_SECONDS) == "Ab"
+        assert (len(calls), waiting_steps()) == (8, 20)
+        async with Workers([title, shout]):
+            assert {await run.result(timeout=DEADLINE_SECONDS) for run in older} == {"SECRET"}
+
+
+async def test_a_worker_that_names_no_workflow_gets_the_steps_of_all() -> None:
+    """04/TW-79: as those of earlier releases do."""
+    deploy(title, shout)
+    async with AsyncClient() as client:
+        runs = [await client.start(each, "ab") for each in (title, shout) * 10]
+        async with Workers(BUILT_IN_STEPS, concurrency=1):
+            assert [await run.result(timeout=DEADLINE_SECONDS) for run in runs] == ["Ab", "AB"] * 10
+            assert await (await client.start(shout, "later")).result(timeout=DEADLINE_SECONDS) == "LATER"
+
+
+async def test_a_version_without_steps_serves_those_of_open_runs() -> None:
+    """04/TW-79"""
+    deploy(shout)
+    async with AsyncClient() as client:
+        run = await client.start(shout, "ab")
+        deploy(shout_by_task)
+        async with Workers([shout_by_task]):
+            assert await run.result(timeout=DEADLINE_SECONDS) == "AB"
+
+
+async def test_a_job_cannot_schedule_a_step() -> None:
+    """04/TW-78"""
+    deploy(title)
+    async with Workers(BUILT_IN_STEPS), AsyncClient() as client:
+        job = await client.run_task("python-step", "{}", [1])
+        with pytest.raises(RunFailed, match="only its own Python workflow can schedule"):
+            await job.result(timeout=DEADLINE_SECONDS)
