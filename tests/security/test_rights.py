@@ -184,7 +184,7 @@ def test_introspected_tokens_are_cached(callers: Callers, provider: Provider) ->
 
 
 def test_the_name_in_a_certificate_is_the_principal(tmp_path: Path) -> None:
-    """08/N-2, P-3: the most general of several names, and `anonymous` without a name."""
+    """08/N-2, P-3: the most general of several names, `anonymous` without a name, and never a group."""
     authority = Authority(tmp_path / "certificates")
     certificate, key = authority.issue("server", "server")
     tls = ["--tls-cert", str(certificate), "--tls-key", str(key), "--client-ca", str(authority.certificate)]
@@ -199,6 +199,11 @@ def test_the_name_in_a_certificate_is_the_principal(tmp_path: Path) -> None:
                 stub.PutPrincipal(Callers.request(principal, ALL_PERMISSIONS), timeout=30)
             found: Principal = stub.Whoami(Empty(), timeout=30)
         assert found.id.id == principal
+    config = LHConfig()
+    config.load(settings(server, authority, authority.issue("client", "group:admins")))
+    with config, pytest.raises(grpc.RpcError, match="reserved for groups") as refused:
+        config.stub().Whoami(Empty(), timeout=30)
+    assert refused.value.code() is grpc.StatusCode.UNAUTHENTICATED
     server.kill()
 
 

@@ -76,7 +76,7 @@ LAYERS: dict[str, Sequence[str]] = {
     ),
 }
 # Programs that nothing imports, and that assemble layers above their folder.
-PROGRAMS = ("web.dashboard.__main__", "web.logins.code_flow", "web.logins.user_token")
+PROGRAMS = ("web.dashboard.__main__",)
 
 Imports = Mapping[str, set[str]]
 

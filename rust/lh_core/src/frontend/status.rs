@@ -63,6 +63,11 @@ pub fn invalid_certificate() -> Status {
     Status::unauthenticated("Invalid certificate: its subject cannot be read")
 }
 
+/// Returns the status for a certificate whose name would select the Principal of a group (08/N-2).
+pub fn certificate_of_group() -> Status {
+    Status::unauthenticated("Invalid certificate: names that begin with group: are reserved for groups")
+}
+
 /// Returns the status for a token that is not cached while the identity provider does not answer (08/N-5).
 pub fn identity_provider_unavailable() -> Status {
     Status::unavailable("The identity provider does not answer, so the server cannot check this token; try again")

@@ -97,6 +97,9 @@ impl ConnectionInfo {
             (Authentication::None, _) | (Authentication::Certificate, CertificateIdentity::NoName) => {
                 AuthOutcome::Identified(None)
             }
+            (Authentication::Certificate, CertificateIdentity::Name(name)) if name.starts_with(GROUP_PREFIX) => {
+                AuthOutcome::Rejected(status::certificate_of_group())
+            }
             (Authentication::Certificate, CertificateIdentity::Name(name)) => {
                 AuthOutcome::Identified(Some(AuthenticatedIdentity { name: name.clone(), claims: None }))
             }

@@ -108,7 +108,7 @@ export interface Attempt {
   number: number; status: string; worker: string; started: number | null; ended: number | null;
   output: Value | null; problem: Problem | null; log: string; same_as: number | null;
 }
-/** The details of a step (see `littlehorse.story.model`). `is` is the type, which determines the other fields. */
+/** The details of a step (see `littlehorse.runs.story.model`). `is` is the type, which determines the other fields. */
 export interface Detail {
   is: string; name?: string; status?: string; inputs?: Named[]; attempts?: Attempt[]; is_withdrawn?: boolean;
   checkpoints?: { number: number; time: number | null; text: string }[];

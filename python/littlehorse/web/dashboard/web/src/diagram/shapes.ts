@@ -1,4 +1,4 @@
-// The shapes of a diagram, as `littlehorse.dashboard.diagram` lays them out, and the words for kinds of steps.
+// The shapes of a diagram, as `littlehorse.web.dashboard.diagram` lays them out, and the words for kinds of steps.
 
 import type { Node } from "../shapes";
 
