@@ -10,7 +10,9 @@ from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy, task, workflow
 from littlehorse.durable.steps import BUILT_IN_STEPS
-from littlehorse.model import CountTaskRunRequest, TaskStatus
+from littlehorse.model import CountTaskRunRequest, PutPrincipalRequest, ServerACL, ServerACLs, TaskStatus
+from littlehorse.testing import Server
+from littlehorse.testing.plugin import set_environment
 from littlehorse.worker import Workers
 from tests.support.driver import DEADLINE_SECONDS
 
@@ -80,6 +82,26 @@ async def test_a_version_without_steps_serves_those_of_open_runs() -> None:
         deploy(shout_by_task)
         async with Workers([shout_by_task]):
             assert await run.result(timeout=DEADLINE_SECONDS) == "AB"
+
+
+async def test_rights_for_the_names_of_the_task_defs_are_enough(monkeypatch: pytest.MonkeyPatch) -> None:
+    """04/TW-79: for the present version, and for open runs of an earlier one."""
+    everything = ServerACL(resources=["ACL_ALL_RESOURCES"], allowed_actions=["ALL_ACTIONS"])
+    rights = [ServerACL(resources=["ACL_WORKFLOW"], allowed_actions=["ALL_ACTIONS"])]
+    rights += [
+        ServerACL(resources=["ACL_TASK"], allowed_actions=["ALL_ACTIONS"], name=it) for it in ("python-step", "upper")
+    ]
+    with Server() as server:
+        set_environment(server, monkeypatch)
+        deploy(title, shout)
+        async with AsyncClient() as client:
+            runs = [await client.start(each, "ab") for each in (title, shout)]
+            deploy(shout_by_task)
+            for name, acls in (("admin", [everything]), ("anonymous", rights)):
+                request = PutPrincipalRequest(id=name, global_acls=ServerACLs(acls=acls), overwrite=True)
+                LHConfig().stub().PutPrincipal(request)
+            async with Workers([title]), Workers([shout_by_task]):
+                assert [await run.result(timeout=DEADLINE_SECONDS) for run in runs] == ["Ab", "AB"]
 
 
 async def test_a_job_cannot_schedule_a_step() -> None:

@@ -59,6 +59,8 @@ class LHConnection:
         self.server = server
         self._log = Log("worker.connection", former="LHConnection").of(task.task_name)
         self.running = False
+        self.is_denied = False
+        """Whether the latest stream that broke lacked the right to poll."""
         self._config = config
         self._task = task
         self._on_lost = on_lost
@@ -116,6 +118,7 @@ class LHConnection:
                     if not self._is_stopping:
                         self._log.info("the stream to %s ended", self.server)
                 except grpc.RpcError as error:
+                    self.is_denied = hasattr(error, "code") and error.code() is grpc.StatusCode.PERMISSION_DENIED
                     self._log.warning("the stream to %s broke: %s", self.server, describe(error))
                 except Exception:  # the worker must continue after any error of a stream
                     self._log.exception("the stream to %s broke", self.server)

@@ -14,7 +14,7 @@ import littlehorse.worker as settings  # read at use, so that tests can patch th
 from littlehorse.config import LHConfig
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.model.object_id_pb2 import TaskDefId
-from littlehorse.model.service_pb2 import RegisterTaskWorkerRequest
+from littlehorse.model.service_pb2 import RegisterTaskWorkerResponse
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout, heartbeat_timeout_of
 from littlehorse.worker.calling.hooks import Hook, check_hooks
@@ -154,27 +154,34 @@ class _EarlierStepsWorker(_RetryingWorker):
     """Executes the built-in steps that only open runs of a workflow's earlier versions can have, if it has the right.
 
     It polls the queue of the workflow by name, so it gets nothing from a server that has one queue for all workflows.
+    If its rights cover only certain names, it polls `python-step` like the workers of the present version.
     """
 
     async def _fetch_task_def(self) -> TaskDef | None:
-        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
-        queue, timeout = TaskDefId(name=f"{COMPUTING_TASK}/{self._workflow}"), settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
-        request = RegisterTaskWorkerRequest(task_worker_id=self._config.task_worker_id, task_def_id=queue)
+        queue = TaskDefId(name=f"{COMPUTING_TASK}/{self._workflow}")
         while self.is_running:
-            try:
-                task_def: TaskDef = await client.GetTaskDef(TaskDefId(name=COMPUTING_TASK), timeout=timeout)
-                if differences(task_def, self._request):  # a task of the user has this name
-                    return None
-                await self._register(None, request)
-            except grpc.aio.AioRpcError as error:
-                self._log.debug("it takes no steps of earlier versions of %s: %s", self._workflow, describe(error))
-                if error.code() in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
-                    return None
-                await self._sleep(settings.RECONNECT_MAX_SECONDS)
-            else:
-                task_def.id.CopyFrom(queue)
-                return task_def
+            task_def = await self._read(TaskDefId(name=COMPUTING_TASK))
+            if task_def in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
+                return None
+            if isinstance(task_def, TaskDef):
+                if await self._read(queue) is not grpc.StatusCode.PERMISSION_DENIED:
+                    task_def.id.CopyFrom(queue)
+                return None if differences(task_def, self._request) else task_def  # the user's task may have this name
+            await self._sleep(settings.RECONNECT_MAX_SECONDS)
         return None
+
+    async def _read(self, id: TaskDefId) -> TaskDef | grpc.StatusCode:
+        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
+        try:
+            return await client.GetTaskDef(id, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
+        except grpc.aio.AioRpcError as error:
+            return error.code()
+
+    def _connect(self, reply: RegisterTaskWorkerResponse, task: LHTask) -> None:
+        if any(connection.is_denied for connection in self._connections.values()):
+            self.stop()
+        else:
+            super()._connect(reply, task)
 
 
 class Workers:
