@@ -103,7 +103,7 @@ def test_a_limit_can_be_changed_while_tasks_wait(wire: WireClient) -> None:
         admin = AdminClient(wire.config.establish_channel())
         wire.serve("charge", endless_charge)
         eventually(lambda: (started(), waiting()) == (1, 3), "one task runs, and three wait")
-        client.put_limit(Limit("bank", task=charge, running=2))
+        client.put_limit(Limit("bank", task="charge", running=2))
         eventually(lambda: (started(), waiting()) == (2, 2), "two tasks run, and two wait")
         client.delete_limit("bank")
         eventually(lambda: started() == 4, "all tasks run")
