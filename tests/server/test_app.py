@@ -209,10 +209,9 @@ def test_a_file_in_place_of_the_directory_is_reported(start: Start, tmp_path: Pa
     assert "Traceback" not in err
 
 
-@pytest.mark.parametrize("arguments", [["--listen", "nowhere"], ["--memory-limit", "1B"], ["--what"]])
-def test_invalid_flags_are_reported(start: Start, arguments: list[str]) -> None:
-    """Exit code 2, before anything is opened."""
-    code, out, err = ended(start(*arguments))
+def test_invalid_flags_are_reported(start: Start) -> None:
+    """Exit code 2, before anything is opened. `settings/test_config.py` has the kinds of mistakes."""
+    code, out, err = ended(start("--listen", "nowhere"))
     assert code == 2
     assert out == ""
     assert "lh server start --help" in err

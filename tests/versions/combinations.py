@@ -11,7 +11,38 @@ from packaging.specifiers import SpecifierSet
 # The newest Python that is released. The package without the server claims it, and `.ci/install` installs it.
 NEWEST_MINOR = 15
 EXTRAS = ("mcp", "pydantic-ai")
-SDK_TESTS = ("tests/sdk", "tests/client", "tests/durable", "tests/security/test_login.py")
+# The parts of the SDK that use a dependency: channels, streams, messages, logins and the models of Pydantic.
+LIBRARY_TESTS = (
+    "tests/client/test_connection.py",
+    "tests/client/test_direct.py",
+    "tests/client/test_many_calls.py",
+    "tests/client/test_runs.py",
+    "tests/durable/compiler/test_records.py",
+    "tests/sdk/test_channel_cache.py",
+    "tests/sdk/test_config.py",
+    "tests/sdk/test_interceptors.py",
+    "tests/sdk/test_model.py",
+    "tests/sdk/test_on_a_server.py",
+    "tests/sdk/values/test_converter.py",
+    "tests/sdk/values/test_values.py",
+    "tests/sdk/worker/session/test_protocol.py",
+    "tests/sdk/worker/test_worker.py",
+    "tests/security/test_login.py",
+)
+# The parts that change with Python itself: syntax, annotations, frames, imports, cancellation and processes. Only the
+# newest Python repeats them, because `make test` has the oldest.
+PYTHON_TESTS = (
+    "tests/client/test_cancellation.py",
+    "tests/client/test_jobs.py",
+    "tests/durable",
+    "tests/sdk/mistakes/test_building.py",
+    "tests/sdk/test_moved_modules.py",
+    "tests/sdk/values",
+    "tests/sdk/worker/test_processes.py",
+    "tests/sdk/worker/test_work_command.py",
+    "tests/sdk/worker/test_worker_stop.py",
+    "tests/sdk/workflow",
+)
 # The parts of the server that use a dependency.
 SERVER_TESTS = (
     "tests/security/test_tokens.py",
@@ -43,9 +74,11 @@ def combinations(repository: Path) -> list[Combination]:
     pythons = [f"python3.{minor}" for minor in range(NEWEST_MINOR + 1) if f"3.{minor}" in allowed]
     ranges = project["dependencies"] + [line for extra in EXTRAS for line in project["optional-dependencies"][extra]]
     return [
-        Combination("oldest", pythons[0], SDK_TESTS + SERVER_TESTS, has_server=True, pins=tuple(map(lowest, ranges))),
+        Combination(
+            "oldest", pythons[0], LIBRARY_TESTS + SERVER_TESTS, has_server=True, pins=tuple(map(lowest, ranges))
+        ),
         Combination("newest", pythons[-1], SERVER_TESTS + EXTRAS_TESTS, has_server=True),
-        Combination("sdk", f"python3.{NEWEST_MINOR}", SDK_TESTS, has_server=False),
+        Combination("sdk", f"python3.{NEWEST_MINOR}", LIBRARY_TESTS + PYTHON_TESTS, has_server=False),
     ]
 
 
