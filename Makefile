@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists them. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups docs status clean
+.PHONY: help build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python test-rust test-python test-wire test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds kill-walk kill-soak limit-soak worker-soak cluster-soak cluster-flood growth-soak backups docs status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -38,6 +38,8 @@ QUICK_TESTS := tests/admin tests/dashboard/test_built_page.py tests/durable/comp
 	tests/shard tests/story tests/wire/calls tests/wire/runs
 # Parts of the names of the Rust tests that only `make test-all` runs. Python tests have the mark `slow` instead.
 SLOW_RUST := planted_ no_seed_with_moving limits_hold_for_random
+# These tests run thousands of seeds, so it pays to compile our own crates once more. For those of `make test` it does not.
+OPTIMISED := $(foreach crate,lh_proto lh_machine lh_core lh_sim,--config profile.dev.package.$(crate).opt-level=1)
 # Number of concurrent Python tests: two more than processors, because tests wait most of the time.
 TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
 # Duration of `make load`, and other options of its driver.
@@ -209,7 +211,7 @@ test-rust: build
 
 test-rust-slow: build
 	@echo "== Slow Rust tests"
-	cargo test --locked --workspace --quiet --tests -- $(SLOW_RUST)
+	cargo test --locked --workspace --quiet $(OPTIMISED) --test machine --test seeds --test mutants -- $(SLOW_RUST)
 
 test-python: ready
 	@echo "== Python tests, our own SDK"
@@ -224,6 +226,10 @@ test-python-slow: ready
 test-wire: build $(WIRE)/stamp
 	@echo "== The published client against this server"
 	$(WIRE)/bin/python -m pytest tests/wire -m "not once" $(TOGETHER)
+
+test-wheel: build
+	@echo "== The README's first commands with an installed wheel"
+	$(PY) -m pytest tests/packaging/test_install.py -k readme
 
 # In one process, because the tests share their wheels.
 test-packaging: build
@@ -291,7 +297,7 @@ $(WIRE)/stamp: requirements/wire.txt | $(STAMPS)/prerequisites
 
 # Runs after `build`, because both install into the same environment.
 $(STAMPS)/browser: requirements/browser.txt $(STAMPS)/requirements | $(STAMPS)/$(EXTENSION)
-	@if command -v chromium >/dev/null || command -v chromium-browser >/dev/null; then \
+	@if { command -v chromium-headless-shell || command -v chromium || command -v chromium-browser; } >/dev/null; then \
 		$(PY) -m pip install --quiet --disable-pip-version-check -r requirements/browser.txt && touch $@; fi
 
 # Needs Maven and a network. Without them its test is skipped, and the next build tries again.

@@ -13,5 +13,5 @@ def test_actionlint_accepts_them(repository: Path) -> None:
     """It checks their scripts too, if shellcheck is installed."""
     if shutil.which("actionlint") is None:
         pytest.skip("actionlint is not installed")
-    workflows = [f".github/workflows/{name}.yml" for name in ("ci", "release")]
+    workflows = [f".github/workflows/{name}.yml" for name in ("ci", "nightly", "release")]
     assert checked(["actionlint", *workflows], repository, dict(os.environ)) == ""

@@ -20,6 +20,9 @@ from tests.traces.collector import QUICK_EXPORT, Collector, http_collector
 from tests.traces.functions import current_span
 from tests.traces.test_spans import CHECKOUT_TREE, OUTAGES, TRACER, checkout, with_workers
 
+# The collector takes minutes to compile. The other tests decode spans with the same published messages.
+pytestmark = pytest.mark.slow
+
 
 @dataclass(frozen=True)
 class RealCollector:
