@@ -159,7 +159,8 @@ def test_the_principal_of_a_token(callers: Callers, provider: Provider) -> None:
     for name in ("web", "ann"):
         callers.put(ADMIN, name, ServerACLs())
     provider.token_info = {
-        "machine": claims,
+        "machine": claims | {"username": None},
+        "human-without-openid": claims,
         "human": claims | {"scope": "openid profile"},
         "no-scope": {name: value for name, value in claims.items() if name != "scope"},
         "no-client": claims | {"client_id": None},
@@ -167,7 +168,8 @@ def test_the_principal_of_a_token(callers: Callers, provider: Provider) -> None:
         "old": claims | {"exp": int(time.time())},
     }
     assert callers.call("machine", "Whoami", Empty()).id.id == "web"
-    assert callers.call("human", "Whoami", Empty()).id.id == "ann"
+    for token in ("human", "human-without-openid"):
+        assert callers.call(token, "Whoami", Empty()).id.id == "ann"
     for token in ("no-scope", "no-client", "no-name", "old"):
         assert callers.code(token, "Whoami") == "UNAUTHENTICATED", token
 

@@ -12,7 +12,9 @@ import pytest
 
 from littlehorse.client_interceptors import OAuthCredentialsProvider
 from littlehorse.server.errors import RpcError
+from littlehorse.server.settings.config import resolve_settings
 from littlehorse.server.tokens.introspection import Introspection, principal_of
+from littlehorse.server.tokens.provider import provider_of
 from tests.security.callers import Callers
 from tests.security.provider import HOUR, SERVER_ID, SERVER_SECRET, Provider
 from tests.support.driver import ServerProcess
@@ -62,14 +64,84 @@ def test_access_tokens_need_no_type(claims: dict[str, Any]) -> None:
     assert principal_of(CLAIMS | claims, 0) == ("web", 60)
 
 
+ANN = {"sub": "1", "username": "ann", "token_type": "Bearer"}
+SERVICE_ACCOUNT = ANN | {"username": "service-account-web"}
+
+
+@pytest.mark.parametrize("user_claim", ["username", "preferred_username", "email"])
+@pytest.mark.parametrize(
+    ("claims", "name"),
+    [
+        ({"scope": None}, "web"),
+        ({"scope": None, "sub": "web"}, "web"),
+        ({"scope": "openid", "sub": "web"}, "web"),
+        (ANN | {"username": "web"}, "web"),
+        (SERVICE_ACCOUNT, "web"),
+        (SERVICE_ACCOUNT | {"scope": "openid"}, "service-account-web"),
+        (ANN | {"aut": "APPLICATION"}, "web"),
+        (ANN | {"grant_type": "client_credentials"}, "web"),
+    ],
+)
+def test_the_names_of_programs(claims: dict[str, Any], name: str, user_claim: str) -> None:
+    """08/N-5: they depend neither on the user claim nor on a type."""
+    assert principal_of(CLAIMS | claims, 0, None, user_claim, expects_type=True) == (name, 60)
+
+
+def test_a_person_never_acts_as_the_application() -> None:
+    """08/N-5: whoever logs in can leave out the scope `openid`."""
+    assert principal_of(CLAIMS | ANN, 0) == ("ann", 60)
+    for sign in ({"sid": "1"}, {"preferred_username": "ann"}):
+        with pytest.raises(RpcError, match="lacks username"):
+            principal_of(CLAIMS | ANN | {"username": None} | sign, 0)
+
+
+def test_the_user_claim_applies_to_introspection(provider: Provider) -> None:
+    """08/N-5: a person has the same name as in a JWT. Without an issuer, the default is that of the contract."""
+    plain = CLAIMS | ANN | {"scope": "openid", "aud": "lh", "exp": time.time() + HOUR, "email": "ann@example.com"}
+    provider.token_info = {"plain": plain, "full": plain | {"preferred_username": "annie", "email_verified": True}}
+
+    def name(token: str, *flags: str) -> str:
+        return provider_of(resolve_settings([*provider.flags, *flags], "lh", {}).config)(token).name
+
+    issuer = "--oauth-issuer", provider.url, "--oauth-audience", "lh"
+    assert [name("full"), name("full", *issuer), name("plain", *issuer)] == ["ann", "annie", "ann"]
+    assert name("full", "--oauth-user-claim", "email") == "ann@example.com"
+    for claim, reason in (("email", "has not verified"), ("upn", "lacks upn")):
+        with pytest.raises(RpcError, match=reason):
+            name("plain", "--oauth-user-claim", claim)
+
+
+def test_refresh_tokens_with_a_username_are_refused(provider: Provider) -> None:
+    """08/N-5: by their lifetime, or once the provider has named a type. Providers that never do so keep working."""
+    now = int(time.time())
+    short = CLAIMS | {"sub": "1", "username": "ann", "scope": "openid offline_access", "exp": now + HOUR}
+    provider.token_info = {
+        "short": short,
+        "lasting": short | {"exp": now + 48 * HOUR},
+        "old": short | {"iat": now - 48 * HOUR},
+        "lasting-access": short | {"exp": now + 48 * HOUR, "scope": "openid"},
+        "typed": short | ANN,
+    }
+    introspect = Introspection(f"{provider.url}/introspect", SERVER_ID, SERVER_SECRET)
+    for token in ("lasting", "old"):
+        with pytest.raises(RpcError, match="more than a day"):
+            introspect(token)
+    assert [introspect(token).name for token in ("short", "lasting-access", "typed", "web")] == ["ann"] * 3 + ["web"]
+    with pytest.raises(RpcError, match="although it does for access tokens"):
+        introspect("short")
+
+
 def test_refresh_tokens_of_a_real_provider_are_refused(tmp_path: Path) -> None:
     """08/N-5: it calls them active, and omits their type. Without `openid`, one would act as its client."""
     with RealProvider(tmp_path, {"id-1": {"username": "ann"}}) as provider:
         introspect = Introspection(f"{provider.issuer}/token/introspection", provider.SECRET_CLIENT, provider.SECRET)
         of_login, of_api = provider.tokens("id-1"), provider.tokens("id-1", provider.RESOURCE, scope="email")
-        assert introspect(of_login["access_token"]).name == "ann"
-        for tokens, reason in ((of_login, "does not name the user"), (of_api, "may be a refresh token")):
+        for tokens, reason in ((of_login, "does not name its user"), (of_api, "may be a refresh token")):
             with pytest.raises(RpcError, match=reason):
+                introspect(tokens["refresh_token"])
+        assert introspect(of_login["access_token"]).name == "ann"
+        for tokens in (of_login, of_api):
+            with pytest.raises(RpcError, match="may be a refresh token"):
                 introspect(tokens["refresh_token"])
 
 

@@ -106,6 +106,9 @@ def test_keycloak() -> None:
     account = {"azp": "Worker", "preferred_username": "service-account-worker"}
     assert owner(KEYCLOAK, account | {"client_id": "Worker"}).name == "Worker"
     assert owner(KEYCLOAK, account).name == "service-account-worker"
+    older = account | {"clientId": "Worker"}
+    assert owner(KEYCLOAK, older).name == "service-account-worker"
+    assert owner(KEYCLOAK, older, "--oauth-user-claim", "email").name == "Worker"
 
 
 def test_okta() -> None:

@@ -46,7 +46,8 @@ IDENTITY_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "oauth_user_claim", "CLAIM", USER_CLAIM, str, "text",
-        "The claim in such a token that names a person. Users must not be able to choose its value.",
+        "The claim that names a person, also in introspected tokens. Users must not be able to choose its value. "
+        "Without an issuer, the default stands for `username`.",
     ),
     Setting(
         "oauth_groups_claims", "CLAIM,...", GROUPS_CLAIMS, str, "list",

@@ -1,4 +1,4 @@
-"""Reads the kind of a token, and the groups and the full name of its owner, from its claims (08/N-12)."""
+"""Reads the kind of a token, and the name and the groups of its owner, from a JWT or an introspection (08/N-12)."""
 
 from __future__ import annotations
 
@@ -32,6 +32,42 @@ def owner_of(claims: Claims, name: str, expires_at: int, groups_claims: Sequence
         display_name if _is_text(display_name) else "",
         _has_omitted_groups(claims, groups_claims),
     )
+
+
+def program_of(claims: Claims, user_claim: str) -> str | None:
+    """Returns the client id if the claims show that a program has got the token for itself."""
+    client = claims.get("client_id") or claims.get("azp") or claims.get("appid") or claims.get("cid")
+    # Okta's subjects are login names, which may equal a client id. Only its tokens of people have `uid`.
+    if not isinstance(client, str) or ("cid" in claims and "uid" in claims):
+        return None
+    subject = claims.get("sub")
+    # A user could register with the name of a service account, but only the JWTs of Keycloak's programs have
+    # `client_id`. Older versions write `clientId`, and principals for these programs are named by the user claim.
+    has_client_claim = "client_id" in claims or ("clientId" in claims and claim_at(claims, user_claim) is None)
+    is_program = (
+        subject == client  # RFC 9068, 2.2; Okta and Cognito
+        or subject == f"{client}@clients"  # Auth0
+        # Entra ID, where the subjects of people differ from their object ids, and only people have scopes.
+        or (subject is not None and subject == claims.get("oid") and "scp" not in claims)
+        or (has_client_claim and claims.get("preferred_username") == service_account_of(client))
+    )
+    return client if is_program else None
+
+
+def service_account_of(client_id: str) -> str:
+    """Returns the user name that Keycloak gives a program."""
+    return f"service-account-{client_id.lower()}"
+
+
+def user_of(claims: Claims, user_claim: str) -> str:
+    """Returns the name of the person who owns a token. Raises RpcError UNAUTHENTICATED."""
+    # There is no fallback to another claim: users could choose a value that equals another user's name.
+    name = claim_at(claims, user_claim)
+    if not isinstance(name, str) or not name.strip():
+        raise rejected_token(f"Token does not name its user: it lacks {user_claim} (see --oauth-user-claim)")
+    if user_claim == "email" and claims.get("email_verified") not in (True, "true"):
+        raise rejected_token("Token cannot be used: the provider has not verified its email address")
+    return name
 
 
 def claim_at(claims: Claims, name: str) -> Any:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -11,22 +12,30 @@ from urllib.parse import quote_plus
 import requests
 
 from littlehorse.connection.openid.discovery import connection_problem
-from littlehorse.connection.openid.tokens import TIME_MAX, has_audience
+from littlehorse.connection.openid.tokens import TIME_MAX, has_audience, is_time
 from littlehorse.connection.proxies import request_proxies
 from littlehorse.server.ports import TokenOwner
-from littlehorse.server.settings.identity_settings import list_items
+from littlehorse.server.settings.identity_settings import USER_CLAIM, list_items
 from littlehorse.server.tokens.claims import (
+    claim_at,
     kinds_of,
     owner_of,
+    program_of,
     provider_unavailable,
     rejected_token,
     require_bearer_token,
+    service_account_of,
+    user_of,
 )
 
 # Timeouts to connect, and between two parts of the response. The frontend gives up after five seconds in total.
 TIMEOUT_SECONDS = (3.0, 4.0)
-# Scope of tokens that belong to a person rather than to a program.
+# Scope of the tokens of a login. The tokens of people can also lack it.
 OPENID_SCOPE = "openid"
+# Where RFC 7662 names a person.
+USERNAME = "username"
+# An access token that comes with a refresh token lasts for a day at most, unless its provider is set up unusually.
+RENEWABLE_SECONDS_MAX = 24 * 3600
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +48,9 @@ class Introspection:
     audience: str | None = None
     """Audiences, with commas, one of which tokens must be for; None = any."""
     groups_claims: Sequence[str] = ()
+    user_claim: str = USERNAME
+    _has_seen_type: threading.Event = field(default_factory=threading.Event, init=False, repr=False, compare=False)
+    """Set once the provider has named the type of an access token."""
 
     def __call__(self, token: str, /) -> TokenOwner:
         """Returns the owner of a token.
@@ -66,11 +78,23 @@ class Introspection:
             content = None
         if not isinstance(content, dict):
             raise provider_unavailable("does not answer with a JSON object")
-        return owner_of(content, *principal_of(content, time.time(), self.audience), self.groups_claims)
+        principal = principal_of(content, time.time(), self.audience, self.user_claim, self._has_seen_type.is_set())
+        if kinds_of(content):
+            self._has_seen_type.set()
+        return owner_of(content, *principal, self.groups_claims)
 
 
-def principal_of(content: dict[str, Any], now: float, audience: str | None = None) -> tuple[str, int]:
-    """Evaluates a response by the table 08/N-5: principal and expiry. Raises RpcError UNAUTHENTICATED."""
+def principal_of(
+    content: dict[str, Any],
+    now: float,
+    audience: str | None = None,
+    user_claim: str = USERNAME,
+    expects_type: bool = False,
+) -> tuple[str, int]:
+    """Evaluates a response by the table 08/N-5: principal and expiry. Raises RpcError UNAUTHENTICATED.
+
+    `expects_type` says that the provider is known to name the type of its access tokens.
+    """
     if content.get("active") is not True:
         raise rejected_token("Token is not active")
     # The hint in the request does not limit the provider's search (RFC 7662, 2.1).
@@ -81,17 +105,53 @@ def principal_of(content: dict[str, Any], now: float, audience: str | None = Non
     if audience is not None and not has_audience(content, list(list_items(audience))):
         raise rejected_token(f"Token is for another application: its audience does not include {audience}")
     scope, client_id, expires_at = (content.get(name) for name in ("scope", "client_id", "exp"))
-    if not isinstance(scope, str):
-        raise rejected_token("Token cannot be used: its scope was not provided")
-    if not client_id or not isinstance(expires_at, int | float) or not expires_at > now:
+    if (
+        not client_id
+        or not isinstance(client_id, str)
+        or not isinstance(expires_at, int | float)
+        or not expires_at > now
+    ):
         raise rejected_token(
             "Token is not active: it has expired, or its provider does not name its expiry and its client"
         )
-    is_of_person = OPENID_SCOPE in scope.split()
-    # Some providers mark a refresh token only by omitting type and audience. Only people have refresh tokens.
-    if not (is_of_person or kinds or content.get("aud")) and content.get("sub") not in (None, "", client_id):
-        raise rejected_token("Token may be a refresh token: its provider names a user, but no type and no audience")
-    principal = content.get("username") if is_of_person else client_id
-    if not isinstance(principal, str) or not principal:
-        raise rejected_token("Token cannot be used: its provider does not name the user")
-    return principal, int(min(expires_at, TIME_MAX))
+    expiry, scopes = int(min(expires_at, TIME_MAX)), scope.split() if isinstance(scope, str) else []
+    if _is_of_program(content, client_id, user_claim):
+        # The contract names every token with `openid` by its user name, and principals have these names.
+        has_username = OPENID_SCOPE in scopes and content.get(USERNAME)
+        return user_of(content, USERNAME) if has_username else client_id, expiry
+    has_user = OPENID_SCOPE in scopes or any(
+        claim_at(content, name) for name in (user_claim, USERNAME, USER_CLAIM, "sid")
+    )
+    if has_user or content.get("sub"):
+        if not isinstance(scope, str):
+            raise rejected_token("Token cannot be used: its scope was not provided")
+        if not kinds and (sign := _sign_of_refresh_token(content, scopes, now, expects_type)):
+            raise rejected_token(f"Token may be a refresh token: its provider names no type, {sign}")
+    if user_claim == USER_CLAIM and USER_CLAIM not in content:
+        user_claim = USERNAME  # the same fact under the name that RFC 7662 gives it
+    # A subject alone does not show a person: some providers give their programs subjects of their own.
+    return user_of(content, user_claim) if has_user else client_id, expiry
+
+
+def _is_of_program(content: dict[str, Any], client_id: str, user_claim: str) -> bool:
+    """Returns whether a response shows a program. Unlike JWTs, responses may give a program a `username`."""
+    return (
+        program_of(content, user_claim) is not None
+        or content.get(USERNAME) in (client_id, service_account_of(client_id))
+        or content.get("grant_type") == "client_credentials"
+        or content.get("aut") == "APPLICATION"  # WSO2, whose `username` is the owner of the application
+    )
+
+
+def _sign_of_refresh_token(content: dict[str, Any], scopes: list[str], now: float, expects_type: bool) -> str | None:
+    """Returns why a person's token without a type may be a refresh token, which RFC 7662 does not mark; or None."""
+    if expects_type:
+        return "although it does for access tokens"
+    if content.get("aud"):
+        return None
+    if OPENID_SCOPE not in scopes and content.get("sub"):
+        return "and no audience, but a user"
+    issued_at = content["iat"] if is_time(content.get("iat")) else now
+    if "offline_access" in scopes and content["exp"] > issued_at + RENEWABLE_SECONDS_MAX:
+        return "and no audience, and it has the scope offline_access and lasts for more than a day"
+    return None

@@ -4,17 +4,22 @@ from __future__ import annotations
 
 from littlehorse.server.ports import IdentityProvider
 from littlehorse.server.settings.config import ServerConfig
-from littlehorse.server.settings.identity_settings import list_items
-from littlehorse.server.tokens.introspection import Introspection
+from littlehorse.server.settings.identity_settings import USER_CLAIM, list_items
+from littlehorse.server.tokens.introspection import USERNAME, Introspection
 
 
 def provider_of(config: ServerConfig) -> IdentityProvider:
     """Requires `config.checks_tokens`. With both methods, all tokens but the issuer's JWTs are introspected."""
     audiences, groups_claims = list(list_items(config.oauth_audience)), list(list_items(config.oauth_groups_claims))
+    user_claim = config.oauth_user_claim
+    if user_claim == USER_CLAIM and not config.oauth_issuer:
+        user_claim = USERNAME  # the contract's rule (08/N-5); no JWT can give the person a second name
     introspection = None
     if config.oauth_introspect_url and config.oauth_client_id and config.oauth_client_secret:
         client = config.oauth_client_id, config.oauth_client_secret
-        introspection = Introspection(config.oauth_introspect_url, *client, config.oauth_audience, groups_claims)
+        introspection = Introspection(
+            config.oauth_introspect_url, *client, config.oauth_audience, groups_claims, user_claim
+        )
     if not config.oauth_issuer:
         assert introspection is not None, "`listeners_of` has refused incomplete settings"
         return introspection
@@ -24,7 +29,7 @@ def provider_of(config: ServerConfig) -> IdentityProvider:
 
     audiences += [config.dashboard_client_id] if config.dashboard_client_id else []
     keys = SigningKeys(config.oauth_issuer)
-    signed = SignedTokens(config.oauth_issuer, keys, audiences, config.oauth_user_claim, groups_claims)
+    signed = SignedTokens(config.oauth_issuer, keys, audiences, user_claim, groups_claims)
     if introspection is None:
         return signed
     return lambda token: signed(token) if signed.is_of_issuer(token) else introspection(token)
