@@ -64,10 +64,18 @@ class AccessToken:
 class OAuthCredentialsProvider(grpc.AuthMetadataPlugin):
     """Gets access tokens with the client-credentials flow, and adds them to calls (PY-13)."""
 
-    def __init__(self, client_id: str | None, client_secret: str | None, token_endpoint_url: str | None) -> None:
+    def __init__(
+        self,
+        client_id: str | None,
+        client_secret: str | None,
+        token_endpoint_url: str | None,
+        scope: str | None = None,
+        audience: str | None = None,
+    ) -> None:
         self.client_id = client_id
         self.client_secret = client_secret
         self.token_endpoint_url = token_endpoint_url
+        self._parameters = {name: value for name, value in (("scope", scope), ("audience", audience)) if value}
         self._token: AccessToken | None = None
         self._lock = threading.Lock()
 
@@ -117,6 +125,7 @@ class OAuthCredentialsProvider(grpc.AuthMetadataPlugin):
                     grant_type="client_credentials",
                     timeout=TOKEN_REQUEST_TIMEOUT_SECONDS,
                     proxies=request_proxies(self.token_endpoint_url or ""),
+                    **self._parameters,
                 )
             )
         except AuthlibBaseError as error:

@@ -229,7 +229,11 @@ class LHConfig:
         if not self.has_authentication():
             return channel_credentials
         provider = OAuthCredentialsProvider(
-            self.oauth_client_id, self.oauth_client_secret, self.oauth_token_endpoint_url
+            self.oauth_client_id,
+            self.oauth_client_secret,
+            self.oauth_token_endpoint_url,
+            self.get(client_settings.OAUTH_SCOPE),
+            self.get(client_settings.OAUTH_AUDIENCE),
         )
         return grpc.composite_channel_credentials(channel_credentials, grpc.metadata_call_credentials(provider))
 

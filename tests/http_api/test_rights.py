@@ -109,8 +109,10 @@ def test_a_webhook_has_the_rights_of_its_own_token(
         assert "not set up" in problem(from_github(api, b"{}", headers), 503)
         file.write_text(
             f'{start}client_id = "orders"\nclient_secret_file = "secret"\ntoken_url = "{provider.url}/token"'
+            '\nscope = "lh"\naudience = "api"'
         )
         eventually(lambda: from_github(api, b"{}", headers).status_code == 200, "the new file applies")
+        assert {"grant_type": ["client_credentials"], "scope": ["lh"], "audience": ["api"]} in provider.token_requests
         ok(api.get(f"/runs/{ok(from_github(api, b'{}'))['run']}", headers=as_caller("reader")))
 
 

@@ -23,6 +23,8 @@ class Provider:
         self.token_error: dict[str, str] = {}
         # Introspected tokens, in order.
         self.introspected: list[str] = []
+        # Forms of the requests of programs for tokens, in order.
+        self.token_requests: list[dict[str, list[str]]] = []
         provider = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -81,6 +83,7 @@ class Provider:
         if path == "/token" and self.token_error:
             return 401, self.token_error
         if path == "/token" and form["grant_type"] == ["client_credentials"]:
+            self.token_requests.append(form)
             return 200, {"access_token": user, "token_type": "Bearer", "expires_in": HOUR}
         if path != "/introspect" or (user, password) != (SERVER_ID, SERVER_SECRET):
             return 401, {}

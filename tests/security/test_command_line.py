@@ -165,3 +165,25 @@ def test_a_wrong_certificate_is_explained(
     assert "set LHC_API_PROTOCOL to TLS" in whoami(authority, None, "PLAINTEXT")
     assert "a client's TLS handshake failed: " in server.log()
     server.kill()
+
+
+@pytest.mark.usefixtures("home")
+@pytest.mark.parametrize("wanted", [{}, {"scope": "api://lh/.default read", "audience": "https://lh.example.com"}])
+def test_programs_request_a_scope_and_an_audience(
+    tmp_path: Path, provider: Provider, monkeypatch: pytest.MonkeyPatch, wanted: dict[str, str]
+) -> None:
+    """09/PY-13: Entra ID and Okta require a scope, and Auth0 an audience. Neither is sent unless it is set."""
+    monkeypatch.setenv("AUTHLIB_INSECURE_TRANSPORT", "1")
+    authority = Authority(tmp_path / "authority")
+    provider.token_requests.clear()
+    with Listener(authority.issue("good", "server")) as settings:
+        settings |= {"LHC_CA_CERT": str(authority.certificate), "LHC_OAUTH_CLIENT_ID": "shop"}
+        settings |= {"LHC_OAUTH_CLIENT_SECRET": "s3cret", "LHC_OAUTH_ACCESS_TOKEN_URL": f"{provider.url}/token"}
+        settings |= {f"LHC_OAUTH_{name.upper()}": value for name, value in wanted.items()}
+        for name, value in settings.items():
+            monkeypatch.setenv(name, value)
+        assert main(["whoami"]) == 1
+        with pytest.raises(ClientError, match="UNIMPLEMENTED"), Client() as client:
+            client.start("order")
+    form = {"grant_type": ["client_credentials"]} | {name: [value] for name, value in wanted.items()}
+    assert provider.token_requests == [form, form]

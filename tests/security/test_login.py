@@ -178,6 +178,21 @@ def test_many_commands_renew_a_token_once(openid: OpenIdProvider, home: Path, lh
         login.access_token()
 
 
+def test_a_busy_provider_does_not_end_a_login(
+    openid: OpenIdProvider, home: Path, lh: Lh, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Providers differ in the code that they send with status 429."""
+    openid.expires_in = 5
+    lh("login")
+    login = LoginStore(openid.url, CLIENT, credentials_file(home))
+    for status, reason in ((429, "too_many_requests"), (429, "rate_limited"), (400, "temporarily_unavailable")):
+        with monkeypatch.context() as patch:
+            patch.setattr(openid, "handle_post", lambda *_, answer=(status, {"error": reason}): answer)
+            with pytest.raises(CliError, match=f"cannot be renewed now: try again.*{reason}"):
+                login.access_token()
+    assert str(login.access_token()) == "token-2"
+
+
 @pytest.mark.parametrize(
     ("name", "value", "output"),
     [

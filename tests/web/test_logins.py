@@ -95,6 +95,16 @@ def test_a_logout_has_the_id_token_if_the_provider_demands_it(visit: Visit, monk
     assert "id_token_hint" not in visitor.post("api/logout").json()["address"]
 
 
+def test_a_logout_at_cognito(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its endpoint takes `client_id` and `logout_uri`."""
+    issuer, page = "https://cognito.example/pool", "https://lh.example/"
+    cognito = IdentityProvider(issuer, "lh", {"end_session_endpoint": "https://login.example/logout"})
+    flow = code_flow.CodeFlow(ProviderSettings(issuer, "lh"))
+    monkeypatch.setattr(IdentityProvider, "discover", lambda *_: cognito)
+    query = parse_qs(urlsplit(flow.logout_url(page, "token") or "").query)
+    assert query == {"client_id": ["lh"], "logout_uri": [page], "post_logout_redirect_uri": [page]}
+
+
 def test_a_page_is_served_for_its_own_login_only(visit: Visit, provider: RealProvider) -> None:
     """All tabs share the cookie, so each names the login with which it was loaded, or that it had none."""
     provider.set_account("zoe", account("Zoë 100%", "admins"))

@@ -26,6 +26,8 @@ _WEBHOOK_KEYS = {
     "client_id": str,
     "client_secret_file": str,
     "token_url": str,
+    "scope": str,
+    "audience": str,
     "rules": list,
 }
 _TYPE_NAMES: dict[type, str] = {str: "text", dict: "a table", list: "a list of tables"}
@@ -77,8 +79,8 @@ class Webhook:
     rules: tuple[Rule, ...]
     tenant: str
     token: str
-    client: tuple[str, str, str] | None
-    """Id, secret and token endpoint."""
+    client: tuple[str, ...] | None
+    """Id, secret, token endpoint, scope and audience."""
 
 
 def load_webhooks(file: Path) -> dict[str, Webhook]:
@@ -129,7 +131,7 @@ def _webhook(name: str, table: Any, folder: Path) -> Webhook:
         raise ValueError(f"provider must be one of {', '.join(PROVIDERS)}")
     if not table.get("rules"):
         raise ValueError(f"it needs at least one [[{name}.rules]]")
-    has_client = any(key in table for key in _CLIENT_KEYS)
+    has_client = any(key in table for key in (*_CLIENT_KEYS, "scope", "audience"))
     if has_client and ("token_file" in table or not all(key in table for key in _CLIENT_KEYS)):
         raise ValueError(f"give either token_file, or all of {', '.join(_CLIENT_KEYS)}")
     token = _text_of(folder / table["token_file"]).strip() if "token_file" in table else ""
@@ -138,7 +140,8 @@ def _webhook(name: str, table: Any, folder: Path) -> Webhook:
         raise ValueError("its token and its tenant must each be one line of ASCII")
     client = None
     if has_client:
-        client = table["client_id"], _text_of(folder / table["client_secret_file"]).strip(), table["token_url"]
+        secret = _text_of(folder / table["client_secret_file"]).strip()
+        client = table["client_id"], secret, table["token_url"], table.get("scope", ""), table.get("audience", "")
     provider = PROVIDERS[table["provider"]]
     keys = tuple(map(provider.key_of, _secrets(table, folder)))
     rules = tuple(_rule(number, rule) for number, rule in enumerate(table["rules"], 1))

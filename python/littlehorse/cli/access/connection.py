@@ -21,7 +21,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.client_interceptors import OAuthCredentialsProvider, retry_delay_seconds
 from littlehorse.connection import proxies
 from littlehorse.connection.admin.client import AdminClient, is_admin_rpc
-from littlehorse.connection.client_settings import ClientSettings
+from littlehorse.connection.client_settings import OAUTH_AUDIENCE, OAUTH_SCOPE, ClientSettings
 from littlehorse.connection.server_choice import first_available
 from littlehorse.connection.trouble import check_certificates
 from littlehorse.model import LittleHorseStub, StructDef, StructDefId
@@ -42,8 +42,8 @@ class ConnectionSettings:
     client_cert: Path | None
     client_key: Path | None
     sources: Sources
-    oauth: tuple[str | None, str | None, str | None] | None = None
-    """Client id, client secret, and the URL that exchanges them for a token; None = calls carry no such token."""
+    oauth: tuple[str | None, ...] | None = None
+    """Client id, client secret, token endpoint, scope and audience; None = calls carry no such token."""
     login: LoginStore | None = None
     """The stored login of a person; None = the settings name no provider for logins."""
 
@@ -165,10 +165,16 @@ class Connection:
             self._channel.close()
 
 
-def _oauth(settings: ClientSettings) -> tuple[str | None, str | None, str | None] | None:
-    names = ("LHC_OAUTH_CLIENT_ID", "LHC_OAUTH_CLIENT_SECRET", "LHC_OAUTH_ACCESS_TOKEN_URL")
-    client_id, secret, url = map(settings.get, names)
-    return (client_id, secret, url) if client_id else None
+def _oauth(settings: ClientSettings) -> tuple[str | None, ...] | None:
+    names = (
+        "LHC_OAUTH_CLIENT_ID",
+        "LHC_OAUTH_CLIENT_SECRET",
+        "LHC_OAUTH_ACCESS_TOKEN_URL",
+        OAUTH_SCOPE,
+        OAUTH_AUDIENCE,
+    )
+    values = tuple(map(settings.get, names))
+    return values if values[0] else None
 
 
 def read_certificates(settings: ConnectionSettings) -> tuple[bytes | None, bytes | None, bytes | None]:

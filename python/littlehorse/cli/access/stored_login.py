@@ -120,6 +120,8 @@ class LoginStore:
             provider = IdentityProvider.discover(self.issuer, self.client_id)
             found = provider.token(grant_type="refresh_token", refresh_token=refresh_token)
         except Refused as refusal:
+            if refusal.is_temporary:
+                raise CliError(f"Your login cannot be renewed now: try again. {one_line(str(refusal))}") from refusal
             raise CliError(f"Your login has ended: log in again with `lh login`. {one_line(str(refusal))}") from refusal
         except ProviderError as error:
             raise CliError(one_line(str(error))) from error

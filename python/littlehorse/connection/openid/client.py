@@ -6,6 +6,8 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
 
@@ -16,6 +18,8 @@ from littlehorse.connection.openid.tokens import CLOCK_LEEWAY_SECONDS, InvalidTo
 from littlehorse.connection.proxies import request_proxies
 
 DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
+# Refusals that do not concern the login.
+_TEMPORARY = ("server_error", "temporarily_unavailable", "too_many_requests", "slow_down")
 
 
 class ProviderError(Exception):
@@ -25,9 +29,10 @@ class ProviderError(Exception):
 class Refused(ProviderError):
     """A rejection by the provider. `reason` is one of the codes of RFC 6749 and RFC 8628."""
 
-    def __init__(self, message: str, reason: str) -> None:
+    def __init__(self, message: str, reason: str, status: int | None = None) -> None:
         super().__init__(message)
         self.reason = reason
+        self.is_temporary = reason in _TEMPORARY or status == HTTPStatus.TOO_MANY_REQUESTS
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,11 +82,11 @@ class IdentityProvider:
 
     def token(self, session: Any = None, **request: Any) -> dict[str, Any]:
         """Requests a token from the token endpoint; returns its response."""
+        session = session or self.session()
+        session.register_compliance_hook("access_token_response", partial(_check_rate_limit, self.issuer))
         with _as_provider_errors(self.issuer):
             address = self.endpoint("token")
-            found = (session or self.session()).fetch_token(
-                address, timeout=TIMEOUT_SECONDS, proxies=request_proxies(address), **request
-            )
+            found = session.fetch_token(address, timeout=TIMEOUT_SECONDS, proxies=request_proxies(address), **request)
         if not isinstance(found.get("access_token"), str):
             raise ProviderError(f"The provider at {self.issuer} answered without a token.")
         return dict(found)
@@ -142,6 +147,13 @@ def _require_encryption(address: str) -> None:
         raise ProviderError(f"{address} is not a valid login address: it must begin with https://.")
 
 
+def _check_rate_limit(issuer: str, response: Any) -> Any:
+    """Raises the error of a response with status 429. Authlib drops the status, and providers differ in their codes."""
+    if response.status_code == HTTPStatus.TOO_MANY_REQUESTS:
+        _object(issuer, response)
+    return response
+
+
 def _object(issuer: str, response: Any) -> dict[str, Any]:
     """Returns the JSON object of a response."""
     try:
@@ -149,14 +161,14 @@ def _object(issuer: str, response: Any) -> dict[str, Any]:
     except ValueError:
         found = None
     if isinstance(found, dict) and isinstance(found.get("error"), str):
-        raise _refusal(issuer, found["error"], found.get("error_description"))
+        raise _refusal(issuer, found["error"], found.get("error_description"), response.status_code)
     if not response.ok or not isinstance(found, dict):
         raise ProviderError(f"The provider at {issuer} sends no usable response (status {response.status_code}).")
     return found
 
 
-def _refusal(issuer: str, reason: str, description: Any) -> Refused:
-    return Refused(f"The provider at {issuer} refused the request: {description or reason}.", reason)
+def _refusal(issuer: str, reason: str, description: Any, status: int | None = None) -> Refused:
+    return Refused(f"The provider at {issuer} refused the request: {description or reason}.", reason, status)
 
 
 @contextmanager

@@ -35,6 +35,8 @@ _PARAMETERS = {"https://accounts.google.com": {"access_type": "offline", "prompt
 # Okta refuses a logout without `id_token_hint`. It can have any host name, so the path of its endpoint identifies it.
 # Other providers get no hint: the server accepts that token until it expires, and it stays in the browser's history.
 NEEDS_ID_TOKEN_PATH = re.compile(r"/oauth2/(?:[^/]+/)?v1/logout")
+# Cognito needs the return address as `logout_uri`. It can have any host name too; other providers ignore the parameter.
+_NEEDS_LOGOUT_URI_PATH = "/logout"
 
 
 def _secret() -> str:
@@ -131,7 +133,10 @@ class CodeFlow:
                 return None
             endpoint = provider.endpoint("end_session")
             parameters = {"client_id": provider.client_id, "post_logout_redirect_uri": page_url}
-            if id_token and NEEDS_ID_TOKEN_PATH.fullmatch(urlsplit(endpoint).path):
+            path = urlsplit(endpoint).path
+            if path == _NEEDS_LOGOUT_URI_PATH:
+                parameters["logout_uri"] = page_url
+            if id_token and NEEDS_ID_TOKEN_PATH.fullmatch(path):
                 parameters["id_token_hint"] = id_token
             return str(add_params_to_uri(endpoint, parameters))
 

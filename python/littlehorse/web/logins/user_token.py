@@ -20,8 +20,6 @@ ACCESS_TOKEN, ID_TOKEN = "access_token", "id_token"
 MARGIN_SECONDS = 30.0
 # During an outage of the provider, the requests of a session do not each wait for it.
 RETRY_SECONDS = 5.0
-# Refusals that do not concern the login.
-_TEMPORARY = ("server_error", "temporarily_unavailable", "too_many_requests", "slow_down")
 
 
 class UserToken:
@@ -63,7 +61,7 @@ class UserToken:
         except ProviderError as error:
             logger.warning("A login cannot be renewed: %r", str(error))
             self._retry_at = time.time() + RETRY_SECONDS
-            if isinstance(error, Refused) and error.reason not in _TEMPORARY:
+            if isinstance(error, Refused) and not error.is_temporary:
                 self._refresh_token, self._expires_at = None, 0.0
             return
         if isinstance(response.get(self._kind), str):

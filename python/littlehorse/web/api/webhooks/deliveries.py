@@ -147,7 +147,7 @@ def _require_retention(what: str, seconds: int | None) -> None:
 
 
 @lru_cache(maxsize=64)
-def _token_source(client: tuple[str, str, str]) -> OAuthCredentialsProvider:
+def _token_source(client: tuple[str, ...]) -> OAuthCredentialsProvider:
     return OAuthCredentialsProvider(*client)
 
 
