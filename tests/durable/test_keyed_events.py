@@ -1,18 +1,22 @@
 """A run receives each event of a key once and in order, as a DirectRun does (05/E-86, E-87, E-88)."""
 
 import asyncio
-import os
-import subprocess
-import sys
-from collections.abc import Iterator
+import json
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from littlehorse.client import InvalidRequest
+from littlehorse.cli.commands import erase
+from littlehorse.cli.main import main
+from littlehorse.client import ClientError, InvalidRequest
 from littlehorse.durable import DirectRun, emit, receive, workflow
 from littlehorse.testing import until as eventually
 from tests.durable.waiting_server import Site, site_with
+
+Lh = Callable[..., str]
 
 
 @workflow
@@ -34,10 +38,34 @@ async def impatient(number: str) -> list[int]:
     return [first, second, await receive("instalment", int, key=number)]
 
 
+@workflow
+async def sales(customer: str, till: str, count: int) -> list[int]:
+    amounts: list[int] = []
+    while len(amounts) < count:
+        sale = await receive("sale", dict[str, Any], key=till)
+        amounts.append(sale["cents"])
+    return amounts
+
+
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with site_with([instalments, impatient], tmp_path_factory.mktemp("keyed")) as found:
+    with site_with([instalments, impatient, sales], tmp_path_factory.mktemp("keyed")) as found:
         yield found
+
+
+@pytest.fixture
+def lh(site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Lh:
+    """Runs a command of `lh`, checks its exit code, and returns its output, or else its errors."""
+    host, _, port = site.server.address.rpartition(":")
+    for name, value in {"HOME": str(tmp_path), "LHC_API_HOST": host, "LHC_API_PORT": port}.items():
+        monkeypatch.setenv(name, value)
+
+    def lh(command: str, exit_code: int = 0) -> str:
+        assert main(command.split()) == exit_code
+        output = capsys.readouterr()
+        return output.out or output.err
+
+    return lh
 
 
 def test_each_event_counts_once_for_each_run(site: Site) -> None:
@@ -79,13 +107,91 @@ def test_branches_share_the_events_that_a_cancelled_wait_has_left(site: Site) ->
     assert run.result(timeout=60) == asyncio.run(directly()) == [1, 2, 3]
 
 
-def test_lh_sends_further_events(site: Site, tmp_path: Path) -> None:
-    host, _, port = site.server.address.rpartition(":")
-    environment = {**os.environ, "HOME": str(tmp_path), "LHC_API_HOST": host, "LHC_API_PORT": port}
-    command = [str(Path(sys.executable).with_name("lh")), "correlated-events", "send", "d", "instalment", "6"]
+def test_a_repeated_event_is_compared_by_value(site: Site) -> None:
+    send = partial(site.client.send_event, "sale", "repeated")
+    assert send({"customer": "ada", "lines": [{"a": 1, "b": 2}]}, event_id="1")
+    assert not send({"lines": [{"b": 2.0, "a": 1}], "customer": "ada"}, event_id="1")
+    with pytest.raises(InvalidRequest, match="other content"):
+        send({"customer": "ada", "lines": [{"a": True, "b": 2}]}, event_id="1")
+    with pytest.raises(ValueError, match="event_id is empty"):
+        send({}, event_id="")
+
+
+def test_lh_sends_further_events(site: Site, lh: Lh) -> None:
     site.client.send_event("instalment", "d", 6, event_id="transfer/1")
-    repeated = subprocess.run([*command, "--event-id", "transfer/1"], env=environment, capture_output=True, check=False)
-    assert b"sent before" in repeated.stderr
-    subprocess.run(command, env=environment, capture_output=True, check=True)
+    assert "sent before" in lh("correlated-events send d instalment 6 --event-id transfer/1")
+    assert "other content" in lh("correlated-events send d instalment 5 --event-id transfer/1", exit_code=1)
+    lh("correlated-events send d instalment 6")
     site.client.send_event("instalment", "d", 7)
     assert site.client.start(instalments, "d", 3).result(timeout=60) == [6, 6, 7]
+
+
+def test_a_full_key_names_the_command_that_empties_it(site: Site, lh: Lh) -> None:
+    send = partial(site.client.send_event, "sale", "full/1", {"text": "x" * 2_900_000})
+    assert send()
+    assert send()
+    with pytest.raises(ClientError, match="lh correlated-events delete KEY/EVENT"):
+        send()
+    assert "Deleted all" in lh("correlated-events delete full/1/sale")
+    assert "There were no" in lh("correlated-events delete full/1/sale")
+    assert send()
+
+
+def test_erasing_keeps_the_events_of_others(site: Site, lh: Lh) -> None:
+    """07/T-11: whether the person's event is the oldest, the newest, or only in the change feed."""
+    dave, erin, bare = {"customer": "dave", "cents": 1}, {"customer": "erin", "cents": 2}, {"cents": 3}
+    lh("tenants put default --changes")
+    shared: dict[str, Any] = {
+        "till_1/a": [dave, erin],
+        "unnamed": [dave, bare],
+        "newest": [erin, dave],
+        "reused": [dave],
+    }
+    for key, contents in (shared | {"own": [dave, dave], "order": [bare, bare], "open": [bare, bare]}).items():
+        for content in contents:
+            site.client.send_event("sale", key, content)
+    for key, count in (("till_1/a", 1), ("order", 2), ("open", 1)):
+        site.client.start(sales, "dave", key, count).result(timeout=60)
+    lh("correlated-events delete reused/sale")
+    site.client.send_event("sale", "reused", erin)
+
+    assert "would be partial" in lh("erase --where customer=dave --dry-run")
+    report = json.loads(lh("erase --where customer=dave --output json"))
+    assert report["correlated_events"] == ["sale/order", "sale/own"]
+    kept = sorted(f"sale/{key}" for key in (*shared, "open"))
+    assert report["shared_keys"] == sorted(it["id"] for it in report["mentions"]) == kept
+    assert "lh correlated-events delete till_1/a/sale" in lh("erase --where customer=dave")
+    assert site.client.start(sales, "erin", "reused", 1).result(timeout=60) == [2]
+    assert site.client.start(sales, "erin", "till_1/a", 2).result(timeout=60) == [1, 2]
+
+    assert "partial" not in lh("erase --where customer=dave --mentions")
+    assert "dave" not in lh("changes")
+    lh("correlated-events get till_1/a/sale", exit_code=1)
+
+
+def test_erasing_keeps_an_event_that_follows_the_search(site: Site, lh: Lh, monkeypatch: pytest.MonkeyPatch) -> None:
+    send, search = partial(site.client.send_event, "sale", "busy"), erase._find
+
+    def search_and_send(*arguments: Any) -> Any:
+        found = search(*arguments)
+        send({"customer": "erin", "cents": 2}, event_id="late")
+        return found
+
+    send({"customer": "fred", "cents": 1})
+    monkeypatch.setattr(erase, "_find", search_and_send)
+    report = json.loads(lh("erase --where customer=fred --output json"))
+    assert (report["correlated_events"], report["shared_keys"]) == ([], ["sale/busy"])
+    assert site.client.start(sales, "erin", "busy", 2).result(timeout=60) == [1, 2]
+
+
+def test_a_series_survives_a_crash(site: Site) -> None:
+    """With its order, its ids, and the place of a run that waits."""
+    for amount in (1, 2):
+        site.client.send_event("instalment", "e", amount, event_id=amount)
+    run = site.client.start(instalments, "e", 3)
+    eventually(lambda: run.variable("amounts") == [1, 2])
+    site.server.kill()
+    site.server.start()
+    assert not site.client.send_event("instalment", "e", 1, event_id=1)
+    assert site.client.send_event("instalment", "e", 3, event_id=3)
+    assert run.result(timeout=60) == site.client.start(instalments, "e", 3).result(timeout=60) == [1, 2, 3]

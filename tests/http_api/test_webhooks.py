@@ -168,18 +168,18 @@ def test_github_is_identified_by_its_body(api: httpx.Client) -> None:
 def test_stripe_sends_a_correlated_event(api: httpx.Client) -> None:
     """It may arrive before the run. Each delivery is one event of its key (05/E-87)."""
     assert ok(api.post(**from_stripe("evt_1", "in_1", 5, livemode=1))) == {"outcome": "ignored"}
-    deliveries = (("a", 7), ("a", 7), ("b", 7), ("d", 8), ("a", 7))
+    deliveries = (("a", 7), ("a", 7), ("b", 7), ("d", 8), ("a", 7), ("a", 9))
     outcomes = [ok(api.post(**from_stripe(id, "in_1", amount))) for id, amount in deliveries]
-    assert [each["outcome"] for each in outcomes] == ["sent", "duplicate", "sent", "sent", "duplicate"]
+    assert [each["outcome"] for each in outcomes] == ["sent", "duplicate", "sent", "sent", "duplicate", "duplicate"]
     assert ok(api.post("/workflows/invoice/runs?wait=50", json={"reference": "in_1"}), 201)["result"] == 7
     assert "/data/lines/0/a~1b" in problem(api.post(**from_stripe("c", "in_2", 7, data={})), 422)
 
 
 def test_a_second_event_is_not_lost_silently(api: httpx.Client, caplog: pytest.LogCaptureFixture) -> None:
     """No Python workflow waits for this event, so its key takes one only."""
-    deliveries = (("a", 7), ("a", 7), ("b", 8))
+    deliveries = (("a", 7), ("a", 7), ("a", 9), ("b", 8))
     outcomes = [ok(api.post(**standard(id, {"type": "kept", "amount": amount}))) for id, amount in deliveries]
-    assert [each["outcome"] for each in outcomes] == ["sent", "duplicate", "dropped"]
+    assert [each["outcome"] for each in outcomes] == ["sent", "duplicate", "duplicate", "dropped"]
     assert "'b' of webhook shop was dropped" in caplog.text
     assert "other content" in problem(api.post("/events/kept", json={"key": "kept", "content": 9}), 409)
 

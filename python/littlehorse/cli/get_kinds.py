@@ -116,13 +116,17 @@ KINDS = {
 }
 
 
-def correlated_event(connection: Connection, id: list[str]) -> CommandResult:
-    """Calls GetCorrelatedEvent. A key may contain slashes, the name of an event may not."""
+def correlated_event_id(id: list[str]) -> CorrelatedEventId:
+    """Parses KEY/EVENT. A key may contain slashes, the name of an event may not."""
     key, mark, event = "/".join(id).rpartition("/")
     if not mark:
         raise CliError(f"{event!r} is not an id of the form KEY/EVENT.", exit_code=2)
-    event_id = CorrelatedEventId(key=key, external_event_def_id=ExternalEventDefId(name=event))
-    reply = connection.call("GetCorrelatedEvent", event_id)
+    return CorrelatedEventId(key=key, external_event_def_id=ExternalEventDefId(name=event))
+
+
+def correlated_event(connection: Connection, id: list[str]) -> CommandResult:
+    """Calls GetCorrelatedEvent."""
+    reply = connection.call("GetCorrelatedEvent", correlated_event_id(id))
     return CommandResult(reply, show.correlated_event(reply))
 
 

@@ -57,6 +57,13 @@ def id_of_key(key: Key) -> str:
     return f"{readable}-{digest}" if readable else digest
 
 
+def id_of_event(event_id: Key | None) -> str | None:
+    """Returns the id that the server gets for an `event_id`. Raises ValueError for an empty one."""
+    if event_id == "":
+        raise ValueError("event_id is empty: give a string that identifies the event, or None for a new one each time")
+    return None if event_id is None else id_of_key(event_id)
+
+
 def user_task_id_of(text: str) -> UserTaskRunId:
     """Parses the text of `UserTask.id`."""
     run, _, guid = text.partition("/")

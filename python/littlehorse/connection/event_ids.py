@@ -7,6 +7,9 @@ import uuid
 SENT_BEFORE = "This event was sent before."
 """Details of `ALREADY_EXISTS` for a repeated id. With other details, the key takes one event only (05/E-87)."""
 
+OTHER_CONTENT = "This id has already sent an event with other content."
+"""Details for a repeated id whose event has other content (05/E-87)."""
+
 
 def event_metadata(event_id: str | None = None) -> tuple[tuple[str, str], ...]:
     """Returns the metadata for a call of PutCorrelatedEvent. Without an id, the event is a new one."""

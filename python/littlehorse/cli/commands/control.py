@@ -1,4 +1,4 @@
-"""Stops, resumes, cancels and rescues runs, and deletes runs, schedules and definitions."""
+"""Stops, resumes, cancels and rescues runs, and deletes runs, schedules, correlated events and definitions."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from littlehorse.cli.commands import definitions, limit, schedule
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.display.wait_reasons import current_reasons, obstacle
+from littlehorse.cli.get_kinds import correlated_event_id
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import whole_number
@@ -19,6 +20,7 @@ from littlehorse.model import (
     EXCEPTION,
     HALTED,
     HALTING,
+    DeleteCorrelatedEventRequest,
     DeleteWfRunRequest,
     RescueThreadRunRequest,
     ResumeWfRunRequest,
@@ -75,6 +77,9 @@ def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.Argum
     schedules = kinds.add_parser("schedule", parents=[output], help="a schedule, which then starts no more runs")
     schedules.add_argument("id", metavar="SCHEDULE", help="id of the schedule")
     schedules.set_defaults(carry_out=delete_schedule)
+    events = kinds.add_parser("correlated-event", parents=[output], help="all events of a key, received or not")
+    events.add_argument("id", nargs="+", metavar="KEY/EVENT", help="the id; separate its parts with / or spaces")
+    events.set_defaults(carry_out=delete_correlated_event)
     limit.declare_delete(kinds, output)
     for name, kind in definitions.KINDS.items():
         subcommand = kinds.add_parser(
@@ -203,6 +208,16 @@ def delete_schedule(connection: Connection, arguments: argparse.Namespace) -> Co
     reply = schedule.delete(connection, arguments).message
     deleted = f"Deleted schedule {arguments.id}. The runs that it started continue."
     return CommandResult(reply, [], deleted if existed else f"There was no schedule {arguments.id}")
+
+
+def delete_correlated_event(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls DeleteCorrelatedEvent, which responds the same whether the key has events or not (05/E-55, E-89)."""
+    id = correlated_event_id(arguments.id)
+    existed = if_permitted(lambda: find(connection, "GetCorrelatedEvent", id) is not None, otherwise=True)
+    reply = connection.call("DeleteCorrelatedEvent", DeleteCorrelatedEventRequest(id=id))
+    events = f"events {id.external_event_def_id.name} with key {id.key}"
+    deleted = f"Deleted all {events}. Runs keep those that they have received."
+    return CommandResult(reply, [], deleted if existed else f"There were no {events}")
 
 
 def _status(run: WfRun, number: int) -> int | None:

@@ -85,7 +85,7 @@ def erase(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         _describe(connection, left, found)
         if arguments.dry_run or not (left.wf_runs or left.schedules or left.correlated_events or left.records):
             break
-        found.changes += _delete(connection, request, left)
+        _delete(connection, request, left, found)
     else:
         raise CliError(
             f"Deleted {len(found.runs)} runs, but data with this value is still there after {ROUNDS_MAX} searches. "
@@ -115,24 +115,30 @@ def _find(connection: Connection, first: FindWfRunsByValueRequest) -> FindWfRuns
         request.bookmark = page.bookmark
 
 
-def _delete(connection: Connection, search: FindWfRunsByValueRequest, found: FindWfRunsByValueResponse) -> int:
-    """Deletes the schedules first, so that they start no more runs. Returns the number of removed changes."""
-    for schedule in found.schedules:
+def _delete(
+    connection: Connection, search: FindWfRunsByValueRequest, left: FindWfRunsByValueResponse, found: PersonalData
+) -> None:
+    """Deletes the schedules first, so that they start no more runs. Keeps keys that have got an event meanwhile."""
+    for schedule in left.schedules:
         connection.call("DeleteScheduledWfRun", DeleteScheduledWfRunRequest(id=schedule))
-    events = list({_event_name(id): id for id in found.correlated_events}.values())
-    for event in events:
-        if find(connection, "GetCorrelatedEvent", event) is not None:
+    events = []
+    for name, event in {_event_name(id): id for id in left.correlated_events}.items():
+        if (newest := find(connection, "GetCorrelatedEvent", event)) is not None:
+            if name in left.examined_ms and left.examined_ms[name] != newest.created_at.ToMilliseconds():
+                found.events.discard(name)
+                found.shared_keys.add(name)
+                found.mentions["correlated-event", name] = "an event before its newest one"
+                continue
             connection.call("DeleteCorrelatedEvent", DeleteCorrelatedEventRequest(id=event))
-    runs = list({run_name(id): id for id in found.wf_runs}.values())
-    changes = 0
+        events.append(event)
+    runs = list({run_name(id): id for id in left.wf_runs}.values())
     for start in range(0, max(len(runs), len(events), 1), RUNS_AT_ONCE):
         part = slice(start, start + RUNS_AT_ONCE)
         request = EraseWfRunsRequest(
             wf_runs=runs[part], correlated_events=events[part], variable=search.variable, value=search.value
         )
         reply: EraseWfRunsResponse = connection.call_admin("EraseWfRuns", request, CALL_SECONDS)
-        changes += reply.changes
-    return changes
+        found.changes += reply.changes
 
 
 def _correlated_by(connection: Connection, variable: str, value: str) -> Iterator[CorrelatedEventId]:
@@ -150,7 +156,8 @@ def _correlated_by(connection: Connection, variable: str, value: str) -> Iterato
 
 
 def _describe(connection: Connection, left: FindWfRunsByValueResponse, found: PersonalData) -> None:
-    """Adds the objects of a search to the report. Its mentions replace the earlier ones."""
+    """Adds the objects of a search to the report. Its mentions replace the earlier ones, except for shared keys:
+    what connected them with the person may have been deleted."""
     for id in left.wf_runs:
         if run_name(id) not in found.runs:
             found.runs[run_name(id)] = _cells(connection, id)
@@ -158,7 +165,13 @@ def _describe(connection: Connection, left: FindWfRunsByValueResponse, found: Pe
     found.schedules.update(id.id for id in left.schedules)
     found.records.update(left.records)
     deleted = {"wf-run": found.runs, "correlated-event": found.events, "schedule": found.schedules}
-    found.mentions.clear()
+    found.shared_keys.update(_event_name(it.correlated_event) for it in left.mentions if it.is_shared)
+    found.shared_keys -= found.events
+    found.mentions = {
+        (kind, name): place
+        for (kind, name), place in found.mentions.items()
+        if kind == "correlated-event" and name in found.shared_keys
+    }
     for mention in left.mentions:
         kind, name = _object_of(mention)
         if name not in deleted[kind]:

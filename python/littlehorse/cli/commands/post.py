@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import argparse
 
+import grpc
+from google.protobuf.empty_pb2 import Empty
+
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
@@ -11,8 +14,8 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import whole_number
-from littlehorse.client.keys import id_of_key
-from littlehorse.connection.event_ids import event_metadata
+from littlehorse.client.keys import id_of_event
+from littlehorse.connection.event_ids import SENT_BEFORE, event_metadata
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -55,7 +58,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     correlated.add_argument("key", metavar="KEY", help="the key that the runs are waiting for, e.g. a payment's number")
     _add_content(correlated)
     correlated.add_argument(
-        "--event-id", metavar="ID", help="id of this one event: the key refuses a second one with it"
+        "--event-id", metavar="ID", help="id of this one event: repeating the command then has no effect"
     )
     correlated.set_defaults(carry_out=post_correlated_event)
 
@@ -112,13 +115,18 @@ def post_correlated_event(connection: Connection, arguments: argparse.Namespace)
     """Calls PutCorrelatedEvent."""
     if arguments.event_id == "":
         raise CliError("--event-id is empty: give an id, or leave out --event-id.", exit_code=2)
-    event_id = None if arguments.event_id is None else id_of_key(arguments.event_id)
+    metadata = event_metadata(id_of_event(arguments.event_id))
     request = PutCorrelatedEventRequest(
         key=arguments.key,
         external_event_def_id=ExternalEventDefId(name=arguments.event),
         content=_content(connection, arguments),
     )
-    reply: CorrelatedEvent = connection.call("PutCorrelatedEvent", request, metadata=event_metadata(event_id))
+    try:
+        reply: CorrelatedEvent = connection.call("PutCorrelatedEvent", request, metadata=metadata)
+    except grpc.RpcError as error:
+        if error.details() != SENT_BEFORE:
+            raise
+        return CommandResult(Empty(), [], f"{SENT_BEFORE} Nothing has changed.")
     note = "" if reply.external_events else "No run is waiting for this key. The event is kept until one is."
     return CommandResult(reply, show.correlated_event(reply), note)
 

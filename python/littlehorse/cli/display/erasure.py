@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -29,6 +30,8 @@ class PersonalData:
     changes: int = 0
     mentions: dict[tuple[str, str], str] = field(default_factory=dict)
     """Where the objects that are not deleted have the value, by their kind and id."""
+    shared_keys: set[str] = field(default_factory=set)
+    """The correlated events among the mentions that are not deleted because their key has events of others."""
 
 
 def erasure_result(
@@ -44,6 +47,7 @@ def erasure_result(
             "schedules": sorted(found.schedules),
             "records": sorted(found.records),
             "mentions": [{"kind": kind, "id": id, "place": place} for kind, id, place in mentions],
+            "shared_keys": sorted(found.shared_keys),
             "changes": found.changes,
             "backups": [backup.directory for backup in backups.backups],
             "webhooks": list(webhooks),
@@ -81,6 +85,13 @@ def _outcome(found: PersonalData, is_dry_run: bool) -> list[str]:
             f"{left} other {'object contains' if left == 1 else 'objects contain'} the value, but may be about another "
             f"person.{shown} --run ID deletes such a run too, --mentions all of these objects."
         )
+    if found.shared_keys:
+        lines.append(
+            f"The erasure {'would be' if is_dry_run else 'is'} partial: the events of a key can only be deleted "
+            "together, and these keys have some that may be another person's. When no run needs them, delete them:"
+        )
+        for event, _, key in (name.partition("/") for name in sorted(found.shared_keys)[:MENTIONS_SHOWN]):
+            lines.append(f"  lh correlated-events delete {shlex.quote(f'{key}/{event}')}")
     return lines
 
 

@@ -65,6 +65,7 @@ _CORRELATED_EVENTS = Noun("correlated-events", "send events to runs by a correla
     Verb("send", "post correlated-event", "send an event to all runs waiting for its key", "invoice-7 paid 9.5"),
     Verb("get", "get correlated-event", "show an event that was sent with a key", "invoice-7/paid"),
     Verb("search", "search correlated-event", "find the events that were sent with a key", "paid --reached no"),
+    Verb("delete", "delete correlated-event", "delete all events of a key, received or not", "invoice-7/paid"),
 ))
 
 _WORKFLOW_EVENTS = Noun("workflow-events", "find the events that runs emit", (

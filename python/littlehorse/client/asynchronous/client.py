@@ -22,7 +22,7 @@ from littlehorse.client.forms import OPEN, UserTaskStatus
 from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.job_workflow import register_if_missing
-from littlehorse.client.keys import Key, id_of_key, key_text, new_id, user_task_id_of
+from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_id, user_task_id_of
 from littlehorse.client.values import (
     inputs_as_declared,
     timestamp,
@@ -461,9 +461,7 @@ class AsyncClient:
         request = PutCorrelatedEventRequest(
             key=key_text(key), external_event_def_id=definition, content=to_request_value(content, name)
         )
-        put = partial(
-            rpcs.PutCorrelatedEvent, metadata=event_metadata(None if event_id is None else id_of_key(event_id))
-        )
+        put = partial(rpcs.PutCorrelatedEvent, metadata=event_metadata(id_of_event(event_id)))
         try:
             return SentEvent.to_key(await self._connection.call(put, request), is_new=True)
         except Conflict as conflict:  # PutCorrelatedEvent returns this status for a duplicate only (05/E-46, E-87)

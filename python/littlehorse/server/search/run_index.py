@@ -107,6 +107,10 @@ class RunIndex:
         record = self._views[shard].get(key)
         return None if record is None else whole_record(self._services.keys, self._views[shard], key, record)
 
+    def view(self, shard: int) -> View:
+        """Returns the view of a shard that this index reads."""
+        return self._views[shard]
+
     def find_run_record(self, wf_run_id: WfRunId) -> bytes | None:
         """Returns the stored record of a WfRun wherever it is; None if there is none."""
         root_id = run_name(wf_run_id).partition("_")[0]

@@ -9,9 +9,9 @@ from starlette.responses import Response
 
 from littlehorse.client.catalog.descriptions import time_text
 from littlehorse.client.catalog.schemas import to_json
-from littlehorse.client.errors import Conflict, NotAllowed
+from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed
 from littlehorse.client.events import SentEvent
-from littlehorse.connection.event_ids import SENT_BEFORE, event_metadata
+from littlehorse.connection.event_ids import OTHER_CONTENT, SENT_BEFORE, event_metadata
 from littlehorse.model import (
     CorrelatedEventId,
     ExternalEventDefId,
@@ -32,15 +32,28 @@ from littlehorse.web.api.responses import Problem, json_response
 
 
 async def send_to_key(
-    connection: CallerConnection, name: str, key: str, content: VariableValue, event_id: str | None
+    connection: CallerConnection,
+    name: str,
+    key: str,
+    content: VariableValue,
+    event_id: str | None,
+    *,
+    by_id: bool = False,
 ) -> tuple[SentEvent, bool]:
-    """Sends a correlated event. Also returns whether it was dropped because its key takes one only, and has another."""
+    """Sends a correlated event. Also returns whether it was dropped because its key takes one only, and has another.
+
+    With `by_id`, an event whose id is known is a duplicate whatever its content.
+    """
     definition, rpcs = ExternalEventDefId(name=name), connection.rpcs
     request = PutCorrelatedEventRequest(key=key, external_event_def_id=definition, content=content)
     put = connection.with_metadata(event_metadata(event_id)).rpcs.PutCorrelatedEvent
     try:
         return SentEvent.to_key(await connection.call(put, request), is_new=True), False
-    except Conflict as conflict:  # only a duplicate has this status (05/E-46, E-87)
+    except (Conflict, InvalidRequest) as conflict:
+        if by_id and conflict.message == OTHER_CONTENT:
+            return SentEvent(is_new=False), False
+        if not isinstance(conflict, Conflict):  # only a duplicate has this status (05/E-46, E-87)
+            raise
         id = CorrelatedEventId(key=key, external_event_def_id=definition)
         stored = await connection.read(rpcs.GetCorrelatedEvent, id)
         is_dropped = conflict.message != SENT_BEFORE and stored is not None and differs(content, stored.content)

@@ -129,6 +129,10 @@ fn check_further(
     if has_id && state.definitions.has_event_series(tenant, name) {
         return series::check_new(correlation, &put.event_id, content, stamp.now_ms);
     }
+    let is_same_id = has_id && correlation.event_id.as_ref() == Some(&put.event_id);
+    if is_same_id && correlation.event.as_ref().is_some_and(|event| !series::has_content(event, content)) {
+        return Err(Rejection::new(RejectionCode::AlreadyExists, series::OTHER_CONTENT));
+    }
     Err(Rejection::new(RejectionCode::AlreadyExists, format!("CorrelatedEvent {}/{name} already exists.", put.key)))
 }
 

@@ -151,6 +151,27 @@ pub fn same_number(left: &serde_json::Number, right: &serde_json::Number) -> boo
     }
 }
 
+/// Returns whether two values are equal as JSON: the order of fields and the form of a number do not matter.
+pub fn same_data(left: &VariableValue, right: &VariableValue) -> bool {
+    exactly_equal(left, right)
+        || matches!((json::from_value(left), json::from_value(right)), (Ok(left), Ok(right)) if same_json(&left, &right))
+}
+
+/// Compares JSON by value.
+fn same_json(left: &Json, right: &Json) -> bool {
+    match (left, right) {
+        (Json::Number(left), Json::Number(right)) => same_number(left, right),
+        (Json::Array(left), Json::Array(right)) => {
+            left.len() == right.len() && left.iter().zip(right).all(|(left, right)| same_json(left, right))
+        }
+        (Json::Object(left), Json::Object(right)) => {
+            left.len() == right.len()
+                && left.iter().all(|(key, item)| right.get(key).is_some_and(|other| same_json(item, other)))
+        }
+        _ => left == right,
+    }
+}
+
 /// Returns whether type and content are equal, recursively. Different number types are never equal (VAL-5).
 pub fn exactly_equal(left: &VariableValue, right: &VariableValue) -> bool {
     match (&left.value, &right.value) {

@@ -134,7 +134,7 @@ async def _send(call: Call, connection: CallerConnection, rule: Rule, id: str, p
     seconds = config.ttl_seconds if config.HasField("ttl_seconds") else None
     _require_retention(f"events {rule.event}", 0 if config.delete_after_first_correlation else seconds)
     value = await process(call.body, lambda: event.read_content(content, drops_unknown=True))
-    sent, is_dropped = await send_to_key(connection, rule.event, str(key), value, id)
+    sent, is_dropped = await send_to_key(connection, rule.event, str(key), value, id, by_id=True)
     return {"outcome": "sent" if sent else "dropped" if is_dropped else "duplicate"}
 
 

@@ -12,6 +12,7 @@ use crate::{
     internal::{Correlation, correlation::EarlierEvent},
     pb,
     run::milliseconds,
+    value::compare,
 };
 
 /// Maximum number of events of one key. Each change rewrites all of them.
@@ -24,6 +25,10 @@ const CONTENTS_BYTES_MAX: usize = 8 << 20;
 /// milliseconds. It covers the retries of a sender whose response was lost during the upgrade.
 const RETRY_WITHOUT_ID_MS: i64 = 3_600_000;
 
+// `python/littlehorse/connection/event_ids.py` recognises these texts.
+const SENT_BEFORE: &str = "This event was sent before.";
+pub(super) const OTHER_CONTENT: &str = "This id has already sent an event with other content.";
+
 /// Returns the events with their ids, the oldest first.
 fn entries(correlation: &Correlation) -> impl Iterator<Item = (&pb::CorrelatedEvent, Option<&str>)> {
     let earlier = correlation.earlier.iter().filter_map(|it| Some((it.event.as_ref()?, it.event_id.as_deref())));
@@ -32,6 +37,11 @@ fn entries(correlation: &Correlation) -> impl Iterator<Item = (&pb::CorrelatedEv
 
 fn created_ms(event: &pb::CorrelatedEvent) -> i64 {
     event.created_at.as_ref().map_or(0, milliseconds)
+}
+
+/// Returns whether an event has this content, in any order of its fields.
+pub(super) fn has_content(event: &pb::CorrelatedEvent, content: &pb::VariableValue) -> bool {
+    event.content.as_ref().is_some_and(|stored| compare::same_data(stored, content))
 }
 
 /// Checks that an event is new and that the series has room for it.
@@ -46,24 +56,23 @@ pub(super) fn check_new(
 ) -> Result<(), Rejection> {
     let (mut count, mut bytes) = (1, content.encoded_len());
     for (event, id) in entries(correlation) {
-        let has_content = || event.content.as_ref() == Some(content);
         let is_same = match id {
             Some(id) => id == event_id,
-            None => now_ms - created_ms(event) < RETRY_WITHOUT_ID_MS && has_content(),
+            None => now_ms - created_ms(event) < RETRY_WITHOUT_ID_MS && has_content(event, content),
         };
-        if is_same && has_content() {
-            // `python/littlehorse/connection/event_ids.py` recognises this text.
-            return Err(Rejection::new(RejectionCode::AlreadyExists, "This event was sent before."));
+        if is_same && has_content(event, content) {
+            return Err(Rejection::new(RejectionCode::AlreadyExists, SENT_BEFORE));
         }
         if is_same {
-            return Err(Rejection::invalid("This id has already sent an event with other content."));
+            return Err(Rejection::invalid(OTHER_CONTENT));
         }
         count += 1;
         bytes += event.content.as_ref().map_or(0, Message::encoded_len);
     }
     if count > EVENTS_MAX || bytes > CONTENTS_BYTES_MAX {
         let text = format!(
-            "This key is full: it keeps at most {EVENTS_MAX} events and {} MiB. Use another key, or delete its events.",
+            "This key is full: it keeps at most {EVENTS_MAX} events and {} MiB. Use another key, or delete all \
+             its events with `lh correlated-events delete KEY/EVENT`.",
             CONTENTS_BYTES_MAX >> 20
         );
         return Err(Rejection::new(RejectionCode::ResourceExhausted, text));

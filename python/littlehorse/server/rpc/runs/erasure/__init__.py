@@ -1,6 +1,7 @@
 """Implements the RPCs with which `lh erase` deletes all data about a person (07/T-10, T-11).
 
 * `matching`: decides whether an object is about the person, or only mentions the value.
+* `series`: decides whether all events of a correlation key are the person's.
 * `search`: FindWfRunsByValue, which reads all records of the tenant and its change feed.
 * `deletion`: EraseWfRuns, which deletes runs and their changes.
 * `server_records`: repairs, saved views and other metadata that quote the value.

@@ -6,7 +6,8 @@ Only runs whose bytes contain the value are parsed, one record at a time.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
 from itertools import count, groupby, takewhile
 
 from google.protobuf.message import Message
@@ -15,6 +16,7 @@ from littlehorse.connection.admin.admin_pb2 import FindWfRunsByValueRequest, Fin
 from littlehorse.model import (
     Checkpoint,
     CorrelatedEventId,
+    ExternalEventDefId,
     OutputTopicRecord,
     ScheduledWfRunId,
     WfRunId,
@@ -22,8 +24,8 @@ from littlehorse.model import (
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import invalid
-from littlehorse.server.internal.record_pb2 import Changes, NodeRecord, RunRecord
-from littlehorse.server.rpc.runs.erasure import server_records
+from littlehorse.server.internal.record_pb2 import Changes, Correlation, NodeRecord, RunRecord
+from littlehorse.server.rpc.runs.erasure import series, server_records
 from littlehorse.server.rpc.runs.erasure.feed_records import feed_records, runs_in
 from littlehorse.server.rpc.runs.erasure.matching import Evidence, Subject
 from littlehorse.server.search.run_index import RunIndex, open_index, whole_record
@@ -87,8 +89,10 @@ class _Page:
         self._with_mentions = request.with_mentions
         self._chosen = {run_name(id) for id in request.wf_runs}
         self._until = time.monotonic() + PAGE_SECONDS
-        # Kind and serialized id of the objects in the response, and whether each is a match.
-        self._reported: set[tuple[str, bytes, bool]] = set()
+        # Kind and serialized id of the objects in the response, and whether each is a match and a shared key.
+        self._reported: set[tuple[str, bytes, bool, bool]] = set()
+        # Serialized ids of the correlation keys that a change of the person has led to.
+        self._changed_keys: set[bytes] = set()
 
     @property
     def _is_full(self) -> bool:
@@ -101,7 +105,10 @@ class _Page:
         self._services.engine.flush(shard)
         # The runs of the present tree that are erased.
         root, erased = None, set[tuple[str, ...]]()
-        with self._services.stores[shard].view(time.monotonic() + SEARCH_SECONDS) as view:
+        with (
+            open_index(self._services, self._tenant) as index,
+            self._services.stores[shard].view(time.monotonic() + SEARCH_SECONDS) as view,
+        ):
             # Ids are text without the byte 0xFF.
             records = view.scan(start or prefix, prefix + b"\xff")
             for path, of_run in groupby(records, key=lambda record: tuple(keys.run_path_of(record[0]))):
@@ -111,28 +118,47 @@ class _Page:
                     root, erased = path[0], set()
                 is_chosen = "_".join(path) in self._chosen or any(path[:end] in erased for end in range(1, len(path)))
                 is_examined = is_chosen or any(self.subject.may_be_in(key + value) for key, value in of_run)
-                if is_examined and self._add_run(view, path, is_chosen=is_chosen):
+                if is_examined and self._add_run(index, view, path, is_chosen=is_chosen):
                     erased.add(path)
         return None
 
-    def _add_run(self, view: View, path: tuple[str, ...], *, is_chosen: bool) -> bool:
+    def _add_run(self, index: RunIndex, view: View, path: tuple[str, ...], *, is_chosen: bool) -> bool:
         """Examines the records of a run, a schedule or a correlation key. Returns whether it is erased."""
         id, evidence = _id_of(path), Evidence(self.subject)
         owner: tuple[str, Message] | None = None
-        received: list[CorrelatedEventId] = []
+        correlation: Correlation | None = None
+        received: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
         for message in self._messages(view, id):
             evidence.add(message)
             if isinstance(message, RunRecord):
                 owner = _object_in(message, id)
-                received += _received_events(message.nodes)
-            elif isinstance(message, NodeRecord):
-                received += _received_events([message])
+                correlation = message.correlation if message.HasField("correlation") else None
+            if isinstance(message, RunRecord | NodeRecord):
+                for definition, key, guid in series.received_events(message):
+                    received[definition, key].add(guid)
         if owner is None:
             return is_chosen
+        if correlation is not None and any(theirs := series.ownership(self.subject, correlation)):
+            return self._report_key(correlation.event.id, correlation, evidence.place, is_match=all(theirs))
         is_erased = self._report(*owner, evidence.place, is_match=is_chosen or evidence.is_match)
-        for event in received if is_erased else []:
-            self._report("correlated_event", event, "", is_match=True)
+        for (definition, key), guids in received.items() if is_erased else []:
+            event = CorrelatedEventId(key=key, external_event_def_id=ExternalEventDefId(name=definition))
+            self._add_key(index, event, "an event that a deleted run has received", guids)
         return is_erased
+
+    def _add_key(self, index: RunIndex, id: CorrelatedEventId, place: str, received: Collection[str] = ()) -> None:
+        """Adds a key that has or had an event of the person. It is erased unless it has any other event now."""
+        root = WfRunId(id=f"{id.external_event_def_id.name}/{id.key}")
+        records = (it for shard in index.shards for it in self._messages(index.view(shard), root))
+        correlation = next((it.correlation for it in records if isinstance(it, RunRecord)), Correlation())
+        is_match = all(series.ownership(self.subject, correlation, received))
+        self._report_key(id, correlation, place, is_match=is_match)
+
+    def _report_key(self, id: CorrelatedEventId, correlation: Correlation, place: str, *, is_match: bool) -> bool:
+        if is_match:
+            name = f"{id.external_event_def_id.name}/{id.key}"
+            self.response.examined_ms[name] = correlation.event.created_at.ToMilliseconds()
+        return self._report("correlated_event", id, place, is_match=is_match, is_shared=True)
 
     def _messages(self, view: View, id: WfRunId) -> Iterator[Message]:
         keys = self._services.keys
@@ -167,7 +193,12 @@ class _Page:
             return
         place = f"the change feed, {evidence.place}"
         if change.HasField("correlated_event"):
-            self._report("correlated_event", change.correlated_event.id, place, is_match=evidence.is_match)
+            key = change.correlated_event.id
+            if not evidence.is_match:
+                self._report("correlated_event", key, place, is_match=False)
+            elif key.SerializeToString() not in self._changed_keys:
+                self._changed_keys.add(key.SerializeToString())
+                self._add_key(index, key, place)
             return
         [id] = runs_in(change)
         name = run_name(id)
@@ -176,16 +207,16 @@ class _Page:
         # The records of a run say more than one change does, and its id may have been used again.
         self._report("wf_run", id, place, is_match=name in self._chosen or (evidence.is_match and not exists[name]))
 
-    def _report(self, kind: str, id: Message, place: str, *, is_match: bool) -> bool:
+    def _report(self, kind: str, id: Message, place: str, *, is_match: bool, is_shared: bool = False) -> bool:
         """Adds an object to the response, unless it lacks the value. Returns whether it is erased."""
         is_erased = is_match or (self._with_mentions and bool(place))
-        key = (kind, id.SerializeToString(), is_erased)
+        key = (kind, id.SerializeToString(), is_erased, is_shared and not is_erased)
         if (is_erased or place) and key not in self._reported:
             self._reported.add(key)
             if is_erased:
                 getattr(self.response, f"{kind}s").append(id)
             else:
-                getattr(self.response.mentions.add(place=place), kind).CopyFrom(id)
+                getattr(self.response.mentions.add(place=place, is_shared=is_shared), kind).CopyFrom(id)
         return is_erased
 
 
@@ -207,9 +238,3 @@ def _object_in(record: RunRecord, id: WfRunId) -> tuple[str, Message] | None:
     if record.HasField("correlation"):
         return ("correlated_event", record.correlation.event.id) if record.correlation.HasField("event") else None
     return ("wf_run", id) if record.spec_uid or record.external_events else None
-
-
-def _received_events(nodes: Iterable[NodeRecord]) -> Iterator[CorrelatedEventId]:
-    for wait in (node.node_run.external_event for node in nodes):
-        if wait.HasField("correlation_key") and wait.HasField("external_event_id"):
-            yield CorrelatedEventId(key=wait.correlation_key, external_event_def_id=wait.external_event_def_id)

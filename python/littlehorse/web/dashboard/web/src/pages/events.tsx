@@ -79,7 +79,7 @@ function UnclaimedEvents({ rows }: { rows: UnclaimedEvent[] }) {
             <td class="spare"><Short of={row.content} /></td>
             <td class="end"><Ago at={row.came} /></td>
             <td class="end">{!row.run && (
-              <Action ask={`Delete event ${row.event} with key ${row.key}?`}
+              <Action ask={`Delete event ${row.event} with key ${row.key}, and all earlier ones of this key?`}
                 act={() => write("DeleteCorrelatedEvent", { id: { key: row.key, externalEventDefId: { name: row.event } } })}>Delete</Action>
             )}</td>
           </tr>
