@@ -98,6 +98,21 @@ async def dicts_and_sets(lane: str) -> dict[str, list[int]]:
 
 
 @workflow
+async def enumerate_takes_one_item_at_a_time(lane: str) -> None:
+    """The last item would raise. The iterable is evaluated before the start."""
+    ns = [1, 0]
+    for at, n in enumerate((6 // n for n in ns), 1):
+        await log(lane, f"{at} {n}")
+        break
+    for at, n in enumerate((6 // n for n in [len(ns), *ns]), ns.pop(0)):
+        await log(lane, f"{at} {n}")
+        if at == 2:
+            break
+    for at, pair in enumerate(enumerate(map(int, ["7", "x"]), start=len(ns)), start=ns.pop()):
+        await log(lane, f"{at} {pair}")
+
+
+@workflow
 async def nested_containers(lane: str) -> str:
     grid = []
     for n in range(2):

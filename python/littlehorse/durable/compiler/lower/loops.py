@@ -20,6 +20,7 @@ from littlehorse.durable.compiler.parse.names import has_effects, names_in
 from littlehorse.durable.values.types import ANY, DYNAMIC, INT, JSON, NEVER, SETS, STR, Kind, Type, item_type, list_of
 
 Consumer = Callable[[Value], None]
+OnStart = Callable[[], None] | None
 Comprehension = ast.ListComp | ast.SetComp | ast.DictComp | ast.GeneratorExp
 
 ITERATORS = (range, enumerate, zip, reversed, map, filter)
@@ -84,8 +85,13 @@ def _view_of(node: ast.expr) -> ast.Attribute | None:
     return None
 
 
-def iterate(code: Lowering, node: ast.expr, consume: Consumer, any_order: bool = False) -> None:
-    """Lowers a loop that passes each item to `consume`, and continues where no item is left."""
+def iterate(
+    code: Lowering, node: ast.expr, consume: Consumer, any_order: bool = False, on_start: OnStart = None
+) -> None:
+    """Lowers a loop that passes each item to `consume`, and continues where no item is left.
+
+    `on_start` lowers what Python evaluates after it has created the iterator, and before it takes the first item.
+    """
     iterator = _iterator_of(code, node)
     if isinstance(node, ast.GeneratorExp):
         outer = code.frame
@@ -95,11 +101,18 @@ def iterate(code: Lowering, node: ast.expr, consume: Consumer, any_order: bool =
             with code.inside(outer):
                 consume(item)
 
-        comprehend(code, node, produce, any_order)
+        comprehend(code, node, produce, any_order, on_start)
+    elif on_start is not None and iterator not in _WRAPPERS:
+        held = known(code.hold(listed(code, node), "items"), node)
+        on_start()
+        iterate(code, held, consume)
     elif isinstance(node, ast.Call) and iterator is not None:
         if any(isinstance(each, ast.Starred) for each in node.args):
             raise code.refusal("a workflow cannot pass *arguments here: write each one", node)
-        _ITERATORS[iterator](code, node, consume)
+        if iterator in _WRAPPERS:
+            _WRAPPERS[iterator](code, node, consume, on_start)
+        else:
+            _ITERATORS[iterator](code, node, consume)
     else:
         items = _indexable(code, node, any_order)
         _count(code, node, literal(0), call("len", items.expr), literal(1), lambda at: consume(_item(items, at)))
@@ -199,20 +212,26 @@ def _range(code: Lowering, node: ast.Call, consume: Consumer) -> None:
     _count(code, node, start, stop, step, lambda index: consume(Value(index, INT)))
 
 
-def _enumerate(code: Lowering, node: ast.Call, consume: Consumer) -> None:
+def _enumerate(code: Lowering, node: ast.Call, consume: Consumer, on_start: OnStart) -> None:
     starts = [*node.args[1:], *(each.value for each in node.keywords if each.arg == "start")]
     if not node.args or len(starts) > 1 or len(starts) != len(node.args) + len(node.keywords) - 1:
         raise code.refusal("enumerate() takes an iterable and a start", node)
     source, name = node.args[0], code.temporary("count", INT)
-    if starts and has_effects(starts[0]):
-        source = known(code.hold(listed(code, source), "items"), source)
-    code.assign(name, _integer(code, code.value(starts[0])) if starts else literal(0))
+
+    def start() -> None:
+        code.assign(name, _integer(code, code.value(starts[0])) if starts else literal(0))
+        if on_start is not None:
+            on_start()
 
     def number(item: Value) -> None:
         consume(sequence(code, Kind.ROW, [Value(variable(name), INT), item]))
         code.assign(name, call("add", variable(name), literal(1))._replace(may_fail=False))
 
-    iterate(code, source, number)
+    if on_start is not None or any(map(has_effects, starts)):
+        iterate(code, source, number, on_start=start)
+    else:
+        start()
+        iterate(code, source, number)
 
 
 def _require_eager(code: Lowering, node: ast.Call) -> None:
@@ -267,7 +286,7 @@ def _reversed(code: Lowering, node: ast.Call, consume: Consumer) -> None:
     _count(code, node, last, stop, literal(-1), lambda at: consume(_item(items, at)))
 
 
-def _map_or_filter(code: Lowering, node: ast.Call, consume: Consumer) -> None:
+def _map_or_filter(code: Lowering, node: ast.Call, consume: Consumer, on_start: OnStart) -> None:
     if len(node.args) != 2 or node.keywords:
         raise code.refusal("a workflow can pass only a function and one iterable here: write a comprehension", node)
     function, is_map = code.hold(code.value(node.args[0])), code.static(node.func) is map
@@ -280,14 +299,17 @@ def _map_or_filter(code: Lowering, node: ast.Call, consume: Consumer) -> None:
         consume(result if is_map else item)
         code.join(skipped)
 
-    iterate(code, node.args[1], apply_function)
+    iterate(code, node.args[1], apply_function, on_start=on_start)
 
 
 _ITERATORS: dict[object, Callable[[Lowering, ast.Call, Consumer], None]] = {
     range: _range,
-    enumerate: _enumerate,
     zip: _zip,
     reversed: _reversed,
+}
+# These take one item at a time from another iterator.
+_WRAPPERS: dict[object, Callable[[Lowering, ast.Call, Consumer, OnStart], None]] = {
+    enumerate: _enumerate,
     map: _map_or_filter,
     filter: _map_or_filter,
 }
@@ -301,7 +323,9 @@ def _stored_iterator(code: Lowering, node: ast.Call) -> Value:
 # ---- comprehensions
 
 
-def comprehend(code: Lowering, node: Comprehension, produce: Callable[[], None], any_order: bool = False) -> None:
+def comprehend(
+    code: Lowering, node: Comprehension, produce: Callable[[], None], any_order: bool = False, on_start: OnStart = None
+) -> None:
     """Lowers the loops and conditions of a comprehension. `produce` lowers its element, in its frame."""
     if any(each.is_async for each in node.generators):
         raise code.refusal("a workflow cannot have `async for`: let a task return a list", node)
@@ -317,7 +341,7 @@ def comprehend(code: Lowering, node: Comprehension, produce: Callable[[], None],
                 produce() if at + 1 == len(node.generators) else lower_from(at + 1)
                 code.join(*skipped)
 
-        iterate(code, node.generators[at].iter, consume, any_order)
+        iterate(code, node.generators[at].iter, consume, any_order, None if at else on_start)
 
     lower_from(0)
     variables.leave(code, frame)
