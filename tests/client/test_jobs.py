@@ -16,6 +16,7 @@ from pydantic import BaseModel
 from littlehorse.client import AsyncClient, Client, Conflict, Limit, MaskedValue, NotFound, Run, RunFailed
 from littlehorse.client.job_workflow import EXACT_BRANCHES_MAX
 from littlehorse.config import LHConfig
+from littlehorse.durable import Backoff, task
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import ListTaskRunsRequest, ScheduleWfRequest, SearchWfSpecRequest, TaskDefId, VariableValue
 from littlehorse.testing import Server, async_until
@@ -35,8 +36,8 @@ async def export(customer: str, pages: int | None = 10) -> str:
 def options_of(run: Run) -> tuple[int, int]:
     """Returns the retries and the timeout that the server has given to the task of a job."""
     with LHConfig() as config:
-        (task,) = config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id=run.wf_run_id)).results
-    return task.total_attempts - 1, task.timeout_seconds
+        (task_run,) = config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id=run.wf_run_id)).results
+    return task_run.total_attempts - 1, task_run.timeout_seconds
 
 
 def versions() -> int:
@@ -70,6 +71,15 @@ def test_a_job_has_its_own_timeout(lh_server: Server) -> None:
             assert await long.wait(30) == "COMPLETED"
 
     asyncio.run(run())
+
+
+def test_a_job_has_the_backoff_of_its_function() -> None:
+    """Also if jobs with the same retries and timeout had another one."""
+    with Client() as client, LHConfig() as config:
+        for backoff in (Backoff(), Backoff(5), Backoff(5, 3), Backoff(5, 3, 60), Backoff()):
+            run = client.run_task(task(retries=2, backoff=backoff)(export), "ada")
+            (task_run,) = config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id=run.wf_run_id)).results
+            assert task_run.exponential_backoff == backoff.to_message()
 
 
 def test_a_name_is_found_while_tasks_are_registered(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -193,6 +193,27 @@ def test_a_busy_provider_does_not_end_a_login(
     assert str(login.access_token()) == "token-2"
 
 
+@pytest.mark.parametrize(("issuer", "client"), [("https://other.example", CLIENT), ("https://id.example", "other")])
+def test_a_login_is_only_used_with_its_provider_and_client(tmp_path: Path, issuer: str, client: str) -> None:
+    """Otherwise its tokens would go to another party. The published command line stores neither of the two."""
+    own = LoginStore("https://id.example", CLIENT, tmp_path / "login")
+    other = LoginStore(issuer, client, own.file)
+    own.save({"access_token": "mine"})
+    assert (str(own.access_token()), other.exists()) == ("mine", False)
+    with pytest.raises(CliError, match="You are not logged in"):
+        other.access_token()
+    own.file.write_text('{"access_token": "published"}')
+    assert str(other.access_token()) == "published"
+
+
+@pytest.mark.parametrize("content", ["", "[]", "{}", '{"access_token": "mine", "expiry": "soon"}'])
+def test_a_damaged_login_asks_for_a_new_one(tmp_path: Path, content: str) -> None:
+    login = LoginStore("https://id.example", CLIENT, tmp_path / "login")
+    login.file.write_text(content)
+    with pytest.raises(CliError, match="contains no login: log in again"):
+        login.access_token()
+
+
 @pytest.mark.parametrize(
     ("name", "value", "output"),
     [

@@ -383,6 +383,46 @@ def test_a_failed_engine_ends_the_process(
     assert failing.stopped.is_set() == is_stopped
 
 
+@pytest.fixture
+def short_lived(in_process: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Makes a server stop as soon as it is ready, with an engine that never fails."""
+    engine = FailingEngine("never")
+    wait = engine.wait_failed
+    monkeypatch.setattr(engine, "wait_failed", lambda timeout_ms: wait(timeout_ms) and None)
+    monkeypatch.setattr(composition.engine, "create", lambda *_settings, **_parts: engine)
+    monkeypatch.setattr(composition.engine, "stored_identity", engine.stored_identity)
+    monkeypatch.setattr(app.Server, "wait", lambda _server: None)
+
+
+@pytest.mark.usefixtures("short_lived")
+def test_a_store_that_cannot_be_closed_fails_the_stop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The other stores are closed all the same."""
+    close, closed = composition.Store.close, []
+
+    def close_and_fail(store: Any) -> None:
+        close(store)
+        closed.append(store)
+        raise OSError(f"store {len(closed)} was not flushed")
+
+    monkeypatch.setattr(composition.Store, "close", close_and_fail)
+    with pytest.raises(SystemExit) as left:
+        app.main([*flags(tmp_path), "--shards", "2"], "lh server start")
+    assert (left.value.code, len(closed)) == (1, 3)
+    assert "did not shut down cleanly: Store 1 was not flushed" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("platform", ["darwin", "linux"])
+@pytest.mark.usefixtures("short_lived")
+def test_only_a_server_on_macos_warns_of_power_cuts(
+    platform: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(app, "sys", SimpleNamespace(**vars(app.sys) | {"platform": platform}))
+    assert app.main(flags(tmp_path), "lh server start") == 0
+    assert ("use Linux in production" in capsys.readouterr().err) == (platform == "darwin")
+
+
 @pytest.mark.usefixtures("in_process")
 def test_an_expelled_server_ends_at_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

@@ -8,6 +8,8 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -18,7 +20,7 @@ from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web_settings.process import WebSettings
 from tests.dashboard.conftest import Browser
 from tests.security.callers import Callers
-from tests.support.driver import ServerProcess, eventually
+from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
 
 @pytest.fixture
@@ -116,6 +118,31 @@ def test_a_child_that_cannot_start_is_reported(
         monkeypatch.setattr(supervisor, "COMMAND", command)
         # A connection that arrives while the waiting ones are closed is closed, too.
         eventually(lambda: status_of(running.url) == 200, "another child serves")
+
+
+def test_a_waiting_request_outlasts_a_child_that_has_served(
+    unused_address: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Also if the child dies before its first periodic heartbeat: that is no failure to start."""
+    caplog.set_level("INFO")
+    program = (
+        "import runpy, littlehorse.server.web_supervisor as it; it.HEARTBEAT_SECONDS = 3600; "
+        "runpy.run_module('littlehorse.web', run_name='__main__')"
+    )
+    output = supervisor._Output()
+    monkeypatch.setattr(supervisor, "COMMAND", (sys.executable, "-c", program))
+    monkeypatch.setattr(supervisor, "_Output", lambda: output)
+    with supervisor.supervising(WebSettings(ServerTarget(unused_address), "127.0.0.1:0")) as running:
+        assert running is not None
+        assert status_of(running.url) == 200
+        eventually(lambda: output.has_heartbeat, "the child has reported its start")
+        [child] = children(caplog.text)
+        os.kill(child, signal.SIGSTOP)
+        os.waitpid(child, os.WUNTRACED)
+        with closing(HTTPConnection(Browser(running.url).host, timeout=DEADLINE_SECONDS)) as waiting:
+            waiting.request("GET", "/")
+            os.kill(child, signal.SIGKILL)
+            assert waiting.getresponse().status == 200
 
 
 def test_a_child_that_hangs_is_killed(

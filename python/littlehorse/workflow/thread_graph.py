@@ -126,8 +126,6 @@ class ThreadGraph:
         full_name = f"{len(self._nodes)}-{name}-{case.name}"
         if self._nodes:
             self._connect_last_node(full_name, case)
-        elif case is not NodeCase.ENTRYPOINT:
-            raise TypeError("The first node should be a EntrypointNode")
         self._nodes[full_name] = WorkflowNode(full_name, case, sub_node)
         self._last_name = full_name
         return full_name

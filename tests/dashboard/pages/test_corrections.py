@@ -114,6 +114,30 @@ def test_many_runs_are_repeated_after_a_trial(open_page: Callable[..., Any], sho
     eventually(lambda: letters.calls == ["good"] * 3, "each letter is written once more")
 
 
+def test_many_runs_are_repeated_from_the_chosen_step(
+    browser: Browser, shop: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its number differs between versions, so the repair has it only if the workflow has the step twice."""
+
+    async def nothing() -> None:
+        pass
+
+    def entrypoint(thread: WorkflowThread) -> None:
+        for task in (once, twice, twice):
+            thread.execute(task)
+
+    once, twice = shop.register("repeat-once", nothing), shop.register("repeat-twice", nothing)
+    workflow = shop.deploy("repeat-from", entrypoint)
+    request = {"does": "rerun", "filter": {"workflow": workflow, "status": "ERROR"}, "texts": {}}
+    sent: dict[str, Any] = {}
+    monkeypatch.setattr(ServerClient, "call_admin", lambda _client, rpc, body: sent.update({rpc: body}) or Repair())
+    for chosen, step in ((f"1-{once}-TASK", once), (f"3-{twice}-TASK", f"3-{twice}-TASK")):
+        assert browser.change("CreateRepair", request | {"step": chosen}).status == 200
+        assert sent["CreateRepair"].step == step
+    refusal = browser.change("CreateRepair", request | {"step": f"2-{once}-TASK"})
+    assert (refusal.status, b"Choose the step" in refusal.body) == (400, True)
+
+
 def test_the_start_page_shows_repairs_of_every_kind(
     open_page: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -30,6 +30,8 @@ REFUSED = {
     "rows = [[0]] * 2\nrows[0].append(1)  # here": "its container has twice",
     "row = [0]\nrows = []\nfor n in range(2):\n    rows.append(row)\nrows[0].append(1)  # here": "has twice",
     "tags = ['b', 'a']\nawait sort_in_place(tags)\nreturn tags  # here": "changed by the task sort_in_place",
+    "pair = ([1], [2])\npair[await check(1)].append(3)  # here": "inside this tuple: use a list",
+    "rows = tuple([n] for n in range(2))\nrows[0].append(3)  # here": "inside this tuple: use a list",
     "ns = []\nouter = [ns]\nns.append(outer)  # here": "contain itself",
     "try:\n    next(n for n in [])  # here\nexcept Bad:\n    pass": "pass a default",
     "prices = PRICES\nprices['tea'] = 1  # here": "may change a global value",

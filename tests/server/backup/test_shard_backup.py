@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -9,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from littlehorse.server.backup.conversations import Caller, Conversations
+from littlehorse.server.backup.restore.sources import log_extent
 from littlehorse.server.backup.shard_backup import ATTEMPTS, ShardBackups, choose_writers
 from littlehorse.server.cluster.membership.server_calls import ServerCalls
 from littlehorse.server.errors import Code, CopyError, RpcError
@@ -94,3 +96,26 @@ def test_a_backup_that_a_move_overtakes_begins_again(tmp_path: Path) -> None:
         with pytest.raises(CopyError, match=str(error)):
             backups.create(tmp_path)
         assert runner.create.call_count == attempts
+
+
+def log_record(checksum: int, previous: int) -> bytes:
+    """Returns a header of 48 bytes and a payload of 5, padded to 8, as in rust/lh_core/src/shard/log/format.rs."""
+    return struct.pack("<I4xII4xH26x8s", checksum, previous, 5, 1, b"entry")
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [b"", bytes(100), log_record(3, 2)[:20], log_record(3, 9)],
+    ids=["a full segment", "unused space", "a part of a header", "a record of a recycled file"],
+)
+def test_the_log_of_a_backup_ends_with_its_last_record(tmp_path: Path, rest: bytes) -> None:
+    """Segments without records may follow."""
+    header = b"LHLOG\0\0\1".ljust(64, b"\0")
+    used = header + log_record(1, 0) + log_record(2, 1)
+    for number, content in ((6, header), (7, bytes(200)), (8, b"")):
+        (tmp_path / f"log-{number:016}.seg").write_bytes(content)
+    with pytest.raises(CopyError, match="has no log"):
+        log_extent(tmp_path)
+    for number, content in ((4, used), (5, used + rest)):
+        (tmp_path / f"log-{number:016}.seg").write_bytes(content)
+    assert log_extent(tmp_path) == (4, 5, len(used))

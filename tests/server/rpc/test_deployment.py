@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from types import SimpleNamespace
@@ -43,6 +44,7 @@ from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.cluster_pb2 import SERVER_DRAINING, ServerEntry
 from littlehorse.server.internal.record_pb2 import AppliedRecord
+from littlehorse.server.jobs import bulk_jobs
 from littlehorse.server.jobs.bulk_jobs import BulkJobRunner
 from littlehorse.server.jobs.limit_counter import CountState, LimitCount
 from littlehorse.server.jobs.repairs import RepairRunner
@@ -155,11 +157,11 @@ def test_members_and_plans_wait_for_no_shard(scene: Scene) -> None:
     assert (members.all()[1].state, plan.current()[0].voters, scene.sequence) == (SERVER_DRAINING, {1}, 3)
 
 
-def _bulk_job() -> CreateBulkJobRequest:
+def _bulk_job(id: str = "old") -> CreateBulkJobRequest:
     runs = BulkDeleteWfRun(wf_spec_name="pay", wf_run_status=COMPLETED)
     runs.earliest_start.FromMilliseconds(0)
     runs.latest_start.FromMilliseconds(NOW_MS)
-    return CreateBulkJobRequest(id="old", bulk_delete_wf_run=runs)
+    return CreateBulkJobRequest(id=id, bulk_delete_wf_run=runs)
 
 
 @pytest.mark.parametrize(
@@ -221,6 +223,27 @@ def test_a_bulk_job_continues_in_the_working_shards(scene: Scene) -> None:
     assert (step(), scene.server.engine.flushed) == ([True, False, True, False], [0, 2])
     scene.stopped = []
     assert step() == [True] * 4
+
+
+def test_bulk_jobs_run_one_after_the_other(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The oldest one comes first. The pause is long only if no job can continue."""
+    now = time.monotonic()
+    monkeypatch.setattr(bulk_jobs, "time", SimpleNamespace(monotonic=lambda: now))
+    runner, ids = BulkJobRunner(scene.services), ("older", "newer")
+    for later_ms, id in enumerate(ids):
+        scene.server.rpcs.serve(replace(scene.services, clock_ms=lambda ms=later_ms: NOW_MS + ms))
+        scene.call("CreateBulkJob", _bulk_job(id))
+
+    def step() -> tuple[float | None, list[str]]:
+        pause = runner.step()
+        jobs = {id: scene.server.call("GetBulkJob", GetBulkJobRequest(id=BulkJobId(id=id)), BulkJob) for id in ids}
+        return pause, [id for id, job in jobs.items() if job.subprocesses[0].status == BULK_JOB_COMPLETED]
+
+    assert step() == (bulk_jobs.PAUSE_SECONDS_MIN, ["older"])
+    assert step() == (bulk_jobs.PAUSE_SECONDS_MIN, ["older", "newer"])
+    assert runner.step() == bulk_jobs.PAUSE_SECONDS_AFTER_FAILURE
+    scene.stopped = []
+    assert [runner.step() for _ in range(3)] == [bulk_jobs.PAUSE_SECONDS_MIN] * 2 + [None]
 
 
 def test_the_count_of_a_limit_does_not_wait_for_a_stopped_shard(scene: Scene) -> None:

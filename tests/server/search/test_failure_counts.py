@@ -23,6 +23,7 @@ class FailedRuns:
 
     def __init__(self) -> None:
         self.records = dict.fromkeys(range(RUNS), b"first")
+        self.of_other_version = set[int]()
 
     def prefix(self, *_: Any) -> bytes:
         return b""
@@ -31,9 +32,9 @@ class FailedRuns:
         self, shard: int, _prefixes: Any, _times: TimeRange, start: Position | None, *, newest_first: bool
     ) -> Iterator[FoundEntry]:
         """Yields the WfRuns from a position on."""
-        for number in sorted(self.records, reverse=newest_first):
+        for number in sorted({*self.records, *self.of_other_version}, reverse=newest_first):
             if start is None or number >= start.time_ms:
-                yield FoundEntry(shard, Position(number, b""), b"%d" % number)
+                yield FoundEntry(shard, Position(number, b""), b"%d %d" % (number, number in self.of_other_version))
 
     def run_record(self, _shard: int, id: WfRunId) -> bytes:
         return self.records[int(id.id)]
@@ -49,7 +50,8 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[int]:
         return Failure(hash(record), Cause("orders", ERROR, record.decode(), "", ""), record.decode(), 0, "")
 
     def decode(value: bytes) -> Any:
-        return SimpleNamespace(major_version=0, revision=0, id=WfRunId(id=value.decode()).SerializeToString())
+        id, revision = value.decode().split()
+        return SimpleNamespace(major_version=0, revision=int(revision), id=WfRunId(id=id).SerializeToString())
 
     monkeypatch.setattr(failure_counts, "_failure", failure)
     monkeypatch.setattr(failure_counts, "decode", decode)
@@ -81,13 +83,20 @@ def test_requests_continue_where_the_last_one_stopped(clock: list[int]) -> None:
     assert sorted(failure.run for failure in day.failures.values()) == ["again"] + ["first"] * (RUNS - 2)
 
 
-def test_old_failures_do_not_hide_a_new_cause(clock: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is part of the next response, and each failure is either counted or said to be left out."""
+@pytest.mark.parametrize("has_other_version", [False, True])
+def test_old_failures_do_not_hide_a_new_cause(
+    clock: list[int], monkeypatch: pytest.MonkeyPatch, has_other_version: bool
+) -> None:
+    """It is part of the next response, and each failure is either counted or said to be left out.
+
+    The index also has the failures of other versions, which have counts of their own.
+    """
     services: Any = SimpleNamespace(
         keys=SimpleNamespace(parse_counts_key=lambda _key: ("orders", 0, 0, 0), counts_prefix=lambda *_: b"")
     )
     index = FailedRuns()
     index.records = dict.fromkeys(range(100), b"old")
+    index.of_other_version = {101} if has_other_version else set()
     monkeypatch.setattr(failure_counts, "EXAMINATION_SECONDS", PER_REQUEST)
     monkeypatch.setattr(failure_counts, "open_stores", lambda *_, **__: nullcontext({}))
     monkeypatch.setattr(failure_counts, "RunIndex", lambda *_: index)

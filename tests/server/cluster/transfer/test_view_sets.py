@@ -105,6 +105,17 @@ def test_what_exceeds_the_memory_is_read_on_demand(network: Network, monkeypatch
     assert network.calls["ReadViewRequest"] > 5
 
 
+@pytest.mark.parametrize(("remembered", "is_enough"), [(3, True), (2, False)])
+def test_only_the_latest_ranges_are_remembered(
+    network: Network, monkeypatch: pytest.MonkeyPatch, remembered: int, is_enough: bool
+) -> None:
+    """A search with more ranges needs more calls, and has the same results."""
+    monkeypatch.setattr(view_sets, "READS_REMEMBERED", remembered)
+    with network.open() as views:
+        read_all(views)
+    assert (network.calls["ReadViewRequest"] == 5) == is_enough
+
+
 def test_shards_that_cannot_be_opened_at_once_are_left_out(network: Network) -> None:
     """07/S-9: the caller opens them singly, or fails."""
     network.older_releases, network.leaderless = {3}, {2}
