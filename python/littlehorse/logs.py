@@ -57,6 +57,7 @@ class Log(logging.LoggerAdapter[logging.Logger]):
         if former is not None and self._own.parent is not self._former:
             self._former.parent, self._own.parent = self._own.parent, self._former
         self._names = name, former
+        self._scope = ""
         super().__init__(self._own, fields_of(None) | dict(fields or {}))
 
     @property
@@ -72,9 +73,11 @@ class Log(logging.LoggerAdapter[logging.Logger]):
         """Returns the same logger for messages about an attempt."""
         return Log(*self._names, fields_of(task))
 
-    def of(self, task_def_name: str) -> Log:
-        """Returns the same logger for messages about the worker of a TaskDef."""
-        return Log(*self._names, {"task_def_name": task_def_name})
+    def of(self, task_def_name: str, workflow: str = "") -> Log:
+        """Returns the same logger for messages about the worker of a TaskDef, which may serve only one workflow."""
+        log = Log(*self._names, {"task_def_name": task_def_name})
+        log._scope = f" for workflow {workflow}" if workflow else ""
+        return log
 
     def process(self, msg: Any, kwargs: MutableMapping[str, Any]) -> tuple[Any, MutableMapping[str, Any]]:
         """Adds the task to the message and to the record."""
@@ -83,5 +86,5 @@ class Log(logging.LoggerAdapter[logging.Logger]):
         if run is not None:
             msg = f"Task {name} of run {run}, attempt {attempt}: {msg}"
         elif name is not None:
-            msg = f"Worker of {name}: {msg}"
+            msg = f"Worker of {name}{self._scope}: {msg}"
         return msg, {**kwargs, "extra": {**fields, **(kwargs.get("extra") or {})}}

@@ -6,14 +6,18 @@ from typing import Any
 
 import pytest
 
+from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.admin_pb2 import Limit
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import deploy, task, workflow
 from littlehorse.durable.steps import BUILT_IN_STEPS
 from littlehorse.model import CountTaskRunRequest, PutPrincipalRequest, ServerACL, ServerACLs, TaskStatus
 from littlehorse.testing import Server
 from littlehorse.testing.plugin import set_environment
 from littlehorse.worker import Workers
+from littlehorse.worker.former_children import FormerChildren
 from tests.support.driver import DEADLINE_SECONDS
 
 pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]
@@ -37,6 +41,31 @@ async def upper(text: str) -> str:
 @workflow(name="shout")
 async def shout_by_task(text: str) -> str:
     return await upper(text)
+
+
+@workflow
+async def net(text: str) -> str:
+    return text.title()
+
+
+@workflow
+async def price(text: str) -> str:
+    return await net(text.strip())
+
+
+@workflow
+async def order(text: str) -> str:
+    return await price(text)
+
+
+@workflow(name="order")
+async def order_without_child(text: str) -> str:
+    return text.lower()
+
+
+@workflow
+async def unserved(text: str) -> str:
+    return text.upper()
 
 
 def waiting_steps() -> int:
@@ -82,6 +111,62 @@ async def test_a_version_without_steps_serves_those_of_open_runs() -> None:
         deploy(shout_by_task)
         async with Workers([shout_by_task]):
             assert await run.result(timeout=DEADLINE_SECONDS) == "AB"
+
+
+async def test_the_children_of_an_earlier_version_are_served() -> None:
+    """04/TW-82: although the stopped workers of that version are still listed."""
+    deploy(order)
+    async with Workers([order]) as earlier:
+        await earlier.ready()
+    async with AsyncClient() as client:
+        run = await client.start(order, " ab ")
+        deploy(order_without_child)
+        async with Workers([order_without_child]):
+            assert await run.result(timeout=DEADLINE_SECONDS) == "Ab"
+
+
+async def test_a_former_child_with_its_own_workers_is_left_to_them() -> None:
+    """04/TW-82"""
+    deploy(order)
+    deploy(order_without_child)
+    config = LHConfig()
+    children = FormerChildren(["order"], config)
+    assert await children.without_workers() == {"price", "net"}
+    async with Workers([net]) as other_team:
+        await other_team.ready()
+        assert await children.without_workers() == {"price"}
+    await config.aclose()
+
+
+async def test_absent_workers_do_not_use_up_a_limit_for_other_workflows() -> None:
+    """04/TW-79"""
+    deploy(title, shout)
+    rpc_on(LHConfig().channel(), "PutLimit")(Limit(name="steps", task="python-step", running=1))
+    async with AsyncClient() as client, Workers([title]):
+        blocked = [await client.start(shout, "ab") for _ in range(2)]
+        assert await (await client.start(title, "ab")).result(timeout=DEADLINE_SECONDS) == "Ab"
+        assert any(["waits for its turn" in await run.explain() for run in blocked])
+
+
+async def test_a_run_says_that_its_workflow_has_no_worker(caplog: pytest.LogCaptureFixture) -> None:
+    """04/TW-81: the workers of other workflows do not count, but those that serve all do."""
+    deploy(title, unserved)
+    caplog.set_level("INFO")
+    async with AsyncClient() as client, Workers([title]) as workers:
+        await workers.ready()
+        assert "Worker of python-step for workflow title: starting" in caplog.text
+        run = await client.start(unserved, "ab")
+        assert "no worker polls unserved: run `lh work` on a file that has the workflow unserved" in await run.explain()
+        async with Workers(BUILT_IN_STEPS) as for_all:
+            await for_all.ready()
+        assert "no worker polls" not in await (await client.start(unserved, "ab")).explain()
+
+
+def test_the_command_refuses_to_start_a_step(capsys: pytest.CaptureFixture[str]) -> None:
+    """04/TW-78"""
+    deploy(title)
+    assert main(["tasks", "start", "python-step", "--var", "operation=x", "--var", "values=[]"]) == 1
+    assert "only its own Python workflow can schedule" in capsys.readouterr().err
 
 
 async def test_rights_for_the_names_of_the_task_defs_are_enough(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -129,3 +129,8 @@ def class_names(cls: type) -> list[str]:
 def new_failure(cls: type, text: str = "", name: str = "TASK_FAILURE") -> dict[str, Any]:
     """Returns the content of a `RAISE` node for an exception. With the default name, the thread ends in ERROR."""
     return {"name": name, "classes": class_names(cls), "text": text, "fields": {}}
+
+
+def step_queue(workflow: str) -> str:
+    """Returns the name of the queue and of the worker group for the built-in steps of a workflow (04/TW-79, TW-81)."""
+    return f"{COMPUTING_TASK}/{workflow}"

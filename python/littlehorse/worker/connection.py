@@ -57,7 +57,7 @@ class LHConnection:
         heartbeat_timeout: float = 0,
     ) -> None:
         self.server = server
-        self._log = Log("worker.connection", former="LHConnection").of(task.task_name)
+        self._log = Log("worker.connection", former="LHConnection").of(task.task_name, task.workflow)
         self.running = False
         self.is_denied = False
         """Whether the latest stream that broke lacked the right to poll."""

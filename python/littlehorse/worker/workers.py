@@ -12,7 +12,7 @@ import grpc.aio
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
-from littlehorse.definitions.spec_extensions import COMPUTING_TASK
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK, step_queue
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import RegisterTaskWorkerResponse
 from littlehorse.model.task_def_pb2 import TaskDef
@@ -20,6 +20,7 @@ from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeo
 from littlehorse.worker.calling.hooks import Hook, check_hooks
 from littlehorse.worker.calling.processes import ProcessPool, check_for_process
 from littlehorse.worker.connection import describe
+from littlehorse.worker.former_children import FormerChildren
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
 from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
 from littlehorse.worker.task import LHTask
@@ -95,6 +96,7 @@ class _RetryingWorker(LHTaskWorker):
         self._heartbeat_timeout = heartbeat_timeout
         self._hooks = hooks
         self._workflow = workflow
+        self._log = self._log.of(name, workflow)
         self._processes = processes
         self._liveness.notify_worker_failure()  # until the first successful heartbeat
 
@@ -158,7 +160,7 @@ class _EarlierStepsWorker(_RetryingWorker):
     """
 
     async def _fetch_task_def(self) -> TaskDef | None:
-        queue = TaskDefId(name=f"{COMPUTING_TASK}/{self._workflow}")
+        queue = TaskDefId(name=step_queue(self._workflow))
         while self.is_running:
             task_def = await self._read(TaskDefId(name=COMPUTING_TASK))
             if task_def in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
@@ -267,18 +269,31 @@ class Workers:
         self._all = list(self._workers.values())
         self._all += [create(_EarlierStepsWorker, COMPUTING_TASK, step, name) for name, step in earlier.items()]
         self._running: list[asyncio.Task[None]] = []
+        self._former_children = FormerChildren(steps, effective_config)
+        self._create_for_child: Callable[[str], _RetryingWorker] = lambda child: create(
+            _EarlierStepsWorker, COMPUTING_TASK, next(iter(steps.values())), child
+        )
+
+    def _start_for_child(self, child: str) -> LHTaskWorker:
+        worker = self._create_for_child(child)
+        self._all.append(worker)
+        self._running.append(asyncio.create_task(worker.start()))
+        return worker
 
     async def __aenter__(self) -> Self:
         self._running = [asyncio.create_task(worker.start()) for worker in self._all]
+        self._serving_children = asyncio.create_task(self._former_children.serve(self._start_for_child))
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
+        self._serving_children.cancel()
         for worker in self._all:
             worker.stop()
         try:
-            await asyncio.gather(*self._running, return_exceptions=True)  # each worker has logged its errors
+            # Each worker has logged its errors.
+            await asyncio.gather(*self._running, self._serving_children, return_exceptions=True)
         finally:
             self._processes.end()
             if self._own_config is not None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from copy import copy
 from dataclasses import replace
 from typing import Any
@@ -18,7 +19,7 @@ from littlehorse.utils import extract_value, to_variable_value
 def as_call(task: Task, title: str) -> Task:
     """Returns a computing task under the title of its step, with arguments and result; any other task as it is."""
     inputs = {input.name: input.value for input in task.inputs}
-    if not _is_computing(task.name, inputs):
+    if not is_computing(task.name, inputs):
         return task
     attempts = tuple(it if it.output is None else replace(it, output=_result(it.output)) for it in task.attempts)
     return replace(task, name=title, task_def=task.name, inputs=_arguments(**inputs), attempts=attempts)
@@ -27,7 +28,7 @@ def as_call(task: Task, title: str) -> Task:
 def task_run_as_call(run: TaskRun) -> TaskRun:
     """Does the same for a TaskRun, whose title is that of its queue."""
     inputs = {input.var_name: input.value for input in run.input_variables}
-    if not _is_computing(run.task_def_id.name, inputs):
+    if not is_computing(run.task_def_id.name, inputs):
         return run
     shown = copy(run)
     shown.task_def_id.name = queue_title(run.task_def_id.name)
@@ -39,8 +40,9 @@ def task_run_as_call(run: TaskRun) -> TaskRun:
     return shown
 
 
-def _is_computing(task_def: str, inputs: dict[str, VariableValue]) -> bool:
-    return task_def.endswith(COMPUTING_TASK) and inputs.keys() == {"operation", "values"}
+def is_computing(task_def: str, inputs: Iterable[str]) -> bool:
+    """Returns whether a TaskDef with inputs of these names computes for Python workflows."""
+    return task_def.endswith(COMPUTING_TASK) and set(inputs) == {"operation", "values"}
 
 
 def _arguments(operation: VariableValue, values: VariableValue) -> tuple[NamedValue, ...]:

@@ -102,6 +102,8 @@ class Task:
     is_withdrawn: bool = False
     task_def: str = ""
     """The TaskDef, if `name` is that of a function of a Python workflow."""
+    workflow: str = ""
+    """The workflow whose workers get the task, if it is a built-in step."""
     checkpoints: tuple[CheckpointLog, ...] = ()
 
 

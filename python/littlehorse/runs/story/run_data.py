@@ -14,6 +14,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     GetWfSpecSourceRequest,
     WfSpecSource,
 )
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK, step_queue
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -244,16 +245,29 @@ def _failed_threads(run: WfRun) -> list[ThreadRun]:
 
 
 def _fetch_workers(call: Call, data: RunData) -> None:
-    """Fetches the workers of the TaskDefs whose tasks wait in a queue."""
-    waiting = {task.task_def_id.name for task in data.tasks if task.status == TASK_SCHEDULED}
-    for name in sorted(waiting):
+    def find(name: str) -> list[TaskWorkerGroup | None]:
         try:
-            for group in _list_if_permitted(call, "GetTaskWorkerGroup", TaskDefId(name=name)):
-                data.workers[name] = group
+            return _list_if_permitted(call, "GetTaskWorkerGroup", TaskDefId(name=name))
         except grpc.RpcError as error:
             if error.code() is not grpc.StatusCode.NOT_FOUND:
                 raise
-            data.workers[name] = None
+            return [None]
+
+    add_workers(find, data)
+
+
+def add_workers(find: Callable[[str], list[TaskWorkerGroup | None]], data: RunData) -> None:
+    """Adds the workers that can get the run's waiting tasks. `find` returns no group if the caller may not read it."""
+    for name in sorted({task.task_def_id.name for task in data.tasks if task.status == TASK_SCHEDULED}):
+        # Built-in steps go to the workers of their workflow, and to those that name none (04/TW-81).
+        workflows = (data.run.wf_spec_id.name, "") if name == COMPUTING_TASK else ()
+        groups = [group for workflow in workflows for group in find(step_queue(workflow)) if group is not None]
+        if len(groups) == 2:
+            workers = {id: worker for group in groups for id, worker in group.task_workers.items()}
+            data.workers[name] = TaskWorkerGroup(id=groups[0].id, task_workers=workers)
+        else:
+            for group in find(name):
+                data.workers[name] = group
 
 
 def fetch_permit_waits(call: Call, data: RunData) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.model import (
     ExternalEvent,
     LHErrorType,
@@ -216,7 +217,8 @@ def _task(run: TaskRun, workers: Mapping[str, TaskWorkerGroup | None]) -> Task:
     inputs = tuple(NamedValue(input.var_name, input.value) for input in run.input_variables)
     name, status = run.task_def_id.name, TaskStatus.Name(run.status)
     polling = _workers(workers[name]) if status == "TASK_SCHEDULED" and name in workers else None
-    return Task(name, run.id.task_guid, status, inputs, tuple(attempts), polling)
+    workflow = run.source.wf_spec_id.name if name == COMPUTING_TASK else ""
+    return Task(name, run.id.task_guid, status, inputs, tuple(attempts), polling, workflow=workflow)
 
 
 def _problem(attempt: TaskAttempt) -> Problem | None:

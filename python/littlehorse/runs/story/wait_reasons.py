@@ -147,6 +147,9 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
         return "turn", name, f"{name} waits for its turn: {_turn(task.turn, 'task')}", None
     if task.workers is None:
         return "queue", name, f"{name} waits for a worker", None
+    if not task.workers and task.workflow:
+        advice = f"run `lh work` on a file that has the workflow {task.workflow}"
+        return "no worker", name, f"no worker polls {name}: {advice}", None
     if not task.workers:
         return "no worker", name, f"no worker polls {name}", None
     latest = max((worker.heard_of for worker in task.workers), key=lambda time: time.ToNanoseconds())

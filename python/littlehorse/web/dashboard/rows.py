@@ -12,7 +12,6 @@ from littlehorse.model import (
     COMPLETED,
     ERROR,
     EXCEPTION,
-    TASK_SCHEDULED,
     LHStatus,
     ListVariablesRequest,
     ThreadVarDef,
@@ -25,7 +24,7 @@ from littlehorse.model import (
 from littlehorse.runs.story import RunData, Story, WaitReason, describe_run, fetch_current_steps, wait_reasons
 from littlehorse.runs.story.model import ChildRun
 from littlehorse.runs.story.root_failure import root_failure
-from littlehorse.runs.story.run_data import fetch_failed_steps
+from littlehorse.runs.story.run_data import add_workers, fetch_failed_steps
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds, version
@@ -64,9 +63,7 @@ def fetch_waits(client: ServerClient, data: RunData) -> list[dict[str, Any]]:
                 id = node.user_task.user_task_run_id
                 found = client.list_if_permitted(lambda id=id: client.find("GetUserTaskRun", id))  # type: ignore[misc]
                 data.user_tasks += [task for task in found if task is not None]
-        for name in {task.task_def_id.name for task in data.tasks if task.status == TASK_SCHEDULED}:
-            for group in client.list_if_permitted(lambda name=name: client.workers(name)):  # type: ignore[misc]
-                data.workers[name] = group
+        add_workers(lambda name: client.list_if_permitted(lambda: client.workers(name)), data)
     return _waits(data)
 
 

@@ -3,6 +3,7 @@
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State, change_feed,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
+    extensions::COMPUTING_TASK,
     internal,
     key::{self, MetaKind},
     limits::permit_pools,
@@ -48,7 +49,7 @@ impl CommandBehavior for internal::ApplyDefinitions {
                 }
                 None => {
                     state.definitions.delete(&write.key, &mut state.pending_writes);
-                    drop_worker_group(state, &write.key);
+                    drop_worker_group(state, stamp, &write.key);
                 }
             }
             if write.key.first() == Some(&(MetaKind::Limit as u8)) {
@@ -59,10 +60,18 @@ impl CommandBehavior for internal::ApplyDefinitions {
     }
 }
 
-/// Removes the worker group of a deleted TaskDef (02/TD-4).
-fn drop_worker_group(state: &mut State, meta_key: &[u8]) {
+/// Removes the worker group of a deleted TaskDef (02/TD-4), and with `python-step` those of all workflows (04/TW-81).
+fn drop_worker_group(state: &mut State, stamp: &Stamp, meta_key: &[u8]) {
     if meta_key.first().and_then(|byte| MetaKind::from_byte(*byte)) != Some(MetaKind::TaskDef) {
         return;
     }
     state.worker_groups.remove(&key::with_table(key::TABLE_WORKER_GROUP, &meta_key[1..]));
+    if MachineVersion::from_stamp(stamp).confines_steps()
+        && let Some((tenant, rest)) = key::take_text(&meta_key[1..])
+        && key::take_text(rest).is_some_and(|(name, _)| name == COMPUTING_TASK)
+    {
+        // `0` is the letter after `/`.
+        let [first, end] = ['/', '0'].map(|it| format!("{COMPUTING_TASK}{it}"));
+        state.worker_groups.remove_range(key::worker_group(&tenant, &first)..key::worker_group(&tenant, &end));
+    }
 }

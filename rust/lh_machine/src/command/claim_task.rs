@@ -104,8 +104,11 @@ fn requester<'a>(entry: &internal::QueueEntry, task_def: &'a str) -> Requester<'
 fn move_to_workflow_queue(run: &mut Run, (sequence, entry): (u64, &internal::QueueEntry), context: &mut Context<'_>) {
     let at = task_run_ref(entry);
     if let Some((_, state)) = run.task_mut(at).filter(|(_, state)| !entry.is_void && state.queue_sequence == sequence) {
-        state.has_workflow_queue = true;
-        limits::attempt::enqueue(run, at, context);
+        (state.has_workflow_queue, state.queue_sequence) = (true, 0);
+        // It returns the permits that all workflows have shared.
+        if limits::permits::request_missing(run, requester(entry, COMPUTING_TASK), false, context) {
+            limits::attempt::enqueue(run, at, context);
+        }
     }
 }
 

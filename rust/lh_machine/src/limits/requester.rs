@@ -1,7 +1,7 @@
 //! Describes what needs permits, and has a place among those that wait: an attempt, or a run.
 
 use prost::Message;
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::{
     ApplicableLimits, DefinedLimit,
@@ -10,6 +10,7 @@ use super::{
 use crate::{
     MachineVersion,
     admin::{Limit, limit::WhenFull},
+    extensions::COMPUTING_TASK,
     internal::{LimitState, PermitHolder, QueueOrder},
     node::task,
     pb::{self, VariableValue, variable_value::Value},
@@ -136,11 +137,16 @@ impl<'a> Requester<'a> {
     }
 
     /// Returns the permit that it needs from a limit. Without a value, it shares its numbers with nothing and needs none.
+    /// Each workflow has its own pools for built-in steps, because a queued step holds its permit (04/TW-79).
     fn permit<'b>(self, run: &Run, limit: &'b DefinedLimit, version: MachineVersion) -> Option<NeededPermit<'b>> {
         let (value, is_masked) = self.value(run, limit, &limit.by).unzip();
+        let workflow = (limit.task == COMPUTING_TASK && version.confines_steps()).then_some(run.spec.id.name.as_str());
         let (name, label) = if limit.hashes_keys(version) {
             let key = LimitKey::of(value, is_masked == Some(true))?;
-            (limit_key::hashed_name(key.digest), Some(key.label))
+            let digest = key.digest ^ workflow.map_or(0, |name| xxh3_128(name.as_bytes()));
+            (limit_key::hashed_name(digest), Some(key.label))
+        } else if let Some(workflow) = workflow.filter(|_| limit.by.is_empty()) {
+            (workflow.to_owned(), None)
         } else {
             (limit_key::plain_name(value, is_masked == Some(true)), None)
         };

@@ -76,6 +76,12 @@ impl WorkerGroups {
         }
     }
 
+    /// Removes the groups with keys in this range.
+    pub fn remove_range(&mut self, keys: std::ops::Range<Vec<u8>>) {
+        let removed: Vec<_> = self.groups.range(keys).map(|(key, _)| key.clone()).collect();
+        removed.iter().for_each(|key| self.remove(key));
+    }
+
     /// Returns whether there is a change to encode.
     pub(super) fn is_changed(&self) -> bool {
         !self.changed.is_empty()

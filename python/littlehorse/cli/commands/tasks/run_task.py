@@ -10,6 +10,7 @@ from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.parser import Assignments, whole_number
 from littlehorse.model import TaskDef, TaskDefId
+from littlehorse.runs.story.function_steps import is_computing
 from littlehorse.utils import extract_value
 from littlehorse.values.readers.durations import parse_duration
 
@@ -56,6 +57,11 @@ def run_task(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     except ValueError as error:
         raise CliError(f"{error}.", exit_code=2) from error
     task_def: TaskDef = connection.call("GetTaskDef", TaskDefId(name=arguments.task_def))
+    if is_computing(task_def.id.name, [input.name for input in task_def.input_vars]):
+        raise CliError(
+            f"{task_def.id.name} is a built-in step, which only its own Python workflow can schedule. "
+            "Start that workflow with `lh runs start`."
+        )
     _, request = register_job_workflow(connection.call, task_def, job)
     arguments.wf_spec, arguments.major, arguments.revision = (
         request.wf_spec_name,

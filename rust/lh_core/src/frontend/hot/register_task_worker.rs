@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use lh_machine::{
+    extensions::COMPUTING_TASK,
     internal::{RegisterTaskWorker, command},
     pb, step_queues,
 };
@@ -23,12 +24,17 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     if let Some(test_clock) = &frontend.test_clock {
         test_clock.on_worker_registered(frontend, &caller.tenant, &step_queues::of_worker(task_def, &request.workflow));
     }
-    let shard = frontend.shard_of_task_def(&caller.tenant, task_def).clone();
     let hosts = caller.worker_hosts.to_vec();
-    // Servers of earlier releases do not know the workflow, and the worker group does not depend on it.
-    let request = pb::RegisterTaskWorkerRequest { workflow: String::new(), ..request };
-    let command = RegisterTaskWorker { request: Some(request), hosts: hosts.clone() };
-    frontend.propose(&shard, caller, command::Kind::RegisterTaskWorker(command)).await?;
+    // A worker of built-in steps is also in the group of its workflow, whose name may be empty (04/TW-81).
+    let of_workflow = (task_def == COMPUTING_TASK).then(|| step_queues::of_workflow(&request.workflow));
+    for name in std::iter::once(task_def.to_owned()).chain(of_workflow) {
+        let shard = frontend.shard_of_task_def(&caller.tenant, &name).clone();
+        // Servers of earlier releases do not know the field `workflow`.
+        let task_def_id = Some(pb::TaskDefId { name });
+        let request = pb::RegisterTaskWorkerRequest { task_def_id, workflow: String::new(), ..request.clone() };
+        let command = RegisterTaskWorker { request: Some(request), hosts: hosts.clone() };
+        frontend.propose(&shard, caller, command::Kind::RegisterTaskWorker(command)).await?;
+    }
     // `is_cluster_healthy` stays unset: clients then assume healthy (04/TW-32).
     Ok(EncodedFrames::encode(&pb::RegisterTaskWorkerResponse { your_hosts: hosts, is_cluster_healthy: None }))
 }
