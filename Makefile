@@ -38,8 +38,6 @@ QUICK_TESTS := tests/admin tests/dashboard/test_built_page.py tests/durable/comp
 	tests/shard tests/story tests/wire/calls tests/wire/runs
 # Parts of the names of the Rust tests that only `make test-all` runs. Python tests have the mark `slow` instead.
 SLOW_RUST := planted_ no_seed_with_moving limits_hold_for_random
-# These tests run thousands of seeds, so it pays to compile our own crates once more. For those of `make test` it does not.
-OPTIMISED := $(foreach crate,lh_proto lh_machine lh_core lh_sim,--config profile.dev.package.$(crate).opt-level=1)
 # Number of concurrent Python tests: two more than processors, because tests wait most of the time.
 TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
 # Duration of `make load`, and other options of its driver.
@@ -211,7 +209,7 @@ test-rust: build
 
 test-rust-slow: build
 	@echo "== Slow Rust tests"
-	cargo test --locked --workspace --quiet $(OPTIMISED) --test machine --test seeds --test mutants -- $(SLOW_RUST)
+	cargo test --locked --workspace --quiet --tests -- $(SLOW_RUST)
 
 test-python: ready
 	@echo "== Python tests, our own SDK"
