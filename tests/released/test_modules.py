@@ -27,6 +27,13 @@ def test_moved_modules_keep_their_paths_and_names() -> None:
         assert [name for name in names if not hasattr(module, name)] == [], path
 
 
+def test_moved_modules_can_be_imported_from_their_packages() -> None:
+    """In a process of its own, because another form of import would leave them as attributes."""
+    paths = [line.split()[0] for line in RELEASED.read_text().splitlines()] + ["littlehorse.dashboard.listener"]
+    program = "\n".join("from {} import {}".format(*path.rsplit(".", 1)) for path in paths)
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
 def test_every_row_leads_to_a_module() -> None:
     for released, present in MOVED.items():
         assert importlib.import_module(f"littlehorse.{released}").__name__ == f"littlehorse.{present}"
@@ -45,6 +52,16 @@ print(admin_pb2.Limit is Limit, littlehorse.story.model.Story is Story, runs.__n
 """
     output = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
     assert output.split() == ["True", "True", "littlehorse.web.dashboard.views.runs"]
+
+
+def test_a_released_path_does_not_replace_a_function_by_its_module() -> None:
+    """These packages export a function with the name of its module."""
+    program = """
+import littlehorse.dashboard.downloads.csv_table, littlehorse.story.wait_reasons
+print(callable(littlehorse.dashboard.downloads.csv_table), callable(littlehorse.story.wait_reasons))
+"""
+    output = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
+    assert output.split() == ["True", "True"]
 
 
 def test_stored_names_of_classes_stay_valid() -> None:

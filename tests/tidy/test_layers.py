@@ -3,6 +3,7 @@
 import pkgutil
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from functools import cache
 from graphlib import CycleError, TopologicalSorter
 
 import pytest
@@ -81,6 +82,7 @@ PROGRAMS = ("web.dashboard.__main__",)
 Imports = Mapping[str, set[str]]
 
 
+@cache
 def package_imports() -> Imports:
     """Returns for each module the others that it imports, all named relative to the package."""
     sources = {

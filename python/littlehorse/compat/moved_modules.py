@@ -31,12 +31,8 @@ MOVED = {
     "connection_trouble": "connection.trouble",
     "converter": "values.converter",
     "dashboard": "web.dashboard",
-    "dashboard.address": "web_settings.address",
-    "dashboard.listener": "web.in_process",
     "definitions.limit": "durable.limit",
     "http_api": "web.api",
-    "http_api.webhooks.definitions": "web_settings.webhooks",
-    "http_api.webhooks.signatures": "web_settings.signatures",
     "http_server": "server.monitoring.http_server",
     "limit": "durable.limit",
     "loopback": "connection.loopback",
@@ -48,6 +44,11 @@ MOVED = {
     "story": "runs.story",
     "type_hints": "values.converter.type_hints",
     "typed_text": "text.typed_text",
+    # `from littlehorse.dashboard import address` looks for the module under the present path of its package.
+    "web.api.webhooks.definitions": "web_settings.webhooks",
+    "web.api.webhooks.signatures": "web_settings.signatures",
+    "web.dashboard.address": "web_settings.address",
+    "web.dashboard.listener": "web.in_process",
     "web.listening_socket": "web_settings.listening_socket",
     "web.settings": "web_settings.process",
     "web.supervisor": "server.web_supervisor",
@@ -64,7 +65,10 @@ def present_path(name: str) -> str | None:
     inner = released = name.removeprefix(_PREFIX)
     while released and released not in MOVED:
         released = released.rpartition(".")[0]
-    return _PREFIX + MOVED[released] + inner.removeprefix(released) if released else None
+    if not released:
+        return None
+    moved = _PREFIX + MOVED[released] + inner.removeprefix(released)
+    return present_path(moved) or moved
 
 
 class MovedModuleImporter:
@@ -87,7 +91,12 @@ class MovedModuleImporter:
     def exec_module(self, module: ModuleType) -> None:
         """Registers the present module under the released path. An import returns what `sys.modules` has afterwards."""
         assert module.__spec__ is not None
-        sys.modules[module.__name__] = import_module(module.__spec__.loader_state)
+        released, present = module.__name__, module.__spec__.loader_state
+        sys.modules[released] = import_module(present)
+        # An import of one of these would otherwise bind it in its package again, over a function of the same name.
+        for name, loaded in sys.modules.copy().items():
+            if name.startswith(f"{present}.") and present_path(path := released + name.removeprefix(present)) == name:
+                sys.modules[path] = loaded
 
     def get_code(self, name: str) -> CodeType:
         """Returns the program that `python -m` runs for a released path."""
