@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
+import grpc
 import pytest
 
 from littlehorse.cli.main import main
@@ -13,7 +14,7 @@ from littlehorse.connection.admin.admin_pb2 import Limit
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import deploy, task, workflow
 from littlehorse.durable.steps import BUILT_IN_STEPS
-from littlehorse.model import CountTaskRunRequest, PutPrincipalRequest, ServerACL, ServerACLs, TaskStatus
+from littlehorse.model import CountTaskRunRequest, PutPrincipalRequest, ServerACL, ServerACLs, TaskDefId, TaskStatus
 from littlehorse.testing import Server
 from littlehorse.testing.plugin import set_environment
 from littlehorse.worker import Workers
@@ -123,6 +124,49 @@ async def test_the_children_of_an_earlier_version_are_served() -> None:
         deploy(order_without_child)
         async with Workers([order_without_child]):
             assert await run.result(timeout=DEADLINE_SECONDS) == "Ab"
+
+
+async def test_the_children_of_a_withdrawn_version_are_served(monkeypatch: pytest.MonkeyPatch) -> None:
+    """04/TW-82: by workers that started before it was deployed."""
+    monkeypatch.setattr("littlehorse.worker.RECONNECT_MAX_SECONDS", 0.2)
+    deploy(order_without_child)
+    async with AsyncClient() as client, Workers([order_without_child]):
+        assert await (await client.start(order_without_child, "AB")).result(timeout=DEADLINE_SECONDS) == "ab"
+        deploy(order)
+        run = await client.start(order, " ab ")
+        deploy(order_without_child)
+        assert await run.result(timeout=DEADLINE_SECONDS) == "Ab"
+
+
+@pytest.mark.parametrize("names", [{}, {"name": "python-step"}])
+async def test_the_rights_of_a_worker_suffice_for_former_children(
+    monkeypatch: pytest.MonkeyPatch, names: dict[str, Any]
+) -> None:
+    """04/TW-82: also to see their workers, but not those of other tasks."""
+    everything = ServerACL(resources=["ACL_ALL_RESOURCES"], allowed_actions=["ALL_ACTIONS"])
+    of_worker = ServerACL(resources=["ACL_TASK"], allowed_actions=["READ", "RUN"], **names)
+    with Server() as server:
+        set_environment(server, monkeypatch)
+        deploy(order)
+        deploy(order_without_child)
+        config = LHConfig()
+        for name, acl in (("admin", everything), ("anonymous", of_worker)):
+            config.stub().PutPrincipal(PutPrincipalRequest(id=name, global_acls=ServerACLs(acls=[acl]), overwrite=True))
+        children = FormerChildren(["order", "unknown"], config)
+        assert await children.without_workers() == {"price", "net"}
+        async with Workers([net]) as other_team:
+            await other_team.ready()
+            assert await children.without_workers() == {"price"}
+        with pytest.raises(grpc.RpcError, match="PERMISSION_DENIED"):
+            config.stub().GetTaskWorkerGroup(TaskDefId(name="upper"))
+        await config.aclose()
+
+
+async def test_steps_run_in_processes() -> None:
+    """Another process can import the function of `python-step`."""
+    deploy(title)
+    async with AsyncClient() as client, Workers([title], in_processes=["python-step"]):
+        assert await (await client.start(title, "ab")).result(timeout=DEADLINE_SECONDS) == "Ab"
 
 
 async def test_a_former_child_with_its_own_workers_is_left_to_them() -> None:

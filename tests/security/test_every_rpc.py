@@ -45,6 +45,7 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     "AwaitWfRun": ("ACL_WORKFLOW", "READ"),
     **dict.fromkeys(("GetInboxTask", "SearchInbox"), ("ACL_USER_TASK", "READ")),
     "ChangeInboxTask": ("ACL_USER_TASK", "RUN"),
+    "ListChildWorkflows": ("ACL_TASK", "RUN"),
     "ListLimitUse": ("ACL_TASK", "READ"),
     **dict.fromkeys(("SetCopies", "TestNotificationChannel"), None),
     "GetWfSpecSource": ("ACL_WORKFLOW", "READ"),

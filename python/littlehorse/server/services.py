@@ -13,6 +13,7 @@ from littlehorse.server.cluster.local_member import Membership
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.engine_port import RunStore
 from littlehorse.server.errors import Code, RpcError
+from littlehorse.server.search.child_workflows import ChildWorkflows
 from littlehorse.server.search.failure_counts import FailureCounts
 from littlehorse.server.search.inbox.listing import SummaryCache
 
@@ -38,6 +39,7 @@ class Services(DataServices):
     metadata_store: RunStore | None = None
     failure_counts: FailureCounts = field(default_factory=FailureCounts)
     inbox_summaries: SummaryCache = field(default_factory=SummaryCache)
+    child_workflows: ChildWorkflows = field(default_factory=ChildWorkflows)
 
     def require_cluster(self) -> Membership:
         """Returns `cluster`. Raises UNAVAILABLE while the server is starting."""

@@ -6,23 +6,28 @@ Open runs of those versions still start them, so some worker must execute their 
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Collection
 from typing import Any
 
 import grpc
 import grpc.aio
+from google.protobuf.message import Message
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.admin_pb2 import ListChildWorkflowsRequest, ListChildWorkflowsResponse
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.definitions.spec_extensions import step_queue
 from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import TaskDefId
-from littlehorse.model.service_pb2 import SearchWfSpecRequest
-from littlehorse.model.wf_spec_pb2 import WfSpec
 from littlehorse.worker.connection import describe
 from littlehorse.worker.task_worker import HEARTBEAT_CHANNEL, LHTaskWorker
 
 _log = Log("worker", former="LHTaskWorker")
+
+REFUSED_SECONDS = 600
+"""How long a refused request is not repeated, because the audit log records each refusal."""
 
 
 class FormerChildren:
@@ -31,7 +36,7 @@ class FormerChildren:
     def __init__(self, workflows: Collection[str], config: LHConfig) -> None:
         self._workflows = workflows
         self._config = config
-        self._children: dict[str, set[str]] = {}
+        self._refused_until: dict[tuple[type[Message], bytes], float] = {}
 
     async def serve(self, start: Callable[[str], LHTaskWorker]) -> None:
         """Starts a worker for each child, and stops it once the child has its own. Runs until it is cancelled."""
@@ -39,7 +44,8 @@ class FormerChildren:
         while self._workflows:
             try:
                 wanted = await self.without_workers()
-            except grpc.aio.AioRpcError as error:  # the other workers report an unavailable server
+            except grpc.aio.AioRpcError as error:
+                # The other workers report an unavailable server. One without the RPC has one queue for all workflows.
                 _log.debug("The former child workflows cannot be read: %s", describe(error))
             else:
                 for child in serving.keys() - wanted:
@@ -52,50 +58,42 @@ class FormerChildren:
 
         A worker that also serves the parent does not count: it is an earlier or another instance of this program.
         """
+        channel = self._config.channel(name=HEARTBEAT_CHANNEL, async_channel=True)
+        request = ListChildWorkflowsRequest(workflows=self._workflows)
+        listed = await self._find(rpc_on(channel, "ListChildWorkflows"), request) or ListChildWorkflowsResponse()
+
+        def children_of(workflow: str) -> set[str]:
+            return set(listed.children[workflow].names).difference(self._workflows)
+
         found: set[str] = set()
         for workflow in self._workflows:
-            if not (pending := await self._children_of(workflow)):
+            if not (pending := children_of(workflow)):
                 continue
             team = await self._workers_of(workflow) | {self._config.task_worker_id}
             while pending := pending - found:
                 child = pending.pop()
                 if await self._workers_of(child) <= team:
                     found.add(child)
-                    pending |= await self._children_of(child)
+                    pending |= children_of(child)
         return found
-
-    async def _children_of(self, workflow: str) -> set[str]:
-        """Returns the direct children. They are read once, because later versions come with their own workers."""
-        if workflow not in self._children:
-            children: set[str] = set()
-            request = SearchWfSpecRequest(name=workflow)
-            while (page := await self._find("SearchWfSpec", request)) is not None:
-                for id in page.results:
-                    children |= _started_by(await self._find("GetWfSpec", id) or WfSpec())
-                if not page.HasField("bookmark"):
-                    break
-                request.bookmark = page.bookmark
-            else:
-                _log.info("Without the right to search versions of %s, its former children are not served", workflow)
-            self._children[workflow] = children.difference(self._workflows)
-        return set(self._children[workflow])
 
     async def _workers_of(self, workflow: str) -> set[str]:
         """Returns the ids of the workers that name a workflow; none if the server does not tell them."""
-        group = await self._find("GetTaskWorkerGroup", TaskDefId(name=step_queue(workflow)))
+        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
+        group = await self._find(client.GetTaskWorkerGroup, TaskDefId(name=step_queue(workflow)))
         return set() if group is None else set(group.task_workers)
 
-    async def _find(self, rpc: str, request: Any) -> Any:
+    async def _find(self, rpc: Any, request: Message) -> Any:
         """Returns the response; None if there is no such object, or the worker may not read it."""
-        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
+        key = (type(request), request.SerializeToString())
+        if time.monotonic() < self._refused_until.get(key, 0):
+            return None
         try:
-            return await getattr(client, rpc)(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
+            return await rpc(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
         except grpc.aio.AioRpcError as error:
-            if error.code() not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
+            if error.code() is grpc.StatusCode.PERMISSION_DENIED:
+                _log.debug("Former child workflows: %s", describe(error))
+                self._refused_until[key] = time.monotonic() + REFUSED_SECONDS
+            elif error.code() is not grpc.StatusCode.NOT_FOUND:
                 raise
             return None
-
-
-def _started_by(wf_spec: WfSpec) -> set[str]:
-    starts = (node.run_child_wf for thread in wf_spec.thread_specs.values() for node in thread.nodes.values())
-    return {start.wf_spec_name or start.wf_spec_var.literal_value.str for start in starts} - {""}

@@ -179,12 +179,15 @@ def test_mistakes_are_reported_at_once() -> None:
 
     def with_context(name: str, context: WorkerContext) -> None: ...
 
+    def local(name: str) -> None: ...
+
     async def without_type(name) -> None: ...  # type: ignore[no-untyped-def]
 
     mistakes: list[tuple[Any, list[str], str]] = [
         (without_type, [], "not supported"),
         (greet, ["greet"], "coroutine function"),
         (with_context, ["greet"], "WorkerContext"),
+        (local, ["greet"], "another process cannot import it"),
         (greet, ["other"], "no function"),
     ]
     for function, in_processes, message in mistakes:

@@ -50,7 +50,14 @@ def step_function(code: UserCode) -> Callable[..., Any]:
     return python_step
 
 
-BUILT_IN_STEPS = {BUILT_IN_TASK: step_function(UserCode({}))}
+def python_step(operation: str, values: list[Any]) -> dict[str, Any]:
+    # Defined in the module, so that another process can import it. A docstring would change the TaskDef.
+    return execute(_parse(operation), values, _NO_CODE)
+
+
+_NO_CODE = UserCode({})
+
+BUILT_IN_STEPS: dict[str, Callable[..., Any]] = {BUILT_IN_TASK: python_step}
 """The task functions that need no code of the user, by the names of their TaskDefs."""
 
 _parse = functools.lru_cache(maxsize=4096)(json.loads)

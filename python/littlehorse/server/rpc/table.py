@@ -163,6 +163,7 @@ ADMIN_TABLE = {
     "GetWfSpecSource": RpcEntry(admin.GetWfSpecSourceRequest, wf_spec_source.get),
     "Join": RpcEntry(admin.JoinRequest, cluster.join),
     "ListBackups": RpcEntry(admin.ListBackupsRequest, backup.list_all),
+    "ListChildWorkflows": RpcEntry(admin.ListChildWorkflowsRequest, wf_spec.list_children),
     "ListLimits": RpcEntry(admin.ListLimitsRequest, limit.list_all),
     "ListNotificationChannels": RpcEntry(admin.ListNotificationChannelsRequest, notification_channel.list_all),
     "ListOldestTasks": RpcEntry(model.SearchTaskRunRequest, search_task_run.rows),

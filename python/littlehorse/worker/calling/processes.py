@@ -10,6 +10,7 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextlib
+import inspect
 import multiprocessing
 import os
 import pickle
@@ -48,6 +49,8 @@ def check_for_process(function: Callable[..., Any], hooks: Sequence[Hook]) -> No
         raise ValueError(f"{function_name(function)} is a coroutine function: it cannot run in another process")
     if any(each.annotation is WorkerContext for each in resolved_signature(function).parameters.values()):
         raise ValueError(f"{function_name(function)} takes a WorkerContext, which cannot be passed to another process")
+    if inspect.isfunction(function) and "<locals>" in function.__qualname__:
+        raise ValueError(f"{function_name(function)} is defined in a function: another process cannot import it")
     for each in hooks:
         try:
             pickle.dumps(each)

@@ -303,7 +303,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 59] = [
+pub const ADMIN_ROUTES: [Route; 60] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -334,6 +334,7 @@ pub const ADMIN_ROUTES: [Route; 59] = [
     row("GetWfSpecSource", READ, Cold, grant(AclWorkflow, Read)),
     row("Join", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("ListBackups", READ, Cold, grant(AclAllResources, AclAction::AllActions)),
+    row("ListChildWorkflows", READ, Cold, grant(AclTask, Run)),
     row("ListLimitUse", READ, Hot(ListLimitUse), grant(AclTask, Read)),
     row("ListLimits", READ, Cold, grant(AclTask, Read)),
     row("ListNotificationChannels", READ, Cold, grant(AclAllResources, Read)),
@@ -369,8 +370,15 @@ pub const ADMIN_ROUTES: [Route; 59] = [
 ];
 
 /// RPCs in Python that no released program calls at [`STRUCT_ADMIN_PATH`].
-const TYPED_ONLY: &[&str] =
-    &["GetInboxTask", "GetWfSpecSource", "PutWfSpecSource", "SearchInbox", "SetCopies", "TestNotificationChannel"];
+const TYPED_ONLY: &[&str] = &[
+    "GetInboxTask",
+    "GetWfSpecSource",
+    "ListChildWorkflows",
+    "PutWfSpecSource",
+    "SearchInbox",
+    "SetCopies",
+    "TestNotificationChannel",
+];
 
 /// The RPCs at [`STRUCT_ADMIN_PATH`], except that those in Rust and in [`TYPED_ONLY`] are not available there.
 const STRUCT_ADMIN_ROUTES: [Route; ADMIN_ROUTES.len()] = {

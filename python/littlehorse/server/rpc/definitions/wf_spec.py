@@ -1,4 +1,4 @@
-"""PutWfSpec, GetWfSpec, GetLatestWfSpec, SearchWfSpec, DeleteWfSpec (02 sections 9 to 11, 15)."""
+"""PutWfSpec, GetWfSpec, GetLatestWfSpec, SearchWfSpec, DeleteWfSpec (02 sections 9 to 11, 15), ListChildWorkflows."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse.connection.admin.admin_pb2 import ListChildWorkflowsRequest, ListChildWorkflowsResponse
 from littlehorse.definitions.spec_extensions import has_extensions
 from littlehorse.definitions.workflow_release import release_of, set_release
 from littlehorse.model import (
@@ -66,7 +67,9 @@ def put(services: Services, call: Call, request: PutWfSpecRequest) -> WfSpec:
                 change.expects.setdefault(entry.key, entry.version)
         return change
 
-    return deploy(services, evaluate)
+    stored = deploy(services, evaluate)
+    services.child_workflows.expire(call.tenant, request.name)
+    return stored
 
 
 def get(services: Services, call: Call, request: WfSpecId) -> WfSpec:
@@ -95,6 +98,19 @@ def search(services: Services, call: Call, request: SearchWfSpecRequest) -> WfSp
     return WfSpecIdList(results=[_id_of(stored) for stored in page], bookmark=bookmark)
 
 
+def list_children(services: Services, call: Call, request: ListChildWorkflowsRequest) -> ListChildWorkflowsResponse:
+    """Returns the children that any stored version of the workflows starts, at any depth (04/TW-82)."""
+    response, seen = ListChildWorkflowsResponse(), set(request.workflows)
+    pending = list(seen)
+    while pending:
+        workflow = pending.pop()
+        if children := services.child_workflows.of(services.definitions, call.tenant, workflow):
+            response.children[workflow].names.extend(sorted(children))
+            pending += children - seen
+            seen |= children
+    return response
+
+
 def delete(services: Services, call: Call, request: DeleteWfSpecRequest) -> Empty:
     """Deletes one version (unset = 0.0), even while WfRuns use it; NOT_FOUND if absent (02/D-1, D-2)."""
     number = request.id
@@ -113,7 +129,9 @@ def delete(services: Services, call: Call, request: DeleteWfSpecRequest) -> Empt
             change.expects[services.definitions.key(Kind.WF_SPEC_SOURCE, call.tenant, stored.name, *stored.numbers)] = 0
         return change
 
-    return deploy(services, evaluate)
+    deploy(services, evaluate)
+    services.child_workflows.expire(call.tenant, number.name)
+    return Empty()
 
 
 def _search_by_task_def(services: Services, call: Call, request: SearchWfSpecRequest) -> WfSpecIdList:

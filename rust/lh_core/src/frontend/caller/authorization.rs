@@ -7,6 +7,7 @@ use lh_machine::pb::{
     Principal, ServerAcl,
     server_acl::ResourceFilter,
 };
+use lh_machine::{extensions::COMPUTING_TASK, step_queues};
 use tonic::Status;
 
 use crate::frontend::{
@@ -84,6 +85,15 @@ pub fn authorize(route: &Route, principal: &Principal, tenant: &str) -> Result<O
         needed = TASK_RUN;
         names = allowed_names(principal, tenant, needed);
     }
+    if route.handler == Handler::Hot(HotRpc::GetTaskWorkerGroup) && may_run_steps(principal, tenant) {
+        // A worker must see which child workflows have workers of their own (04/TW-82).
+        let step_groups = ResourceFilter::Prefix(step_queues::of_workflow(""));
+        match &mut names {
+            Ok(AllowedNames::All) => {}
+            Ok(AllowedNames::Matching(filters)) => filters.push(step_groups),
+            Err(_) => names = Ok(AllowedNames::Matching(vec![step_groups])),
+        }
+    }
     let names = names?;
     if names == AllowedNames::All {
         return Ok(None);
@@ -94,6 +104,12 @@ pub fn authorize(route: &Route, principal: &Principal, tenant: &str) -> Result<O
         None if route.names_task_run() => filter(NameSource::TaskRun),
         None => Err(status::name_not_allowed(needed, tenant, &format!("{} names no definition", route.name))),
     }
+}
+
+/// Returns whether a principal may poll the built-in steps of Python workflows.
+fn may_run_steps(principal: &Principal, tenant: &str) -> bool {
+    let steps = RequestedName::Exact(COMPUTING_TASK.to_owned());
+    allowed_names(principal, tenant, TASK_RUN).is_ok_and(|names| names.check(&steps).is_ok())
 }
 
 /// Checks whether a caller may change user tasks in the name of other users, which needs the right to assign the tasks

@@ -120,6 +120,8 @@ fn search_extractor(rpc: &str) -> Option<NameExtractor> {
             let request: lh_machine::admin::GetWfSpecSourceRequest = nesting::decode(request)?;
             Ok(RequestedName::Exact(request.wf_spec_id.unwrap_or_default().name))
         },
+        // It tells workers which queues of this TaskDef to poll (04/TW-82).
+        "ListChildWorkflows" => |_| Ok(RequestedName::Exact(lh_machine::extensions::COMPUTING_TASK.to_owned())),
         "SearchUserTaskRun" => |request| {
             let request: pb::SearchUserTaskRunRequest = nesting::decode(request)?;
             Ok(RequestedName::Exact(request.user_task_def_name.unwrap_or_default()))
