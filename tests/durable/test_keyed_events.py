@@ -47,9 +47,17 @@ async def sales(customer: str, till: str, count: int) -> list[int]:
     return amounts
 
 
+@workflow
+async def paused_sales(customer: str, till: str) -> list[int]:
+    first = await receive("sale", dict[str, Any], key=till)
+    await receive("resume")
+    second = await receive("sale", dict[str, Any], key=till)
+    return [first["cents"], second["cents"]]
+
+
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with site_with([instalments, impatient, sales], tmp_path_factory.mktemp("keyed")) as found:
+    with site_with([instalments, impatient, sales, paused_sales], tmp_path_factory.mktemp("keyed")) as found:
         yield found
 
 
@@ -157,8 +165,8 @@ def test_erasing_keeps_the_events_of_others(site: Site, lh: Lh) -> None:
 
     assert "would be partial" in lh("erase --where customer=dave --dry-run")
     report = json.loads(lh("erase --where customer=dave --output json"))
-    assert report["correlated_events"] == ["sale/order", "sale/own"]
-    kept = sorted(f"sale/{key}" for key in (*shared, "open"))
+    assert report["correlated_events"] == ["order/sale", "own/sale"]
+    kept = sorted(f"{key}/sale" for key in (*shared, "open"))
     assert report["shared_keys"] == sorted(it["id"] for it in report["mentions"]) == kept
     assert "lh correlated-events delete till_1/a/sale" in lh("erase --where customer=dave")
     assert site.client.start(sales, "erin", "reused", 1).result(timeout=60) == [2]
@@ -167,6 +175,27 @@ def test_erasing_keeps_the_events_of_others(site: Site, lh: Lh) -> None:
     assert "partial" not in lh("erase --where customer=dave --mentions")
     assert "dave" not in lh("changes")
     lh("correlated-events get till_1/a/sale", exit_code=1)
+
+
+def test_erasing_keeps_a_key_that_another_run_reads(site: Site, lh: Lh) -> None:
+    """07/T-11: unless its events name the person. Further runs of the person do not keep a key."""
+    contents = {"stock": {}, "named": {"customer": "gina"}, "twice": {}}
+    for key, content in contents.items():
+        for cents in (1, 2):
+            site.client.send_event("sale", key, content | {"cents": cents})
+    reader, loser = (site.client.start(paused_sales, "hugo", key) for key in ("stock", "named"))
+    eventually(lambda: reader.variable("first") and loser.variable("first"))
+    assert "any earlier ones may have" in lh("correlated-events get stock/sale")
+    for key in (*contents, "twice"):
+        site.client.start(sales, "gina", key, 2).result(timeout=60)
+    site.client.start(sales, "ida", "named", 1).result(timeout=60)
+
+    assert f"not received:\n  {loser.id}, of the key named/sale" in lh("erase --where customer=gina --dry-run")
+    report = json.loads(lh("erase --where customer=gina --output json"))
+    assert (report["correlated_events"], report["shared_keys"]) == (["named/sale", "twice/sale"], ["stock/sale"])
+    assert report["missed_events"] == [{"key": "named/sale", "wf_run": loser.id}]
+    reader.send_event("resume")
+    assert reader.result(timeout=60) == [1, 2]
 
 
 def test_erasing_keeps_an_event_that_follows_the_search(site: Site, lh: Lh, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -180,7 +209,7 @@ def test_erasing_keeps_an_event_that_follows_the_search(site: Site, lh: Lh, monk
     send({"customer": "fred", "cents": 1})
     monkeypatch.setattr(erase, "_find", search_and_send)
     report = json.loads(lh("erase --where customer=fred --output json"))
-    assert (report["correlated_events"], report["shared_keys"]) == ([], ["sale/busy"])
+    assert (report["correlated_events"], report["shared_keys"]) == ([], ["busy/sale"])
     assert site.client.start(sales, "erin", "busy", 2).result(timeout=60) == [1, 2]
 
 

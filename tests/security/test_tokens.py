@@ -64,6 +64,15 @@ def test_access_tokens_need_no_type(claims: dict[str, Any]) -> None:
     assert principal_of(CLAIMS | claims, 0) == ("web", 60)
 
 
+def test_the_lifetime_tells_a_program_with_a_subject_from_a_refresh_token() -> None:
+    """08/N-5: without a type and an audience, nothing else does."""
+    claims = CLAIMS | {"sub": "1", "iat": 0}
+    assert principal_of(claims | {"exp": 23 * HOUR}, 0)[0] == "web"
+    assert principal_of(claims | {"exp": 48 * HOUR, "aud": "lh"}, 0)[0] == "web"
+    with pytest.raises(RpcError, match="a day or more"):
+        principal_of(claims | {"exp": 24 * HOUR - 1}, 23 * HOUR)
+
+
 ANN = {"sub": "1", "username": "ann", "token_type": "Bearer"}
 SERVICE_ACCOUNT = ANN | {"username": "service-account-web"}
 
@@ -78,6 +87,8 @@ SERVICE_ACCOUNT = ANN | {"username": "service-account-web"}
         (ANN | {"username": "web"}, "web"),
         (SERVICE_ACCOUNT, "web"),
         (SERVICE_ACCOUNT | {"scope": "openid"}, "service-account-web"),
+        (ANN | {"username": "service-account-former-name"}, "web"),
+        ({"sub": "1", "preferred_username": "ak-Web shop-client_credentials", "aud": "web"}, "web"),
         (ANN | {"aut": "APPLICATION"}, "web"),
         (ANN | {"grant_type": "client_credentials"}, "web"),
     ],
@@ -90,6 +101,8 @@ def test_the_names_of_programs(claims: dict[str, Any], name: str, user_claim: st
 def test_a_person_never_acts_as_the_application() -> None:
     """08/N-5: whoever logs in can leave out the scope `openid`."""
     assert principal_of(CLAIMS | ANN, 0) == ("ann", 60)
+    assert principal_of(CLAIMS | ANN | {"token_type": None}, 0) == ("ann", 60)
+    assert principal_of(CLAIMS | ANN | {"username": "service-account-x", "sid": "1"}, 0) == ("service-account-x", 60)
     for sign in ({"sid": "1"}, {"preferred_username": "ann"}):
         with pytest.raises(RpcError, match="lacks username"):
             principal_of(CLAIMS | ANN | {"username": None} | sign, 0)

@@ -164,6 +164,7 @@ def _describe(connection: Connection, left: FindWfRunsByValueResponse, found: Pe
     found.events.update(map(_event_name, left.correlated_events))
     found.schedules.update(id.id for id in left.schedules)
     found.records.update(left.records)
+    found.readers.update((_event_name(it.key), run_name(it.wf_run)) for it in left.readers)
     deleted = {"wf-run": found.runs, "correlated-event": found.events, "schedule": found.schedules}
     found.shared_keys.update(_event_name(it.correlated_event) for it in left.mentions if it.is_shared)
     found.shared_keys -= found.events
@@ -201,4 +202,4 @@ def _object_of(mention: ValueMention) -> tuple[str, str]:
 
 
 def _event_name(id: CorrelatedEventId) -> str:
-    return f"{id.external_event_def_id.name}/{id.key}"
+    return f"{id.key}/{id.external_event_def_id.name}"

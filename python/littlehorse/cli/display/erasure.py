@@ -31,7 +31,14 @@ class PersonalData:
     mentions: dict[tuple[str, str], str] = field(default_factory=dict)
     """Where the objects that are not deleted have the value, by their kind and id."""
     shared_keys: set[str] = field(default_factory=set)
-    """The correlated events among the mentions that are not deleted because their key has events of others."""
+    """The correlated events among the mentions that stay because their key has events or readers of others."""
+    readers: set[tuple[str, str]] = field(default_factory=set)
+    """Keys, deleted or not, with the open runs that have not received all their events."""
+
+    @property
+    def missed_events(self) -> list[tuple[str, str]]:
+        """The deleted keys among `readers`, with the runs that stay."""
+        return sorted((key, run) for key, run in self.readers if key in self.events and run not in self.runs)
 
 
 def erasure_result(
@@ -48,6 +55,7 @@ def erasure_result(
             "records": sorted(found.records),
             "mentions": [{"kind": kind, "id": id, "place": place} for kind, id, place in mentions],
             "shared_keys": sorted(found.shared_keys),
+            "missed_events": [{"key": key, "wf_run": run} for key, run in found.missed_events],
             "changes": found.changes,
             "backups": [backup.directory for backup in backups.backups],
             "webhooks": list(webhooks),
@@ -88,10 +96,16 @@ def _outcome(found: PersonalData, is_dry_run: bool) -> list[str]:
     if found.shared_keys:
         lines.append(
             f"The erasure {'would be' if is_dry_run else 'is'} partial: the events of a key can only be deleted "
-            "together, and these keys have some that may be another person's. When no run needs them, delete them:"
+            "together, and these keys have some that may be another person's, or other readers. When no run needs "
+            "them, delete them:"
         )
-        for event, _, key in (name.partition("/") for name in sorted(found.shared_keys)[:MENTIONS_SHOWN]):
-            lines.append(f"  lh correlated-events delete {shlex.quote(f'{key}/{event}')}")
+        for name in sorted(found.shared_keys)[:MENTIONS_SHOWN]:
+            lines.append(f"  lh correlated-events delete {shlex.quote(name)}")
+    if missed := found.missed_events:
+        lines.append(f"These open {run}s {'would lose' if is_dry_run else 'lose'} events that they have not received:")
+        lines += [f"  {id}, of the key {key}" for key, id in missed[:MENTIONS_SHOWN]]
+        if len(missed) > MENTIONS_SHOWN:
+            lines.append(f"The first {MENTIONS_SHOWN} are shown; --output json has all.")
     return lines
 
 

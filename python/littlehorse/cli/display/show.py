@@ -265,8 +265,9 @@ def workflow_events(events: Iterable[WorkflowEvent]) -> Table:
 
 
 def correlated_event(event: CorrelatedEvent) -> list[Table | FieldList]:
-    """An event that was sent with a key, and the runs that have received it."""
+    """The newest event of a key, and the runs that have received it. The contract does not show earlier ones."""
     reached = [run_name(found.wf_run_id) for found in event.external_events]
+    unreached = f"no {word('run', 'WfRun')} yet (this is the newest event of the key; any earlier ones may have)"
     return [
         FieldList(
             [
@@ -274,7 +275,7 @@ def correlated_event(event: CorrelatedEvent) -> list[Table | FieldList]:
                 ("Key", event.id.key),
                 ("Content", value_text(event.content)),
                 ("Created", time_text(event.created_at)),
-                ("Reached", ", ".join(reached) or f"no {word('run', 'WfRun')} yet"),
+                ("Reached", ", ".join(reached) or unreached),
             ]
         )
     ]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import threading
 import time
 from collections.abc import Sequence
@@ -34,8 +35,10 @@ TIMEOUT_SECONDS = (3.0, 4.0)
 OPENID_SCOPE = "openid"
 # Where RFC 7662 names a person.
 USERNAME = "username"
-# An access token that comes with a refresh token lasts for a day at most, unless its provider is set up unusually.
-RENEWABLE_SECONDS_MAX = 24 * 3600
+# Refresh tokens usually last for this time or longer, and access tokens for this time at most.
+LASTING_HOURS = 24
+# The users that Keycloak and Authentik create for programs. Their names need not contain the present client id.
+_GENERATED_USER = re.compile(r"service-account-.+|ak-.+-client_credentials")
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +98,28 @@ def principal_of(
 
     `expects_type` says that the provider is known to name the type of its access tokens.
     """
+    client_id, expiry = _client_and_expiry(content, now, audience)
+    scope = content.get("scope")
+    scopes = scope.split() if isinstance(scope, str) else []
+    if _is_of_program(content, client_id, user_claim):
+        # The contract names every token with `openid` by its user name, and principals have these names.
+        has_username = OPENID_SCOPE in scopes and content.get(USERNAME)
+        return user_of(content, USERNAME) if has_username else client_id, expiry
+    names = (user_claim, USERNAME, USER_CLAIM, "sid")
+    has_user = OPENID_SCOPE in scopes or any(claim_at(content, name) for name in names)
+    if has_user or content.get("sub"):
+        if not isinstance(scope, str):
+            raise rejected_token("Token cannot be used: its scope was not provided")
+        if not kinds_of(content) and (sign := _sign_of_refresh_token(content, scopes, now, expects_type)):
+            raise rejected_token(f"Token may be a refresh token: its provider names no type, {sign}")
+    if user_claim == USER_CLAIM and USER_CLAIM not in content:
+        user_claim = USERNAME  # the same fact under the name that RFC 7662 gives it
+    # A subject alone does not show a person: some providers give their programs subjects of their own.
+    return user_of(content, user_claim) if has_user else client_id, expiry
+
+
+def _client_and_expiry(content: dict[str, Any], now: float, audience: str | None) -> tuple[str, int]:
+    """Checks what every token needs, whoever owns it. Raises RpcError UNAUTHENTICATED."""
     if content.get("active") is not True:
         raise rejected_token("Token is not active")
     # The hint in the request does not limit the provider's search (RFC 7662, 2.1).
@@ -104,7 +129,7 @@ def principal_of(
         raise rejected_token("Token is an ID token, which the server accepts only with --oauth-issuer")
     if audience is not None and not has_audience(content, list(list_items(audience))):
         raise rejected_token(f"Token is for another application: its audience does not include {audience}")
-    scope, client_id, expires_at = (content.get(name) for name in ("scope", "client_id", "exp"))
+    client_id, expires_at = content.get("client_id"), content.get("exp")
     if (
         not client_id
         or not isinstance(client_id, str)
@@ -114,44 +139,32 @@ def principal_of(
         raise rejected_token(
             "Token is not active: it has expired, or its provider does not name its expiry and its client"
         )
-    expiry, scopes = int(min(expires_at, TIME_MAX)), scope.split() if isinstance(scope, str) else []
-    if _is_of_program(content, client_id, user_claim):
-        # The contract names every token with `openid` by its user name, and principals have these names.
-        has_username = OPENID_SCOPE in scopes and content.get(USERNAME)
-        return user_of(content, USERNAME) if has_username else client_id, expiry
-    has_user = OPENID_SCOPE in scopes or any(
-        claim_at(content, name) for name in (user_claim, USERNAME, USER_CLAIM, "sid")
-    )
-    if has_user or content.get("sub"):
-        if not isinstance(scope, str):
-            raise rejected_token("Token cannot be used: its scope was not provided")
-        if not kinds and (sign := _sign_of_refresh_token(content, scopes, now, expects_type)):
-            raise rejected_token(f"Token may be a refresh token: its provider names no type, {sign}")
-    if user_claim == USER_CLAIM and USER_CLAIM not in content:
-        user_claim = USERNAME  # the same fact under the name that RFC 7662 gives it
-    # A subject alone does not show a person: some providers give their programs subjects of their own.
-    return user_of(content, user_claim) if has_user else client_id, expiry
+    return client_id, int(min(expires_at, TIME_MAX))
 
 
 def _is_of_program(content: dict[str, Any], client_id: str, user_claim: str) -> bool:
     """Returns whether a response shows a program. Unlike JWTs, responses may give a program a `username`."""
+    name = content.get(USERNAME) or content.get(USER_CLAIM)
     return (
         program_of(content, user_claim) is not None
         or content.get(USERNAME) in (client_id, service_account_of(client_id))
+        # A person could register with such a name, but then has a session.
+        or (isinstance(name, str) and _GENERATED_USER.fullmatch(name) is not None and not content.get("sid"))
         or content.get("grant_type") == "client_credentials"
         or content.get("aut") == "APPLICATION"  # WSO2, whose `username` is the owner of the application
     )
 
 
 def _sign_of_refresh_token(content: dict[str, Any], scopes: list[str], now: float, expects_type: bool) -> str | None:
-    """Returns why a person's token without a type may be a refresh token, which RFC 7662 does not mark; or None."""
+    """Returns why a token without a type may be a refresh token, which RFC 7662 does not mark; or None."""
     if expects_type:
         return "although it does for access tokens"
     if content.get("aud"):
         return None
-    if OPENID_SCOPE not in scopes and content.get("sub"):
-        return "and no audience, but a user"
-    issued_at = content["iat"] if is_time(content.get("iat")) else now
-    if "offline_access" in scopes and content["exp"] > issued_at + RENEWABLE_SECONDS_MAX:
+    # Rounded, because providers may read their clock once for each of the two times.
+    hours = round((min(content["exp"], TIME_MAX) - (content["iat"] if is_time(content.get("iat")) else now)) / 3600)
+    if hours >= LASTING_HOURS and OPENID_SCOPE not in scopes and content.get("sub"):
+        return "and no audience, and it has a subject and lasts for a day or more"
+    if hours > LASTING_HOURS and "offline_access" in scopes:
         return "and no audience, and it has the scope offline_access and lasts for more than a day"
     return None

@@ -19,6 +19,7 @@ from littlehorse.model import (
     ExternalEventDefId,
     OutputTopicRecord,
     ScheduledWfRunId,
+    WfRun,
     WfRunId,
     WorkflowEvent,
 )
@@ -93,6 +94,10 @@ class _Page:
         self._reported: set[tuple[str, bytes, bool, bool]] = set()
         # Serialized ids of the correlation keys that a change of the person has led to.
         self._changed_keys: set[bytes] = set()
+        # Whether the readers of keys and their ancestors are erased, by their names.
+        self._erased: dict[str, bool] = {}
+        # Serialized ids of the keys whose readers have been added.
+        self._keys_with_readers: set[bytes] = set()
 
     @property
     def _is_full(self) -> bool:
@@ -138,6 +143,8 @@ class _Page:
                     received[definition, key].add(guid)
         if owner is None:
             return is_chosen
+        if correlation is not None and evidence.place:
+            self._add_readers(index, correlation)
         if correlation is not None and any(theirs := series.ownership(self.subject, correlation)):
             return self._report_key(correlation.event.id, correlation, evidence.place, is_match=all(theirs))
         is_erased = self._report(*owner, evidence.place, is_match=is_chosen or evidence.is_match)
@@ -147,18 +154,53 @@ class _Page:
         return is_erased
 
     def _add_key(self, index: RunIndex, id: CorrelatedEventId, place: str, received: Collection[str] = ()) -> None:
-        """Adds a key that has or had an event of the person. It is erased unless it has any other event now."""
-        root = WfRunId(id=f"{id.external_event_def_id.name}/{id.key}")
-        records = (it for shard in index.shards for it in self._messages(index.view(shard), root))
-        correlation = next((it.correlation for it in records if isinstance(it, RunRecord)), Correlation())
-        is_match = all(series.ownership(self.subject, correlation, received))
-        self._report_key(id, correlation, place, is_match=is_match)
+        """Adds a key that has or had an event of the person. It is erased unless it has any other event now.
+
+        An event is not the person's for having been received if a run that stays reads the key too.
+        """
+        messages = self._find_messages(index, WfRunId(id=f"{id.external_event_def_id.name}/{id.key}"))
+        correlation = next((it.correlation for it in messages if isinstance(it, RunRecord)), Correlation())
+        if received and any(self._surviving_run(index, it) is not None for it in series.readers(correlation)):
+            received = ()
+        self._add_readers(index, correlation)
+        self._report_key(id, correlation, place, is_match=all(series.ownership(self.subject, correlation, received)))
+
+    def _add_readers(self, index: RunIndex, correlation: Correlation) -> None:
+        """Adds the open runs that stay, and would miss events if the key were deleted."""
+        if (key := correlation.event.id.SerializeToString()) in self._keys_with_readers:
+            return
+        self._keys_with_readers.add(key)
+        for id in series.readers_behind(correlation):
+            if (run := self._surviving_run(index, id)) is not None and not run.HasField("end_time"):
+                self.response.readers.add(key=correlation.event.id, wf_run=id)
+
+    def _surviving_run(self, index: RunIndex, id: WfRunId) -> WfRun | None:
+        """Returns a run, which may belong to another page; None if it does not exist or is erased."""
+        record = index.find_run_record(id)
+        row = None if record is None else self._services.keys.run_row(record)
+        return None if row is None or self._is_erased(index, id) else WfRun.FromString(row[0])
+
+    def _is_erased(self, index: RunIndex, id: WfRunId) -> bool:
+        if (name := run_name(id)) not in self._erased:
+            evidence = Evidence(self.subject)
+            for message in self._find_messages(index, id):
+                evidence.add(message)
+            self._erased[name] = (
+                name in self._chosen
+                or evidence.is_match
+                or (self._with_mentions and bool(evidence.place))
+                or (id.HasField("parent_wf_run_id") and self._is_erased(index, id.parent_wf_run_id))
+            )
+        return self._erased[name]
 
     def _report_key(self, id: CorrelatedEventId, correlation: Correlation, place: str, *, is_match: bool) -> bool:
         if is_match:
-            name = f"{id.external_event_def_id.name}/{id.key}"
+            name = f"{id.key}/{id.external_event_def_id.name}"
             self.response.examined_ms[name] = correlation.event.created_at.ToMilliseconds()
         return self._report("correlated_event", id, place, is_match=is_match, is_shared=True)
+
+    def _find_messages(self, index: RunIndex, id: WfRunId) -> Iterator[Message]:
+        return (it for shard in index.shards for it in self._messages(index.view(shard), id))
 
     def _messages(self, view: View, id: WfRunId) -> Iterator[Message]:
         keys = self._services.keys

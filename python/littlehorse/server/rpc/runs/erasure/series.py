@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
-from littlehorse.model import CorrelatedEvent
+from littlehorse.model import CorrelatedEvent, WfRunId
 from littlehorse.server.internal.record_pb2 import Correlation, NodeRecord, RunRecord
 from littlehorse.server.rpc.runs.erasure.matching import Evidence, Subject
+from littlehorse.text.run_ids import run_name
 
 
 def ownership(subject: Subject, correlation: Correlation, received: Collection[str] = ()) -> list[bool]:
@@ -18,8 +19,25 @@ def ownership(subject: Subject, correlation: Correlation, received: Collection[s
         is_received = any(id.guid in received for id in event.external_events)
         return evidence.is_match or (is_received and not evidence.has_other_value)
 
+    return [is_theirs(event) for event in _events(correlation)]
+
+
+def readers(correlation: Correlation) -> list[WfRunId]:
+    """Returns the runs that have received an event of a key or wait for one. Some may have been deleted."""
+    receivers = [id.wf_run_id for event in _events(correlation) for id in event.external_events]
+    return list({run_name(id): id for id in (*receivers, *(it.wf_run_id for it in correlation.waiting))}.values())
+
+
+def readers_behind(correlation: Correlation) -> list[WfRunId]:
+    """Returns the readers of a key that neither have its newest event nor wait for a later one."""
+    current = {run_name(it.wf_run_id) for it in correlation.event.external_events}
+    current.update(run_name(it.wf_run_id) for it in correlation.waiting)
+    return [id for id in readers(correlation) if run_name(id) not in current]
+
+
+def _events(correlation: Correlation) -> list[CorrelatedEvent]:
     newest = [correlation.event] if correlation.HasField("event") else []
-    return [is_theirs(event) for event in (*(earlier.event for earlier in correlation.earlier), *newest)]
+    return [*(earlier.event for earlier in correlation.earlier), *newest]
 
 
 def received_events(record: RunRecord | NodeRecord) -> Iterator[tuple[str, str, str]]:
