@@ -100,7 +100,7 @@ def test_a_person_is_erased(client: Client, real_lh: Lh, tmp_path: Path) -> None
     with receiver() as (received, url):
         assert real_lh(f"webhook put warehouse '{url}'").exit_code == 0
         listed = erase(real_lh, "customer=ann@example.com", "--dry-run")
-        events = [f"7/{paid}", f"ann@example.com/{paid}"]
+        events = [f"{paid}/7", f"{paid}/ann@example.com"]
         assert (set(listed["wf_runs"]), listed["correlated_events"], listed["erased"]) == (ids, events, False)
         assert listed["schedules"] == [scheduled.id]
         assert client.stub.GetWfRun(theirs[1].id).status == LHStatus.RUNNING

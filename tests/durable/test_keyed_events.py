@@ -165,8 +165,8 @@ def test_erasing_keeps_the_events_of_others(site: Site, lh: Lh) -> None:
 
     assert "would be partial" in lh("erase --where customer=dave --dry-run")
     report = json.loads(lh("erase --where customer=dave --output json"))
-    assert report["correlated_events"] == ["order/sale", "own/sale"]
-    kept = sorted(f"{key}/sale" for key in (*shared, "open"))
+    assert report["correlated_events"] == ["sale/order", "sale/own"]
+    kept = sorted(f"sale/{key}" for key in (*shared, "open"))
     assert report["shared_keys"] == sorted(it["id"] for it in report["mentions"]) == kept
     assert "lh correlated-events delete till_1/a/sale" in lh("erase --where customer=dave")
     assert site.client.start(sales, "erin", "reused", 1).result(timeout=60) == [2]
@@ -192,8 +192,8 @@ def test_erasing_keeps_a_key_that_another_run_reads(site: Site, lh: Lh) -> None:
 
     assert f"not received:\n  {loser.id}, of the key named/sale" in lh("erase --where customer=gina --dry-run")
     report = json.loads(lh("erase --where customer=gina --output json"))
-    assert (report["correlated_events"], report["shared_keys"]) == (["named/sale", "twice/sale"], ["stock/sale"])
-    assert report["missed_events"] == [{"key": "named/sale", "wf_run": loser.id}]
+    assert (report["correlated_events"], report["shared_keys"]) == (["sale/named", "sale/twice"], ["sale/stock"])
+    assert report["missed_events"] == [{"key": "sale/named", "wf_run": loser.id}]
     reader.send_event("resume")
     assert reader.result(timeout=60) == [1, 2]
 
@@ -209,7 +209,7 @@ def test_erasing_keeps_an_event_that_follows_the_search(site: Site, lh: Lh, monk
     send({"customer": "fred", "cents": 1})
     monkeypatch.setattr(erase, "_find", search_and_send)
     report = json.loads(lh("erase --where customer=fred --output json"))
-    assert (report["correlated_events"], report["shared_keys"]) == ([], ["busy/sale"])
+    assert (report["correlated_events"], report["shared_keys"]) == ([], ["sale/busy"])
     assert site.client.start(sales, "erin", "busy", 2).result(timeout=60) == [1, 2]
 
 

@@ -50,12 +50,15 @@ def erasure_result(
     message.update(
         {
             "wf_runs": list(found.runs),
-            "correlated_events": sorted(found.events),
+            "correlated_events": sorted(map(_event_first, found.events)),
             "schedules": sorted(found.schedules),
             "records": sorted(found.records),
-            "mentions": [{"kind": kind, "id": id, "place": place} for kind, id, place in mentions],
-            "shared_keys": sorted(found.shared_keys),
-            "missed_events": [{"key": key, "wf_run": run} for key, run in found.missed_events],
+            "mentions": [
+                {"kind": kind, "id": _event_first(id) if kind == "correlated-event" else id, "place": place}
+                for kind, id, place in mentions
+            ],
+            "shared_keys": sorted(map(_event_first, found.shared_keys)),
+            "missed_events": [{"key": _event_first(key), "wf_run": run} for key, run in found.missed_events],
             "changes": found.changes,
             "backups": [backup.directory for backup in backups.backups],
             "webhooks": list(webhooks),
@@ -77,6 +80,12 @@ def erasure_result(
     ]
     lines = [*_outcome(found, is_dry_run), *_copies(found, value, bool(backups.backups), webhooks, is_dry_run)]
     return CommandResult(message, tables, "\n".join(lines))
+
+
+def _event_first(name: str) -> str:
+    """Converts KEY/EVENT, which commands take, to EVENT/KEY, which programs read in the JSON output."""
+    key, _, event = name.rpartition("/")
+    return f"{event}/{key}"
 
 
 def _outcome(found: PersonalData, is_dry_run: bool) -> list[str]:
