@@ -13,7 +13,7 @@ USERS = {
     ),
     "littlehorse.server": (
         "littlehorse.server", "littlehorse.cli.commands.server", "littlehorse.cli.commands.backup",
-        "littlehorse.cli.data_files", "littlehorse.web.__main__",
+        "littlehorse.cli.data_files",
     ),
     "littlehorse.shard": ("littlehorse.shard", "littlehorse.server"),
     "rocksdict": ("littlehorse.shard", "littlehorse.server"),

@@ -126,7 +126,7 @@ def test_a_waiting_request_outlasts_a_child_that_has_served(
     """Also if the child dies before its first periodic heartbeat: that is no failure to start."""
     caplog.set_level("INFO")
     program = (
-        "import runpy, littlehorse.server.web_supervisor as it; it.HEARTBEAT_SECONDS = 3600; "
+        "import runpy, littlehorse.web_settings.process as it; it.HEARTBEAT_SECONDS = 3600; "
         "runpy.run_module('littlehorse.web', run_name='__main__')"
     )
     output = supervisor._Output()

@@ -22,15 +22,12 @@ import threading
 from collections.abc import Iterator
 
 from littlehorse.web_settings.listening_socket import BACKLOG, open_socket, url_of
-from littlehorse.web_settings.process import WebSettings
+from littlehorse.web_settings.process import HEARTBEAT, WebSettings
 
 logger = logging.getLogger(__name__)
 
 # With -P, files in the working directory cannot replace modules.
 COMMAND = (sys.executable, "-P", "-m", "littlehorse.web")
-# The line that the event loop of the child writes regularly.
-HEARTBEAT = b"alive"
-HEARTBEAT_SECONDS = 5.0
 # A child that writes nothing for this long hangs. A start on a busy machine is far shorter.
 SILENCE_SECONDS_MAX = 60.0
 # Limits the load that a child causes which fails again and again.

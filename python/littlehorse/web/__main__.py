@@ -14,8 +14,7 @@ import socket
 import sys
 from pathlib import Path
 
-from littlehorse.server.web_supervisor import HEARTBEAT, HEARTBEAT_SECONDS
-from littlehorse.web_settings.process import WebSettings
+from littlehorse.web_settings.process import HEARTBEAT, HEARTBEAT_SECONDS, WebSettings
 
 _PR_SET_PDEATHSIG = 1
 # When memory runs out, Linux ends this process before the server.

@@ -10,6 +10,9 @@ from urllib.parse import urlsplit
 from littlehorse.connection.loopback import is_loopback
 from littlehorse.web_settings.address import DEFAULT_ADDRESS, ServerTarget
 
+# The line that the event loop of a server's child process writes regularly.
+HEARTBEAT = b"alive"
+HEARTBEAT_SECONDS = 5.0
 # A proxy may or may not remove its path from requests. With these first parts, the two cases would look alike.
 _OWN_PATHS = ("api", "login", "v1")
 _ORIGIN = re.compile(r"(https?)://(\[[0-9a-f:]+\]|[a-z0-9._-]+)(?::(\d{1,5}))?", re.ASCII)
