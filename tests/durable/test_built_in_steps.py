@@ -182,6 +182,20 @@ async def test_a_former_child_with_its_own_workers_is_left_to_them() -> None:
     await config.aclose()
 
 
+async def test_a_former_child_is_not_left_to_the_workers_of_another_parent() -> None:
+    """04/TW-82: they may leave it for the same reason, or stop."""
+    deploy(order)
+    config = LHConfig()
+    async with AsyncClient() as client:
+        run = await client.start(order, " ab ")
+        deploy(order_without_child)
+        async with Workers([order_without_child]):
+            assert await run.result(timeout=DEADLINE_SECONDS) == "Ab"
+            assert len(config.stub().GetTaskWorkerGroup(TaskDefId(name="python-step/price")).task_workers) == 1
+            assert await FormerChildren(["order"], config)._workers_of("price") == set()
+    await config.aclose()
+
+
 async def test_absent_workers_do_not_use_up_a_limit_for_other_workflows() -> None:
     """04/TW-79"""
     deploy(title, shout)

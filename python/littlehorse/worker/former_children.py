@@ -26,6 +26,8 @@ from littlehorse.worker.task_worker import HEARTBEAT_CHANNEL, LHTaskWorker
 
 _log = Log("worker", former="LHTaskWorker")
 
+STAND_IN = "/former-child"
+"""Ends the id with which a worker registers for a former child, so that others do not take it for the child's own."""
 REFUSED_SECONDS = 600
 """How long a refused request is not repeated, because the audit log records each refusal."""
 
@@ -78,10 +80,10 @@ class FormerChildren:
         return found
 
     async def _workers_of(self, workflow: str) -> set[str]:
-        """Returns the ids of the workers that name a workflow; none if the server does not tell them."""
+        """Returns the ids of the workers that have a workflow; none if the server does not tell them."""
         client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
         group = await self._find(client.GetTaskWorkerGroup, TaskDefId(name=step_queue(workflow)))
-        return set() if group is None else set(group.task_workers)
+        return set() if group is None else {id for id in group.task_workers if not id.endswith(STAND_IN)}
 
     async def _find(self, rpc: Any, request: Message) -> Any:
         """Returns the response; None if there is no such object, or the worker may not read it."""

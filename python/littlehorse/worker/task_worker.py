@@ -165,9 +165,12 @@ class LHTaskWorker:
             await self._sleep(settings.TASK_DEF_RETRY_SECONDS)
         return None
 
+    def _registered_id(self) -> str:
+        return self._config.task_worker_id
+
     async def _heartbeats(self, task: LHTask) -> None:
         """Sends heartbeats regularly, and connects to the servers that the responses list."""
-        request = RegisterTaskWorkerRequest(task_worker_id=self._config.task_worker_id, task_def_id=task.task_def.id)
+        request = RegisterTaskWorkerRequest(task_worker_id=self._registered_id(), task_def_id=task.task_def.id)
         request = for_workflow(request, task.workflow)
         retry_after = settings.RECONNECT_MIN_SECONDS
         while self.is_running:

@@ -20,7 +20,7 @@ from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeo
 from littlehorse.worker.calling.hooks import Hook, check_hooks
 from littlehorse.worker.calling.processes import ProcessPool, check_for_process
 from littlehorse.worker.connection import describe
-from littlehorse.worker.former_children import FormerChildren
+from littlehorse.worker.former_children import STAND_IN, FormerChildren
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
 from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
 from littlehorse.worker.task import LHTask
@@ -186,6 +186,13 @@ class _EarlierStepsWorker(_RetryingWorker):
             super()._connect(reply, task)
 
 
+class _FormerChildWorker(_EarlierStepsWorker):
+    """Executes the built-in steps of a child that this program no longer has."""
+
+    def _registered_id(self) -> str:
+        return super()._registered_id() + STAND_IN
+
+
 class Workers:
     """Runs task functions during an `async with` block.
 
@@ -271,7 +278,7 @@ class Workers:
         self._running: list[asyncio.Task[None]] = []
         self._former_children = FormerChildren(steps, effective_config)
         self._create_for_child: Callable[[str], _RetryingWorker] = lambda child: create(
-            _EarlierStepsWorker, COMPUTING_TASK, next(iter(steps.values())), child
+            _FormerChildWorker, COMPUTING_TASK, next(iter(steps.values())), child
         )
 
     def _start_for_child(self, child: str) -> LHTaskWorker:
