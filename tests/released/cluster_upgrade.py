@@ -55,13 +55,17 @@ def upgrade(servers: Cluster, server: ServerProcess) -> None:
     servers.wait_for_voters()
 
 
-def fall_behind(servers: Cluster, server: ServerProcess, name: str, caught_up: str) -> None:
-    """Keeps a server down until it lacks entries of the run shard. It logs `caught_up` when it has a new copy."""
-    before = server.log().count(caught_up)
+def fall_behind(servers: Cluster, server: ServerProcess, name: str, *caught_up: str) -> None:
+    """Keeps a server down until it lacks entries of the run shard. A new copy makes it log one of `caught_up`."""
+
+    def copies() -> int:
+        return sum(map(server.log().count, caught_up))
+
+    before = copies()
     server.kill()
     write(servers.servers[0].address, name, LONG_TEXTS, secrets.token_hex(LONG_TEXT_BYTES // 2))
     server.start()
-    eventually(lambda: server.log().count(caught_up) > before, "it has a new copy", JOIN_SECONDS)
+    eventually(lambda: copies() > before, "it has a new copy", JOIN_SECONDS)
     servers.wait_for_voters()
 
 
@@ -82,7 +86,8 @@ def upgrade_during_joins(servers: Cluster, older: str) -> None:
         LittleHorseStub(channel).PutWfSpec(specs.wf_spec("keeps", lambda thread: thread.declare_str("text")))
         LittleHorseStub(channel).PutWfSpec(specs.wf_spec("nothing", lambda thread: None))
     with Notes(servers) as notes, Probe(first.address, "nothing"):
-        fall_behind(servers, third, "for-older", "; restarting")
+        # A release that copies all shards at once restarts to do so.
+        fall_behind(servers, third, "for-older", FETCHED, "; restarting")
         notes.work("one-is-new")
         print("an older server has caught up from an upgraded leader", flush=True)
         upgrade(servers, second)
