@@ -13,7 +13,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import Limit
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import deploy, task, workflow
-from littlehorse.durable.steps import BUILT_IN_STEPS
+from littlehorse.durable.compat import BUILT_IN_STEPS
 from littlehorse.model import CountTaskRunRequest, PutPrincipalRequest, ServerACL, ServerACLs, TaskDefId, TaskStatus
 from littlehorse.testing import Server
 from littlehorse.testing.plugin import set_environment

@@ -12,10 +12,10 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_release import set_release
+from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.limit import Limit
-from littlehorse.durable.steps import BUILT_IN_STEPS, BUILT_IN_TASK
 from littlehorse.durable.values.unions import require_distinct_members
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (

@@ -17,13 +17,14 @@ from dataclasses import dataclass
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse.durable.compat import BUILT_IN_STEPS, step_function
 from littlehorse.durable.compiler import waits  # noqa: F401  # it registers its constructs
 from littlehorse.durable.compiler.emit import emit_request, emit_source
 from littlehorse.durable.compiler.lower import lower_workflow
+from littlehorse.durable.compiler.names import UserCode
 from littlehorse.durable.compiler.parse.source import source_of
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.steps import BUILT_IN_STEPS, UserCode, step_function
 from littlehorse.durable.values.signature import signature_text
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.worker.task_definition import input_name
@@ -54,8 +55,7 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
         raise CompileError(
             f"{definition.name} cannot be compiled: {reason}", Location(code.co_filename, code.co_firstlineno)
         )
-    user_code = UserCode(source.function.__globals__)
-    graph = lower_workflow(definition, source, user_code)
+    graph = lower_workflow(definition, source, UserCode())
     described = emit_source(source, graph)
     inputs = {input_name(each): each.annotation for each in definition.signature.parameters.values()}
     described.signature = signature_text(inputs, definition.signature.return_annotation)
@@ -63,7 +63,7 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
         request=emit_request(definition.name, graph),
         source=described,
         tasks=graph.tasks,
-        steps={name: BUILT_IN_STEPS.get(name) or step_function(user_code) for name in sorted(graph.step_tasks)},
+        steps={name: BUILT_IN_STEPS.get(name) or step_function(definition) for name in sorted(graph.step_tasks)},
         children=graph.children,
         definitions=graph.definitions,
     )

@@ -1,10 +1,9 @@
-"""Describes how a run stores Python values. The compiler and the steps that workers execute share this folder.
+"""Describes how a run stores Python values.
 
 | File | Contents |
 |---|---|
 | `types.py` | the types that the compiler infers; a type determines the stored form of its values |
 | `annotations.py` | the type of an annotation, of a field, and of a constant |
-| `encoding.py` | converts between Python values and their stored form, without loss |
 | `passing.py` | checks that values arrive unchanged in a run, and in a task |
 | `differences.py` | compares a value strictly with the copy that was read back |
 | `losses.py` | tells losses from conversions, and explains them |

@@ -6,7 +6,6 @@ from datetime import UTC
 from typing import Any
 
 from littlehorse.durable.values.annotations import type_of
-from littlehorse.durable.values.encoding import Encoding
 from littlehorse.durable.values.passing import passed
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.type_definition_pb2 import TypeDefinition
@@ -14,16 +13,6 @@ from littlehorse.utils import extract_value
 from littlehorse.values.converter import codec_for
 from littlehorse.values.converter.json_values import to_json_value
 from littlehorse.values.converter.type_hints import to_typed_value
-
-
-class _AnyNames:
-    """Names for an encoding whose result is discarded."""
-
-    def name_of(self, thing: Any) -> str:
-        return ""
-
-    def find(self, name: str) -> Any:
-        raise LookupError(name)
 
 
 def as_sent(content: Any) -> Any:
@@ -39,7 +28,6 @@ def read_data(data: Any, annotation: Any, what: str) -> Any:
         raise SerdeException(f"{what} is empty, but must be {expected}")
     try:
         value = None if data is None else codec_for(annotation).from_json(data)
-        Encoding(_AnyNames()).encode(value, expected)
         return passed(value)  # the sender may have called the constructor, too
     except ValueError as error:
         raise SerdeException(f"{what} is not a valid {expected}: {error}") from error

@@ -3,25 +3,27 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import json
 from collections.abc import Callable, Iterator
-from datetime import datetime
-from functools import cached_property
 from inspect import Signature
 from types import NoneType
-from typing import Any
+from typing import Any, cast
 
-from littlehorse.durable.values.annotations import type_of
+from littlehorse.durable.values.annotations import classes_in, known_fields, type_of
 from littlehorse.durable.values.arguments import Floats, received
 from littlehorse.durable.values.differences import differences
-from littlehorse.durable.values.encoding import checked_json, classes_with_validators, require_stored_fields
-from littlehorse.durable.values.losses import Unstorable, lost_in_timestamp, require_no_loss
+from littlehorse.durable.values.losses import Unstorable, require_no_loss
+from littlehorse.durable.values.types import ANY, Type
+from littlehorse.durable.values.unions import field_annotations, has_validators
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.values.converter import UnsupportedAnnotation, codec_for, json_text
+from littlehorse.values.converter.codec import item_from_json
 from littlehorse.values.converter.codec_builder import unwrapped
-from littlehorse.values.converter.json_values import is_record
+from littlehorse.values.converter.json_values import is_record, to_json_value
+from littlehorse.values.converter.records import ObjectCodec
 from littlehorse.values.converter.type_hints import has_type, value_writer
 
 _CONTAINERS = (list, tuple, set, frozenset)
@@ -57,7 +59,7 @@ class Passage:
         self._definition = TypeDefinition() if self._is_any else self._codec.definition
         self._write = value_writer(annotation, self._definition)
 
-    @cached_property
+    @functools.cached_property
     def _validated(self) -> set[Any]:
         return classes_with_validators(self._annotation)
 
@@ -163,24 +165,54 @@ def passed(value: Any) -> Any:
     return value
 
 
-def has_timestamps(annotation: Any) -> bool:
-    """Returns whether the datetimes of an annotation are TIMESTAMPs in the contract, which have no time zone."""
-    return annotation not in (None, Any, object) and _has_timestamps(codec_for(annotation).definition)
+def checked_json(value: Any, annotation: Any) -> Any:
+    """Returns the form that the converter gives a value, if it reads that as the same value. Raises Unstorable."""
+    what = f"a value of {type(value).__qualname__}"
+    try:
+        data = to_json_value(value)
+        again = codec_for(annotation).from_json(data)
+    except (TypeError, ValueError) as error:
+        raise Unstorable(f"{what} cannot be stored: {error}") from error
+    require_no_loss(value, again, annotation, what, must_be_equal=True)
+    require_stored_fields(again, classes_with_validators(annotation), what)
+    return data
 
 
-def _has_timestamps(definition: TypeDefinition) -> bool:
-    if definition.HasField("inline_array_def"):
-        return _has_timestamps(definition.inline_array_def.array_type)
-    if definition.HasField("inline_map_def"):
-        return any(map(_has_timestamps, (definition.inline_map_def.key_type, definition.inline_map_def.value_type)))
-    return definition.primitive_type == VariableType.TIMESTAMP
+def require_stored_fields(value: Any, classes: set[Any], what: str) -> None:
+    """Raises Unstorable for a field that only the code of one of the classes restores: a run reads it without."""
+    pending = [value] if classes else []
+    while pending:
+        part = pending.pop()
+        if isinstance(part, (dict, list, tuple, set, frozenset)):
+            pending += part.values() if isinstance(part, dict) else part
+        elif is_record(part):
+            cls: Any = type(part)
+            fields = {name: getattr(part, name) for name, field in known_fields(cls).items() if field != ANY}
+            pending += fields.values()
+            if cls in classes:
+                _require_fields_in_json(part, fields, what)
 
 
-def require_utc(value: Any, what: str = "the value") -> None:
-    """Raises Unstorable unless a datetime, or each one in a container, is in UTC. `what` names its place."""
-    if isinstance(value, datetime):
-        if reason := lost_in_timestamp(value):
-            raise Unstorable(f"{what}: {reason}")
-    elif isinstance(value, (dict, *_CONTAINERS)):
-        for item in (*value, *value.values()) if isinstance(value, dict) else value:
-            require_utc(item, what)
+def _require_fields_in_json(record: Any, fields: dict[str, Any], what: str) -> None:
+    cls: Any = type(record)
+    data, codec, annotations = to_json_value(record), cast(ObjectCodec, codec_for(cls)), field_annotations(cls)
+    for name, value in fields.items():
+        place = f"{what}, at {cls.__qualname__}.{name}"
+        try:
+            stored = item_from_json(codec.fields[name], data[name], name) if name in data else value
+        except ValueError as error:
+            raise Unstorable(f"{place}: {error}") from error
+        require_no_loss(value, stored, annotations[name], place)
+
+
+def classes_with_validators(annotation: Any) -> set[Any]:
+    """Returns the classes of the records in an annotation whose own code runs when they are read."""
+    try:
+        return _classes_with_validators(type_of(annotation))
+    except UnsupportedAnnotation:  # no workflow can read such a value
+        return set()
+
+
+@functools.lru_cache(maxsize=1024)
+def _classes_with_validators(type: Type) -> set[Any]:
+    return set(filter(has_validators, classes_in(type)))

@@ -33,9 +33,9 @@ from littlehorse.durable.compiler.lower import (  # noqa: F401  # they register 
 from littlehorse.durable.compiler.lower.flow import Facts
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.workflow import lower_function
+from littlehorse.durable.compiler.names import UserCode
 from littlehorse.durable.compiler.parse.source import Source
 from littlehorse.durable.definitions import WorkflowDefinition
-from littlehorse.durable.steps import UserCode
 
 _PASSES_MAX = 100
 """Number of passes after which the inference is given up. Types only grow, and most workflows need two or three."""

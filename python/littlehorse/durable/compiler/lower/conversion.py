@@ -10,6 +10,8 @@ from decimal import Decimal
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import FUNCTION_TAG
+from littlehorse.durable.compat.encoding import TAG
+from littlehorse.durable.compat.operations import require_utc
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, parsed, variable
 from littlehorse.durable.compiler.lower import aliases
 from littlehorse.durable.compiler.lower.flow import Callee, Path
@@ -19,9 +21,7 @@ from littlehorse.durable.compiler.lower.steps import builtin, compute
 from littlehorse.durable.compiler.lower.value import NO_VALUE, NONE_VALUE, UNKNOWN, Share, Value, plain
 from littlehorse.durable.compiler.parse.records import constructor_may_change, reads_unset_fields
 from littlehorse.durable.values.annotations import class_of, classes_in, type_of, type_of_value
-from littlehorse.durable.values.encoding import TAG
 from littlehorse.durable.values.losses import Unstorable, not_json
-from littlehorse.durable.values.passing import has_timestamps, require_utc
 from littlehorse.durable.values.types import (
     ANY,
     JSON,
@@ -37,6 +37,7 @@ from littlehorse.durable.values.types import (
     join,
 )
 from littlehorse.model.common_enums_pb2 import VariableType
+from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.values.converter import UnsupportedAnnotation, codec_for
 from littlehorse.values.converter.json_values import is_pydantic_model, json_text
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
@@ -227,7 +228,7 @@ def _changed_by_any(source: Type, target: Type) -> Iterator[Type]:
 def _types_in_display(code: Lowering, expr: Expr) -> Iterator[Type]:
     """Yields the types of the items of a list or a dict display that mixes types, which their stored form names."""
     if expr.op == "dict" and expr.args and expr.args[0] is _TAG_KEY:
-        yield code.encoding.read_type(expr.args[1].args[0].data)
+        yield code.encoding.read_types(expr.args[1].args[0].data)[0]
     for each in expr.args if expr.op in ("list", "dict") else ():
         yield from _types_in_display(code, each)
 
@@ -284,3 +285,16 @@ def from_contract(code: Lowering, expr: Expr, annotation: Any, what: str) -> Val
         unwrapped = call("get", expr, literal(WRAPPER), expr)
         expr = call("if", call("ok", unwrapped), unwrapped, expr)._replace(may_fail=False)
     return Value(expr, type)
+
+
+def has_timestamps(annotation: Any) -> bool:
+    """Returns whether the datetimes of an annotation are TIMESTAMPs in the contract, which have no time zone."""
+    return annotation not in (None, Any, object) and _has_timestamps(codec_for(annotation).definition)
+
+
+def _has_timestamps(definition: TypeDefinition) -> bool:
+    if definition.HasField("inline_array_def"):
+        return _has_timestamps(definition.inline_array_def.array_type)
+    if definition.HasField("inline_map_def"):
+        return any(map(_has_timestamps, (definition.inline_map_def.key_type, definition.inline_map_def.value_type)))
+    return definition.primitive_type == VariableType.TIMESTAMP

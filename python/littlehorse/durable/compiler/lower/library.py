@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from enum import EnumType
 from typing import Any
 
+from littlehorse.durable.compat.operations import IMPURE, PURE
 from littlehorse.durable.compiler.expression import call, literal, variable
 from littlehorse.durable.compiler.lower import aliases, exceptions, hooks, loops, patterns, places, results
 from littlehorse.durable.compiler.lower.conversion import constant, merge
@@ -22,7 +23,6 @@ from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.operators import apply, evaluate, require_order, truth
 from littlehorse.durable.compiler.lower.steps import builtin, compute, compute_change
 from littlehorse.durable.compiler.lower.value import NO_VALUE, NONE_VALUE, UNKNOWN, Value, known, plain
-from littlehorse.durable.steps.operations import IMPURE, PURE
 from littlehorse.durable.values.annotations import fields_of
 from littlehorse.durable.values.types import (
     ANY,
@@ -91,7 +91,7 @@ def printable(code: Lowering, value: Value) -> Value:
 
 
 def call_function(code: Lowering, name: str, node: ast.Call) -> Value:
-    """Lowers a call of one of the functions of `durable.steps.operations`."""
+    """Lowers a call of one of the functions of `durable.compat.operations`."""
     if name in ("sorted", "min", "max") and any(each.arg == "key" for each in node.keywords):
         return by_key(code, name, node)
     takes_iterable = name in _TAKE_ITERABLES or name.startswith(_TAKE_ITERABLES_PREFIXES)

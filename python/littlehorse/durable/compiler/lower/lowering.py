@@ -9,18 +9,18 @@ from contextlib import contextmanager
 from itertools import islice
 from typing import Any, TypeVar
 
+from littlehorse.durable.compat.encoding import Encoding
 from littlehorse.durable.compiler.expression import Expr, to_assignment, untyped, variable
 from littlehorse.durable.compiler.graph import Graph, Line, Node, Thread
 from littlehorse.durable.compiler.lower import aliases, hooks
 from littlehorse.durable.compiler.lower.flow import Block, Facts, Path
 from littlehorse.durable.compiler.lower.scopes import Frame, Variable, position_of
 from littlehorse.durable.compiler.lower.value import NO_VALUE, UNKNOWN, Value
+from littlehorse.durable.compiler.names import UserCode
 from littlehorse.durable.compiler.parse.names import assigned_names, has_effects, parameter_names
 from littlehorse.durable.compiler.parse.source import Source
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import WorkflowDefinition
-from littlehorse.durable.steps import UserCode
-from littlehorse.durable.values.encoding import Encoding
 from littlehorse.durable.values.losses import Unstorable
 from littlehorse.durable.values.types import JSON, Kind, Type
 from littlehorse.model import wf_spec_pb2

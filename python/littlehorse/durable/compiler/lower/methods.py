@@ -7,6 +7,7 @@ import inspect
 from collections.abc import Sequence
 from typing import Any, Self
 
+from littlehorse.durable.compat.attributes import MODEL_METHODS
 from littlehorse.durable.compiler.expression import call, literal
 from littlehorse.durable.compiler.lower import access, aliases, hooks, library, loops, places, results
 from littlehorse.durable.compiler.lower.conversion import (
@@ -26,7 +27,6 @@ from littlehorse.durable.compiler.lower.steps import Operation, compute, compute
 from littlehorse.durable.compiler.lower.value import NO_VALUE, NONE_VALUE, Value, known
 from littlehorse.durable.compiler.parse.changes import CHANGING_METHODS, changed_parameters
 from littlehorse.durable.compiler.parse.names import has_effects
-from littlehorse.durable.steps.attributes import MODEL_METHODS
 from littlehorse.durable.values.annotations import class_of
 from littlehorse.durable.values.types import ANY, DYNAMIC, JSON, STR, Kind, Type, container, fits, join
 from littlehorse.worker.task_definition import resolved_signature

@@ -6,6 +6,7 @@ import ast
 from collections.abc import Mapping, Sequence
 from enum import Enum
 
+from littlehorse.durable.compat.operations import IMPURE, OPERATIONS
 from littlehorse.durable.compiler.expression import Expr, call, literal
 from littlehorse.durable.compiler.lower import aliases, hooks, results
 from littlehorse.durable.compiler.lower.conversion import constant, convert, guarded, merge
@@ -14,7 +15,6 @@ from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.steps import builtin, compute
 from littlehorse.durable.compiler.lower.value import NONE_VALUE, UNKNOWN, Value, known
 from littlehorse.durable.compiler.parse.names import has_effects
-from littlehorse.durable.steps.operations import IMPURE, OPERATIONS
 from littlehorse.durable.values.types import (
     BOOL,
     NONE,

@@ -155,7 +155,7 @@ def _sum(start: Type, item: Type) -> Type:
 
 
 def of_function(name: str, arguments: Sequence[Value], keywords: Mapping[str, Value]) -> Type:
-    """Returns the type of the result of a function of `durable.steps.operations`."""
+    """Returns the type of the result of a function of `durable.compat.operations`."""
     types = [each.type for each in arguments]
     if name in _FUNCTIONS:
         has_zone = any(each.type.kind is Kind.ANY for each in (*arguments, *keywords.values()) if not _is_offset(each))

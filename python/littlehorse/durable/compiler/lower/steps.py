@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from littlehorse.definitions.spec_extensions import cancel_by, store_in
+from littlehorse.durable.compat import BUILT_IN_TASK, task_of_workflow
 from littlehorse.durable.compiler.expression import NULL, Expr, call, literal, output, to_assignment, variable
 from littlehorse.durable.compiler.graph import Edge, Node
 from littlehorse.durable.compiler.lower import aliases
@@ -15,7 +16,6 @@ from littlehorse.durable.compiler.lower.jumps import innermost, throw
 from littlehorse.durable.compiler.lower.lowering import HAS_RETURNED, MAIN, Lowering
 from littlehorse.durable.compiler.lower.value import NO_VALUE, Value
 from littlehorse.durable.compiler.parse.records import attribute_beside_fields
-from littlehorse.durable.steps import BUILT_IN_TASK, task_of_workflow
 from littlehorse.durable.values.annotations import classes_in
 from littlehorse.durable.values.types import ANY, BOOL, Kind, Type, has_kind
 from littlehorse.model import wf_spec_pb2
@@ -77,7 +77,7 @@ def add_wait(code: Lowering, message: wf_spec_pb2.Node, title: str = "") -> Expr
 
 
 class Operation(NamedTuple):
-    """What a step does: `kind` and `name` are those of `call` in `durable.steps.execution`."""
+    """What a step does: `kind` and `name` are those of `call` in `durable.compat.execution`."""
 
     kind: str
     name: str
@@ -86,7 +86,7 @@ class Operation(NamedTuple):
 
 
 def builtin(name: str) -> Operation:
-    """Returns an operation of `durable.steps.operations`."""
+    """Returns an operation of `durable.compat.operations`."""
     return Operation("builtin", name)
 
 

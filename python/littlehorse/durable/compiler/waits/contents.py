@@ -3,28 +3,16 @@
 from __future__ import annotations
 
 import ast
-from dataclasses import dataclass
 from typing import Any
 
+from littlehorse.durable.compat.encoding import ContentReader
 from littlehorse.durable.compiler.expression import Expr
 from littlehorse.durable.compiler.lower.conversion import declared_type
 from littlehorse.durable.compiler.lower.lowering import Lowering
 from littlehorse.durable.compiler.lower.steps import Operation, compute
 from littlehorse.durable.compiler.lower.value import UNKNOWN, Value
 from littlehorse.durable.compiler.parse.names import names_in
-from littlehorse.durable.values.contents import read_data
 from littlehorse.durable.values.types import JSON
-
-
-@dataclass(frozen=True)
-class _Reader:
-    """The function of the step that converts content. `what` names the content in errors."""
-
-    annotation: Any
-    what: str
-
-    def __call__(self, data: Any) -> Any:
-        return read_data(data, self.annotation, self.what)
 
 
 def read_content(code: Lowering, content: Expr, annotation: Any, what: str) -> Value:
@@ -32,7 +20,7 @@ def read_content(code: Lowering, content: Expr, annotation: Any, what: str) -> V
     type = declared_type(code, annotation, what)
     if type == JSON:
         return Value(content, JSON)
-    name = code.user_code.name_of(_Reader(annotation, what.capitalize()), what)
+    name = code.user_code.name_of(ContentReader(annotation, what.capitalize()), what)
     return Value(compute(code, Operation("code", name), [Value(content, JSON)], type).expr, type)
 
 

@@ -8,6 +8,7 @@ import re
 from typing import Any
 
 from littlehorse.durable import primitives
+from littlehorse.durable.compat.operations import IMPURE
 from littlehorse.durable.compiler.expression import Expr, call, literal, variable
 from littlehorse.durable.compiler.graph import Node
 from littlehorse.durable.compiler.lower import hooks
@@ -23,7 +24,6 @@ from littlehorse.durable.compiler.parse.names import parameter_names
 from littlehorse.durable.compiler.waits.branches import wait_for_condition
 from littlehorse.durable.compiler.waits.calls import named_arguments
 from littlehorse.durable.compiler.waits.contents import annotation_in, read_content
-from littlehorse.durable.steps.operations import IMPURE
 from littlehorse.durable.values.types import JSON, STR, Kind, list_of
 from littlehorse.model import PutExternalEventDefRequest, PutWorkflowEventDefRequest, VariableType, wf_spec_pb2
 

@@ -17,15 +17,19 @@ The output has `value` and `changed`, or `failure`.
 from __future__ import annotations
 
 import functools
+import inspect
 import json
+import re
 from collections.abc import Callable
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
-from littlehorse.durable.steps.attributes import require_public, require_public_fields
-from littlehorse.durable.steps.operations import OPERATIONS
-from littlehorse.durable.steps.user_code import UserCode
-from littlehorse.durable.values.encoding import Encoding
+from littlehorse.durable.compat.attributes import require_public, require_public_fields
+from littlehorse.durable.compat.encoding import ContentReader, Encoding, only_one
+from littlehorse.durable.compat.operations import OPERATIONS
+from littlehorse.durable.compat.user_code import UserCode
+from littlehorse.durable.definitions import WorkflowDefinition
+from littlehorse.durable.values.annotations import type_of
 from littlehorse.durable.values.failures import failure_of
 from littlehorse.durable.values.losses import Unstorable
 from littlehorse.durable.values.types import Kind
@@ -41,8 +45,9 @@ def task_of_workflow(workflow: str) -> str:
     return f"{workflow}-{BUILT_IN_TASK}"
 
 
-def step_function(code: UserCode) -> Callable[..., Any]:
-    """Returns the task function that executes operations with these classes and functions."""
+def step_function(definition: WorkflowDefinition[..., Any]) -> Callable[[str, list[Any]], dict[str, Any]]:
+    """Returns the function of the TaskDef `task_of_workflow`. It reads the source only when a step needs a name."""
+    code = UserCode(inspect.unwrap(definition.function))
 
     def python_step(operation: str, values: list[Any]) -> dict[str, Any]:
         return execute(_parse(operation), values, code)
@@ -55,7 +60,7 @@ def python_step(operation: str, values: list[Any]) -> dict[str, Any]:
     return execute(_parse(operation), values, _NO_CODE)
 
 
-_NO_CODE = UserCode({})
+_NO_CODE = UserCode(None)
 
 BUILT_IN_STEPS: dict[str, Callable[..., Any]] = {BUILT_IN_TASK: python_step}
 """The task functions that need no code of the user, by the names of their TaskDefs."""
@@ -67,11 +72,10 @@ def execute(operation: dict[str, Any], data: list[Any], code: UserCode) -> dict[
     """Executes an operation on stored values, and returns the output of its task."""
     encoding = Encoding(code)
     try:
-        types = [encoding.read_type(each) for each in operation["types"]]
-        values = list(map(encoding.decode, data, types))
+        values = list(map(encoding.restore, data, operation["types"]))
         positional = len(values) - len(operation["keywords"])
         arguments, keywords = values[:positional], dict(zip(operation["keywords"], values[positional:], strict=True))
-        function = _function(operation["call"], arguments, keywords, code)
+        function = _function(operation, arguments, keywords, code)
     except (LookupError, TypeError, ValueError) as error:
         return _fatal(error)
     changed, changed_type = operation["changes"] or (None, [])
@@ -88,22 +92,28 @@ def execute(operation: dict[str, Any], data: list[Any], code: UserCode) -> dict[
         if any(text != repr(values[at]) for at, text in enumerate(before) if at != changed):
             raise Unstorable(f"{operation['call'][1]} has changed an argument: let it return the new value instead")
         output = {}
-        if operation["result"] is not None:
-            expected = encoding.read_type(operation["result"])
-            output["value"] = failure_of(result) if expected.kind is Kind.ERROR else encoding.encode(result, expected)
+        if (expected := operation["result"]) is not None:
+            output["value"] = failure_of(result) if expected[0] == Kind.ERROR else encoding.store(result, expected)
         if changed is not None:
-            output["changed"] = encoding.encode(values[changed], encoding.read_type(changed_type))
+            output["changed"] = encoding.store(values[changed], changed_type)
         json_text(output)
     except (LookupError, ValueError, UnsupportedAnnotation) as error:
         return _fatal(error)
     return output
 
 
-def _function(call: list[str], arguments: list[Any], keywords: dict[str, Any], code: UserCode) -> Callable[..., Any]:
-    kind, name = call
-    if kind in ("builtin", "code"):
-        found: Callable[..., Any] = OPERATIONS[name] if kind == "builtin" else code.find(name)
-        return found
+def _function(
+    operation: dict[str, Any], arguments: list[Any], keywords: dict[str, Any], code: UserCode
+) -> Callable[..., Any]:
+    kind, name = operation["call"]
+    if kind == "builtin":
+        return OPERATIONS[name]
+    if kind == "code":
+        found = code.find(name)
+        if len(found) > 1:
+            found = [each for each in found if _matches(each, arguments, keywords, operation["result"], code)]
+        function: Callable[..., Any] = only_one(found, name)
+        return function
     if kind not in ("attribute", "method"):
         raise LookupError(f"There is no operation of the kind {kind}")
     require_public(name, arguments[0])
@@ -117,6 +127,23 @@ def _function(call: list[str], arguments: list[Any], keywords: dict[str, Any], c
         return list(result) if isinstance(receiver, dict) and name in ("keys", "values", "items") else result
 
     return call_method
+
+
+def _matches(function: Any, arguments: list[Any], keywords: dict[str, Any], result: Any, code: UserCode) -> bool:
+    """Returns whether a step with these arguments and this type of result may call a function."""
+    if isinstance(function, ContentReader):
+        return _without_numbers(Encoding(code).describe(type_of(function.annotation))) == _without_numbers(result)
+    try:
+        inspect.signature(function).bind(*arguments, **keywords)
+    except TypeError:
+        return False
+    except ValueError:  # it is written in C
+        return True
+    return True
+
+
+def _without_numbers(description: list[Any]) -> str:
+    return re.sub(r"#\d+", "", json.dumps(description))
 
 
 def _fatal(error: Exception) -> dict[str, Any]:

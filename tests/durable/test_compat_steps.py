@@ -1,12 +1,13 @@
 """A step executes only the listed operations and the workflow's own code, and never stores a value inexactly."""
 
+import json
+from collections import defaultdict
 from typing import Any
 
 import pytest
 
-from littlehorse.durable.steps import UserCode
-from littlehorse.durable.steps.execution import execute
-from tests.durable.compiler import shop
+from littlehorse.durable import workflow
+from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, step_function
 
 STR, INT, UUID = ["str", None], ["int", None], ["text", ":UUID"]
 ANY = ["any", None]
@@ -14,10 +15,31 @@ CLASS = (ANY, {"$python": ["class", ":int"]})
 CLASSES = (ANY, [CLASS[1]])
 
 
-def output_of(call: list[str], values: list[tuple[Any, Any]], result: Any = STR) -> dict[str, Any]:
+def halve(number: int) -> int:
+    return number // 2
+
+
+def fill(numbers: list[int], count: int) -> None:
+    numbers.extend(range(count))
+
+
+def new_counts() -> dict[str, int]:
+    return defaultdict(int)
+
+
+@workflow
+async def count() -> int:
+    return len(new_counts())
+
+
+STEP = step_function(count)
+
+
+def output_of(call: list[str], values: list[tuple[Any, Any]], result: Any = STR, step: Any = STEP) -> dict[str, Any]:
     operation = {"call": call, "types": [type for type, _ in values], "keywords": [], "result": result}
     operation |= {"changes": None, "raises": call[0] == "code"}
-    return execute(operation, [data for _, data in values], UserCode(vars(shop)))
+    output: dict[str, Any] = step(json.dumps(operation), [data for _, data in values])
+    return output
 
 
 def test_a_function_that_the_workflow_no_longer_uses_is_found_in_its_module() -> None:
@@ -31,8 +53,7 @@ def test_a_format_reads_public_attributes_and_keeps_its_errors() -> None:
 
 @pytest.mark.parametrize("name", ["object.__getattribute__", "NoneType.__new__"])
 def test_a_step_without_code_of_the_user_finds_no_function(name: str) -> None:
-    with pytest.raises(LookupError):
-        UserCode({}).find(name)
+    assert f"has no {name}" in output_of(["code", name], [], step=BUILT_IN_STEPS[BUILT_IN_TASK])["failure"]["message"]
 
 
 @pytest.mark.parametrize(

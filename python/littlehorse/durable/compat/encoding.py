@@ -6,10 +6,12 @@ or a list.
 
 from __future__ import annotations
 
-import functools
+import contextlib
+import itertools
 import json
+from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
-from typing import Any, Protocol, cast
+from typing import Any, Protocol
 from zoneinfo import ZoneInfo
 
 from littlehorse.definitions.spec_extensions import TYPE_TAG
@@ -17,19 +19,18 @@ from littlehorse.durable.values.annotations import (
     TEXT_CLASSES,
     annotation_of,
     class_of,
-    classes_in,
     fields_of,
-    known_fields,
     type_of,
     type_of_value,
 )
-from littlehorse.durable.values.losses import Unstorable, lost_in_text, not_json, require_no_loss
+from littlehorse.durable.values.contents import read_data
+from littlehorse.durable.values.differences import differences
+from littlehorse.durable.values.losses import Unstorable, lost_in_text, not_json
+from littlehorse.durable.values.passing import checked_json
 from littlehorse.durable.values.types import ANY, JSON, NUMBERS, SETS, Kind, Type
-from littlehorse.durable.values.unions import field_annotations, has_validators
+from littlehorse.exceptions import SerdeException
 from littlehorse.values.converter import UnsupportedAnnotation, codec_for
-from littlehorse.values.converter.codec import item_from_json
-from littlehorse.values.converter.json_values import is_pydantic_model, is_record, to_json_value
-from littlehorse.values.converter.records import ObjectCodec
+from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
 
 TAG = TYPE_TAG
 
@@ -45,8 +46,18 @@ class Names(Protocol):
     def name_of(self, thing: Any) -> str:
         """Returns the name."""
 
-    def find(self, name: str) -> Any:
-        """Returns the class or function. Raises LookupError."""
+    def find(self, name: str) -> list[Any]:
+        """Returns the classes or functions that a name may stand for. Raises LookupError."""
+
+
+def only_one(matches: list[Any], what: object) -> Any:
+    """Returns the one meaning of a name that matches the step. Raises LookupError."""
+    if len(matches) != 1:
+        raise LookupError(
+            f"The workflow uses several functions or classes with one name, and it is unknown which is {what}. "
+            "Let a worker of the release that deployed this version finish its runs"
+        )
+    return matches[0]
 
 
 class Encoding:
@@ -60,19 +71,40 @@ class Encoding:
         name = self._name(type.cls) if type.cls is not None and type.kind is not Kind.ERROR else None
         return [type.kind.value, name, *map(self.describe, type.args)]
 
-    def read_type(self, description: list[Any]) -> Type:
-        """Returns the type that `describe` has described."""
+    def read_types(self, description: list[Any]) -> list[Type]:
+        """Returns the types that a description may stand for: several if classes share a name."""
         kind, name, *args = description
-        return Type(Kind(kind), tuple(map(self.read_type, args)), name and self._class(name))
+        choices = itertools.product(self._classes(name) if name else [None], *map(self.read_types, args))
+        return [Type(Kind(kind), tuple(parts), cls) for cls, *parts in choices]
+
+    def store(self, value: Any, description: list[Any]) -> Any:
+        """Returns the stored form of a value of a described type. Raises Unstorable."""
+        *others, last = self.read_types(description)
+        for type in others:
+            with contextlib.suppress(Unstorable):  # the value has another class of that name
+                return self.encode(value, type)
+        return self.encode(value, last)
+
+    def restore(self, data: Any, description: list[Any]) -> Any:
+        """Returns the value of stored data of a described type. Raises ValueError, LookupError or TypeError."""
+        types, values = self.read_types(description), list[Any]()
+        if len(types) == 1:
+            return self.decode(data, types[0])
+        for type in types:
+            with contextlib.suppress(LookupError, TypeError, ValueError):  # the data are of another class of that name
+                value = self.decode(data, type)
+                if self.encode(value, type) == data and all(differences(value, other) for other in values):
+                    values.append(value)
+        return only_one(values, types[0])
+
+    def _classes(self, name: str) -> list[Any]:
+        found = [_STANDARD_CLASSES[name[1:]]] if name.startswith(":") else self._names.find(name)
+        if not (classes := [each for each in found if isinstance(each, type)]):
+            raise LookupError(f"{name} is not a class")
+        return classes
 
     def _name(self, cls: type) -> str:
         return f":{cls.__name__}" if _STANDARD_CLASSES.get(cls.__name__) is cls else self._names.name_of(cls)
-
-    def _class(self, name: str) -> Any:
-        found = _STANDARD_CLASSES[name[1:]] if name.startswith(":") else self._names.find(name)
-        if not isinstance(found, type):
-            raise LookupError(f"{name} is not a class")
-        return found
 
     def encode(self, value: Any, expected: Type) -> Any:
         """Returns the stored form of a value. Raises Unstorable."""
@@ -185,13 +217,13 @@ class Encoding:
             case ["dict", pairs]:
                 return dict(self._decode_any(pairs))
             case ["class", name]:
-                return self._class(name)
+                return only_one(self._classes(name), name)
             case ["zone", zone]:
                 return ZoneInfo(zone) if isinstance(zone, str) else timezone(timedelta(seconds=zone))
             case ["zoned", [text, zone, fold]]:
                 return datetime.fromisoformat(text).replace(tzinfo=ZoneInfo(zone), fold=fold)
         description, content = data[TAG]
-        return self.decode(content, self.read_type(description))
+        return self.restore(content, description)
 
 
 _JSON_OBJECT = Type(Kind.DICT, (Type(Kind.STR), JSON))
@@ -201,54 +233,27 @@ def _has_number_values(key: Type) -> bool:
     return key.kind is Kind.ENUM and all(isinstance(member.value, int) for member in key.cls)
 
 
-def checked_json(value: Any, annotation: Any) -> Any:
-    """Returns the form that the converter gives a value, if it reads that as the same value. Raises Unstorable."""
-    what = f"a value of {type(value).__qualname__}"
-    try:
-        data = to_json_value(value)
-        again = codec_for(annotation).from_json(data)
-    except (TypeError, ValueError) as error:
-        raise Unstorable(f"{what} cannot be stored: {error}") from error
-    require_no_loss(value, again, annotation, what, must_be_equal=True)
-    require_stored_fields(again, classes_with_validators(annotation), what)
-    return data
+class _AnyNames:
+    """Names for an encoding whose result is discarded."""
+
+    def name_of(self, thing: Any) -> str:
+        return ""
+
+    def find(self, name: str) -> list[Any]:
+        raise LookupError(name)
 
 
-def require_stored_fields(value: Any, classes: set[Any], what: str) -> None:
-    """Raises Unstorable for a field that only the code of one of the classes restores: a run reads it without."""
-    pending = [value] if classes else []
-    while pending:
-        part = pending.pop()
-        if isinstance(part, (dict, list, tuple, set, frozenset)):
-            pending += part.values() if isinstance(part, dict) else part
-        elif is_record(part):
-            cls: Any = type(part)
-            fields = {name: getattr(part, name) for name, field in known_fields(cls).items() if field != ANY}
-            pending += fields.values()
-            if cls in classes:
-                _require_fields_in_json(part, fields, what)
+@dataclass(frozen=True)
+class ContentReader:
+    """The function of the step that converts the content of an event or a form. `what` names it in errors."""
 
+    annotation: Any
+    what: str
 
-def _require_fields_in_json(record: Any, fields: dict[str, Any], what: str) -> None:
-    cls: Any = type(record)
-    data, codec, annotations = to_json_value(record), cast(ObjectCodec, codec_for(cls)), field_annotations(cls)
-    for name, value in fields.items():
-        place = f"{what}, at {cls.__qualname__}.{name}"
+    def __call__(self, data: Any) -> Any:
+        value, expected = read_data(data, self.annotation, self.what), type_of(self.annotation)
         try:
-            stored = item_from_json(codec.fields[name], data[name], name) if name in data else value
+            Encoding(_AnyNames()).encode(value, expected)
         except ValueError as error:
-            raise Unstorable(f"{place}: {error}") from error
-        require_no_loss(value, stored, annotations[name], place)
-
-
-def classes_with_validators(annotation: Any) -> set[Any]:
-    """Returns the classes of the records in an annotation whose own code runs when they are read."""
-    try:
-        return _classes_with_validators(type_of(annotation))
-    except UnsupportedAnnotation:  # no workflow can read such a value
-        return set()
-
-
-@functools.lru_cache(maxsize=1024)
-def _classes_with_validators(type: Type) -> set[Any]:
-    return set(filter(has_validators, classes_in(type)))
+            raise SerdeException(f"{self.what} is not a valid {expected}: {error}") from error
+        return value

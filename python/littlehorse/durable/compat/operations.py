@@ -21,8 +21,9 @@ from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from littlehorse.durable.values.failures import split
-from littlehorse.durable.values.passing import passed, require_utc
+from littlehorse.durable.values.failures import failure_of_class
+from littlehorse.durable.values.losses import Unstorable, lost_in_timestamp
+from littlehorse.durable.values.passing import passed
 from littlehorse.values.converter.json_values import to_json_value
 
 Function = Callable[..., Any]
@@ -96,6 +97,44 @@ def _set_slice(items: Any, start: Any, stop: Any, step: Any, *new: Any) -> None:
         del items[start:stop:step]
 
 
+def require_utc(value: Any, what: str = "the value") -> None:
+    """Raises Unstorable unless a datetime, or each one in a container, is in UTC. `what` names its place."""
+    if isinstance(value, datetime):
+        if reason := lost_in_timestamp(value):
+            raise Unstorable(f"{what}: {reason}")
+    elif isinstance(value, (dict, list, tuple, set, frozenset)):
+        for item in (*value, *value.values()) if isinstance(value, dict) else value:
+            require_utc(item, what)
+
+
+def split(failures: list[Any], clauses: list[list[str]], answers: list[bool]) -> list[Any]:
+    """Returns the failures that `except*` selects, with the same part of each nested group. Raises Unstorable.
+
+    `clauses` has the names of the classes of each clause. A failure is selected if the answer for its first matching
+    clause is true; the last answer is that for no match.
+    """
+    selected = []
+    for failure in failures:
+        if "BaseExceptionGroup" not in failure["classes"]:
+            matching = (at for at, names in enumerate(clauses) if set(names) & set(failure["classes"]))
+            selected += [failure] if answers[next(matching, -1)] else []
+            continue
+        members = failure["fields"].get("exceptions")
+        if members is None:
+            raise Unstorable(
+                "a run cannot split the group of a task that has more than 8 KiB or a class of its own: "
+                "catch it with `except`"
+            )
+        if (part := split(members, clauses, answers)) == members:
+            selected.append(failure)
+        elif part:
+            message = failure["fields"]["message"]
+            text = f"{message} ({len(part)} sub-exception{'s' if len(part) > 1 else ''})"
+            fields = {"message": message, "exceptions": part}
+            selected.append(failure_of_class(ExceptionGroup, text) | {"fields": fields})
+    return selected
+
+
 SYNTAX: dict[str, Function] = {
     **_named("operator.", operator, "add sub mul truediv floordiv mod pow lshift rshift and_ or_ xor matmul"),
     **_named("operator.", operator, "neg pos invert eq ne lt le gt ge contains getitem setitem delitem"),
@@ -116,6 +155,6 @@ SYNTAX: dict[str, Function] = {
     "min.by": _choose_by(min),
     "max.by": _choose_by(max),
 }
-"""Operations that the compiler uses for Python's syntax."""
+"""Operations that stand for Python's syntax."""
 
 OPERATIONS = PURE | IMPURE | SYNTAX

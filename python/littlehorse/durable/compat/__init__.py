@@ -1,0 +1,16 @@
+"""Executes the steps of WfSpecs that earlier releases compiled from Python, so that their open runs finish.
+
+Such a WfSpec has a task for each part of an expression that the server cannot evaluate. The task carries the name of an
+operation and values, never code.
+
+| File | Contents |
+|---|---|
+| `execution.py` | the task |
+| `operations.py`, `attributes.py` | the operations of the standard library; the limits on attributes and methods |
+| `encoding.py` | the stored form of values |
+| `user_code.py`, `reach.py` | the user's functions and classes by their names; the search for them in a workflow |
+"""
+
+from littlehorse.durable.compat.execution import BUILT_IN_STEPS, BUILT_IN_TASK, step_function, task_of_workflow
+
+__all__ = ["BUILT_IN_STEPS", "BUILT_IN_TASK", "step_function", "task_of_workflow"]

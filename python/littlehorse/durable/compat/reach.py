@@ -1,0 +1,378 @@
+"""Searches a workflow and its `async` helpers for the classes and functions that its steps may name.
+
+| Thing | Name |
+|---|---|
+| a class, a function, a class method of its own class | its qualified name |
+| any other callable | the text of the call, such as `logger.info`; its `__name__` if a variable holds it |
+| the check of the content of an event or a form | `the event paid`, `the form approval` |
+
+The search follows the order in which WfSpecs were compiled. That order is open for code that may have been left out as
+unreachable, for code that was compiled where it is used, and for classes that only annotations mention.
+"""
+
+from __future__ import annotations
+
+import ast
+import builtins
+import contextlib
+import functools
+import inspect
+import linecache
+import re
+import sysconfig
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, get_args
+
+from littlehorse.durable import primitives
+from littlehorse.durable.compat.encoding import ContentReader
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.values.annotations import known_fields, type_of
+from littlehorse.durable.values.types import JSON, Kind, Type
+from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.worker.task_definition import resolved_signature
+
+_LIBRARIES = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))
+_JUMPS = (ast.Return, ast.Raise, ast.Break, ast.Continue)
+
+
+@functools.lru_cache(maxsize=16)
+def _bodies(source: str) -> dict[tuple[str, int], list[ast.stmt]]:
+    """Returns the body of each `async def` of a module, by its name and its first line."""
+    trees = (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.AsyncFunctionDef))
+    return {(tree.name, min([tree.lineno, *(it.lineno for it in tree.decorator_list)])): tree.body for tree in trees}
+
+
+def _arguments(parameters: list[str], call: ast.Call) -> dict[str, ast.expr]:
+    return dict(zip(parameters, call.args, strict=False)) | {str(each.arg): each.value for each in call.keywords}
+
+
+class _Scope:
+    """One call of a function. `constants` has the objects that each name may stand for."""
+
+    def __init__(self, function: Any, constants: Mapping[str, list[Any]], varying: set[str]) -> None:
+        code = function.__code__
+        self.globals = vars(builtins) | function.__globals__
+        for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
+            with contextlib.suppress(ValueError):  # the variable has no value
+                self.globals[name] = cell.cell_contents
+        self.constants: dict[str, list[Any]] = {name: [] for name in (*code.co_varnames, *code.co_cellvars)}
+        self.constants |= constants
+        self.inner: dict[str, Any] = {}
+        """The syntax trees of the inner functions, by their names."""
+        self.varying = varying
+        """The variables whose values only a run knows."""
+
+    def objects(self, node: ast.AST | None) -> list[Any]:
+        """Returns the objects that a literal, a name or a dotted name may stand for."""
+        match node:
+            case ast.Constant(value=value):
+                return [value]
+            case ast.Name(id=name):
+                return self.constants.get(name, [self.globals[name]] if name in self.globals else [])
+            case ast.Attribute(value=owner, attr=name):
+                return [getattr(each, name) for each in self.objects(owner) if hasattr(each, name)]
+        return []
+
+    def annotations(self, node: ast.expr | None) -> list[Any]:
+        """Returns the type that an expression such as `list[Item]` stands for, if it is known."""
+        if isinstance(node, ast.Constant) and isinstance(node.value, str):
+            node = ast.parse(node.value, mode="eval").body
+        if node is None or any(isinstance(each, ast.Call) for each in ast.walk(node)):
+            return []
+        names = {each.id: self.objects(each) for each in ast.walk(node) if isinstance(each, ast.Name)}
+        if not all(names.values()):
+            return []
+        return [eval(ast.unparse(node), {name: found[0] for name, found in names.items()})]
+
+    def varies(self, node: ast.AST) -> bool:
+        """Returns whether only a run knows the value of an expression."""
+        return any(isinstance(it, ast.Await) or getattr(it, "id", None) in self.varying for it in ast.walk(node))
+
+    def is_open(self, test: ast.expr) -> bool:
+        """Returns whether neither constants nor types decide a condition."""
+        match test:
+            case ast.BoolOp(values=parts):
+                return all(map(self.is_open, parts))
+            case ast.UnaryOp(operand=part):
+                return self.is_open(part)
+            case ast.Compare(ops=[ast.Is() | ast.IsNot()]) | ast.Call(func=ast.Name(id="isinstance")):
+                return False
+        return self.varies(test)
+
+
+class Reach:
+    """What a workflow function reaches. `things` has all that share a name, in the order of their first use."""
+
+    def __init__(self, function: Any) -> None:
+        self.things: dict[str, list[Any]] = {}
+        self.unordered: set[str] = set()
+        """The names whose things may have had another order, or may not all have been used."""
+        self._classes: list[Any] = []
+        self._entered: list[Any] = []
+        self._callers: list[Any] = []
+        self._is_certain, self._doubts = True, 0
+        if function is None:
+            return
+        self._package = function.__module__.partition(".")[0]
+        for _ in range(2):  # a loop may call a method of a class that appears further down
+            self._entered.clear()
+            self._enter(function, {}, set(inspect.signature(function).parameters))
+            self._is_certain = False
+
+    def add(self, name: str, thing: Any, is_certain: bool = False) -> list[Any]:
+        """Notes a use of a thing, and returns all that have its name."""
+        things = self.things.setdefault(name, [])
+        if thing not in things:
+            things.append(thing)
+            if not (is_certain and self._is_certain):
+                self.unordered.add(name)
+        return things
+
+    @contextlib.contextmanager
+    def _certain_if(self, condition: bool) -> Iterator[None]:
+        before, self._is_certain = self._is_certain, self._is_certain and condition
+        self._doubts += not condition
+        yield
+        self._is_certain = before
+
+    # ---- objects
+
+    def _use(self, thing: Any, text: str | None = None) -> None:
+        """Notes an object in the source. `text` is the expression by which it is called."""
+        if isinstance(thing, (TaskDefinition, WorkflowDefinition)):
+            self._use_signature(thing.function)
+        elif isinstance(thing, type):
+            self.add(thing.__qualname__, thing, text is not None)
+            self._use_annotation(thing)
+        elif inspect.iscoroutinefunction(thing):
+            if text is None:
+                with self._certain_if(False):
+                    self._enter(thing, {}, set())
+        elif callable(thing) and not get_args(thing):
+            owner = getattr(thing.__self__, "__qualname__", None) if inspect.ismethod(thing) else None
+            if inspect.isfunction(thing) or (owner and owner == thing.__qualname__.rpartition(".")[0]):
+                self.add(thing.__qualname__, thing, text is not None)
+            else:
+                self.add(text or str(getattr(thing, "__name__", "it")), thing, text is not None)
+            self._use_signature(thing)
+        else:
+            self._use_data(thing, set())
+
+    def _use_data(self, value: Any, seen: set[int]) -> None:
+        if id(value) in seen:
+            return
+        seen.add(id(value))
+        if isinstance(value, type):
+            self._use(value)
+            return
+        self._use_annotation(value if get_args(value) else type(value))
+        if isinstance(value, (dict, list, tuple, set, frozenset)):
+            for part in (*value, *(value.values() if isinstance(value, dict) else ())):
+                self._use_data(part, seen)
+
+    def _use_signature(self, function: Any) -> None:
+        try:
+            signature = resolved_signature(function)
+        except (TypeError, ValueError, NameError):  # it is written in C, or no step can have used its annotations
+            return
+        for annotation in (*(each.annotation for each in signature.parameters.values()), signature.return_annotation):
+            self._use_annotation(annotation)
+
+    def _use_annotation(self, annotation: Any) -> None:
+        try:
+            self._use_type(type_of(annotation))
+        except (UnsupportedAnnotation, TypeError, NameError):  # a run stores no such value, but perhaps its parts
+            for part in annotation if isinstance(annotation, list) else get_args(annotation):
+                self._use_annotation(part)
+
+    def _use_type(self, type: Type) -> None:
+        if type.cls is not None and type.kind is not Kind.TEXT and type.cls not in self._classes:
+            self._classes.append(type.cls)
+            self.add(type.cls.__qualname__, type.cls)
+            for field in known_fields(type.cls).values() if type.kind is Kind.RECORD else ():
+                self._use_type(field)
+        for part in type.args:
+            self._use_type(part)
+
+    def _members(self, name: str) -> list[Any]:
+        """Returns what a call of an attribute of an unknown value may call without passing that value to a step."""
+        found = []
+        for cls in list(self._classes):
+            member = inspect.getattr_static(cls, name, None)
+            if isinstance(member, (staticmethod, classmethod)) or inspect.iscoroutinefunction(member):
+                found.append(getattr(cls, name))
+            elif function := getattr(member, "fget", None) or getattr(member, "func", None):  # a property
+                self._use_signature(function)
+            elif inspect.isfunction(member):
+                self._use_signature(member)
+            elif not callable(member):
+                self._use_data(member, set())
+        return found
+
+    # ---- source
+
+    def _enter(self, function: Any, constants: dict[str, list[Any]], varying: set[str]) -> None:
+        """Searches the body of an `async def` of the program."""
+        function = getattr(function, "__func__", function)
+        key = (function, {name: list(map(id, each)) for name, each in constants.items()})
+        if not inspect.isfunction(function) or function in self._callers or key in self._entered:
+            return
+        code, package = function.__code__, function.__module__.partition(".")[0]
+        is_library = package == "littlehorse" or code.co_filename.startswith(_LIBRARIES)
+        if is_library and package != self._package:
+            return
+        is_workflow = not self._callers
+        self._entered.append(key)
+        self._use_signature(function)
+        source = "".join(linecache.getlines(code.co_filename, function.__globals__))
+        scope = _Scope(function, constants, varying)
+        for each in inspect.signature(function).parameters.values():
+            if each.default is not each.empty and each.name not in constants:
+                self._use(each.default)
+                scope.constants[each.name] = [] if is_workflow else [each.default]
+        self._callers.append(function)
+        self._block(_bodies(source).get((code.co_name, code.co_firstlineno), ()), scope, is_workflow)
+        self._callers.pop()
+
+    def _block(self, statements: Sequence[ast.stmt], scope: _Scope, is_outermost: bool = False) -> None:
+        with self._certain_if(True):
+            for statement in statements:
+                doubts = self._doubts
+                self._visit(statement, scope)
+                if isinstance(statement, _JUMPS):
+                    break
+                may_leave = self._doubts > doubts and any(isinstance(it, _JUMPS) for it in ast.walk(statement))
+                if may_leave and not is_outermost:  # if the workflow ends here, the earlier numbers are the same
+                    self._is_certain = False
+
+    def _visit(self, node: Any, scope: _Scope) -> None:
+        match node:
+            case [ast.stmt(), *_]:
+                self._block(node, scope)
+            case list():
+                for each in node:
+                    self._visit(each, scope)
+            case ast.Await(value=ast.Call() as call):
+                self._call(call, scope, is_awaited=True)
+            case ast.Call():
+                self._call(node, scope, is_awaited=False)
+            case ast.Name(ctx=ast.Load()) | ast.Attribute():
+                found = scope.objects(node)
+                if isinstance(node, ast.Attribute) and not found:
+                    self._visit(node.value, scope)
+                    self._members(node.attr)
+                for thing in found:
+                    self._use(thing)
+            case ast.AugAssign():
+                self._visit([node.target, node.value], scope)
+            case ast.Assign() | ast.AnnAssign() | ast.NamedExpr():
+                self._assign(getattr(node, "targets", None) or [node.target], node.value, scope)  # type: ignore[union-attr]
+                self._visit(getattr(node, "annotation", None), scope)
+            case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.Lambda():
+                self._define(node, scope)
+            case ast.Dict():
+                self._visit([part for pair in zip(node.keys, node.values, strict=True) for part in pair], scope)
+            case ast.AST():
+                self._branch(node, scope)
+
+    def _branch(self, node: ast.AST, scope: _Scope) -> None:
+        """Visits the parts of a node, some of which may be unreachable."""
+        parts: list[Any] = [part for _, part in ast.iter_fields(node)]
+        is_certain = not isinstance(node, (ast.ExceptHandler, ast.match_case))
+        if isinstance(node, ast.Assert):
+            self._use(AssertionError)
+        match node:
+            case ast.If() | ast.IfExp() | ast.While() | ast.Assert():
+                self._visit(parts.pop(0), scope)
+                is_endless = isinstance(node, ast.While) and getattr(node.test, "value", None) is True
+                is_certain = is_endless or scope.is_open(node.test)
+            case ast.BoolOp(values=[first, *parts]):
+                self._visit(first, scope)
+                is_certain = all(map(scope.is_open, node.values[:-1]))
+            case ast.For():
+                self._assign([node.target], node.iter, scope)
+                parts, is_certain = [node.body, node.orelse], scope.varies(node.iter) or isinstance(node.iter, ast.Call)
+            case ast.ListComp() | ast.SetComp() | ast.DictComp() | ast.GeneratorExp():
+                for loop in parts.pop():
+                    self._assign([loop.target], loop.iter, scope)
+                    with self._certain_if(is_certain := is_certain and scope.varies(loop.iter)):
+                        self._visit(loop.ifs, scope)
+                    is_certain = is_certain and all(map(scope.is_open, loop.ifs))
+            case ast.Try() | ast.TryStar():
+                with self._certain_if(False):  # they are not compiled in the order of the source
+                    self._visit([node.finalbody, node.orelse], scope)
+        with self._certain_if(is_certain):
+            self._visit(parts, scope)
+
+    def _assign(self, targets: list[ast.expr], value: ast.expr | None, scope: _Scope) -> None:
+        self._visit([value, targets], scope)
+        for target in targets:
+            if isinstance(target, ast.Name) and isinstance(value, ast.Lambda):
+                scope.inner[target.id] = value
+            elif isinstance(target, ast.Name):
+                scope.constants[target.id] = [*scope.constants.get(target.id, ()), *scope.objects(value)]
+            if value is not None and scope.varies(value):
+                scope.varying.update(each.id for each in ast.walk(target) if isinstance(each, ast.Name))
+
+    def _define(self, node: ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda, scope: _Scope) -> None:
+        parameters = [*node.args.posonlyargs, *node.args.args]
+        for decorator in getattr(node, "decorator_list", ()):
+            if isinstance(decorator, ast.Call) and primitives.on in scope.objects(decorator.func) and parameters:
+                self._receive(decorator.args[0], parameters[0].annotation, scope)
+        if not isinstance(node, ast.Lambda):
+            scope.inner[node.name] = node
+        with self._certain_if(False):
+            self._visit([node.args, node.body], scope)
+
+    def _call(self, node: ast.Call, scope: _Scope, is_awaited: bool) -> None:
+        callees, text = scope.objects(node.func), ast.unparse(node.func)
+        if not callees:
+            self._visit(node.func, scope)
+            for member in self._members(node.func.attr) if isinstance(node.func, ast.Attribute) else ():
+                self._use(member)
+                callees = [*callees, member]
+            text = getattr(node.func, "attr", text)
+        elif isinstance(node.func, ast.Attribute):
+            for owner in (each for each in scope.objects(node.func.value) if not inspect.ismodule(each)):
+                self._use_data(owner, set())
+        for callee in callees:
+            with self._certain_if(len(callees) == 1):
+                self._use(callee, text)
+        self._visit([node.args, node.keywords], scope)
+        if inner := scope.inner.pop(text, None):  # it is absent during its own call
+            given = _arguments([each.arg for each in (*inner.args.posonlyargs, *inner.args.args)], node)
+            with self._certain_if(False):
+                before = scope.constants
+                scope.constants = before | {name: scope.objects(each) for name, each in given.items()}
+                self._visit(inner.body, scope)
+            scope.constants, scope.inner[text] = before, inner
+        for callee in filter(inspect.iscoroutinefunction, callees):
+            names = list(inspect.signature(callee).parameters)
+            if inspect.isfunction(callee) and "." in callee.__qualname__ and names[:1] == ["self"]:
+                names = names[1:]
+            with self._certain_if(is_awaited and bool(scope.objects(node.func))):
+                self._call_async(callee, _arguments(names, node), scope)
+
+    def _call_async(self, callee: Any, given: dict[str, ast.expr], scope: _Scope) -> None:
+        if callee is primitives.receive:
+            self._receive(given.get("name"), given.get("annotation"), scope)
+        elif callee is primitives.ask:
+            for form in filter(inspect.isclass, scope.objects(given.get("form"))):
+                words = re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z0-9]+", form.__name__)
+                self._read(f"the form {'-'.join(words).lower()}", form)
+        else:
+            constants = {name: scope.objects(each) for name, each in given.items()}
+            if inspect.ismethod(callee):
+                constants[callee.__code__.co_varnames[0]] = [callee.__self__]
+            self._enter(callee, constants, {name for name, each in given.items() if scope.varies(each)})
+
+    def _receive(self, event: ast.expr | None, content: ast.expr | None, scope: _Scope) -> None:
+        for name in scope.objects(event):
+            for annotation in scope.annotations(content):
+                self._read(f"the event {name}", annotation)
+
+    def _read(self, what: str, annotation: Any) -> None:
+        with contextlib.suppress(UnsupportedAnnotation):  # no WfSpec has a step for it
+            if annotation is not None and type_of(annotation) != JSON:
+                self.add(what, ContentReader(annotation, what.capitalize()), is_certain=True)
+        self._use_annotation(annotation)
