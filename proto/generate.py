@@ -42,13 +42,15 @@ def main(package: Path = PACKAGE) -> None:
     model, admin, internal = package / "model", package / "connection" / "admin", package / "server" / "internal"
     package_of = {f"{path.stem}_pb2": "littlehorse.model" for path in MODEL_PROTOS.glob("*.proto")}
     package_of |= {f"{path.stem}_pb2": "littlehorse.server.internal" for path in INTERNAL_PROTOS.glob("*.proto")}
+    package_of |= {f"{path.stem}_pb2": "littlehorse.connection.admin" for path in ADMIN_PROTOS.glob("*.proto")}
     with tempfile.TemporaryDirectory() as scratch:
         descriptors = run_protoc(MODEL_PROTOS, [MODEL_PROTOS], Path(scratch) / "model", with_service=True)
         install(Path(scratch) / "model", model, package_of)
         # Programs that import these messages may have an `admin.proto` of their own, and protoc registers file names.
-        run_protoc(ADMIN_PROTOS, [MODEL_PROTOS], Path(scratch) / "admin", with_service=False, prefix="lhadmin/")
+        includes = [MODEL_PROTOS, ADMIN_PROTOS]
+        run_protoc(ADMIN_PROTOS, includes, Path(scratch) / "admin", with_service=False, prefix="lhadmin/")
         install(Path(scratch) / "admin", admin, package_of)
-        run_protoc(INTERNAL_PROTOS, [INTERNAL_PROTOS, MODEL_PROTOS], Path(scratch) / "internal", with_service=False)
+        run_protoc(INTERNAL_PROTOS, [INTERNAL_PROTOS, *includes], Path(scratch) / "internal", with_service=False)
         install(Path(scratch) / "internal", internal, package_of)
     write_if_changed(model / "service_pb2_grpc.pyi", service_stub(descriptors))
     write_if_changed(internal / "__init__.py", '"""Generated messages of proto/internal; see proto/generate.py."""\n')
@@ -59,10 +61,10 @@ def run_protoc(
 ) -> FileDescriptorSet:
     """Compiles all proto files directly inside `source` into the new directory `out`; returns their descriptors.
 
-    The files are registered under their names after `prefix`.
+    `admin.proto` is registered under its name after `prefix`.
     """
     out.mkdir()
-    files = sorted(f"{prefix}{path.name}" for path in source.glob("*.proto"))
+    files = sorted(prefix * (path.stem == "admin") + path.name for path in source.glob("*.proto"))
     descriptor_file = out.with_suffix(".bin")
     arguments = ["protoc", *(f"-I{include}" for include in includes), f"-I{WELL_KNOWN_PROTOS}"]
     if prefix:

@@ -44,7 +44,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.ThreadState.limits").boxed(".lhinternal.RunHistory.start");
     config.boxed(".lhinternal.TaskState.described").boxed(".lhinternal.ChildRun.cause");
     config.boxed(".lhinternal.ThreadState.cause").boxed(".lhinternal.ThreadState.origin");
-    config.boxed(".lhinternal.RunHistory.cancellation");
+    config.boxed(".lhinternal.RunHistory.cancellation").boxed(".lhinternal.RunHistory.activations");
+    config.boxed(".lhinternal.NodeRecord.activation").boxed(".lhinternal.NodeRecord.step");
+    config.boxed(".lhinternal.ThreadState.branch");
     config.boxed(".lhinternal.RunHistory.trace").boxed(".lhinternal.RunWf.trace").boxed(".lhinternal.RerunWfRun.trace");
     for message in ["RunHistory", "RunWf", "RerunWfRun"] {
         config.boxed(format!(".lhinternal.{message}.unsampled_trace"));

@@ -55,6 +55,24 @@ INDEX_VARIABLE = "_@index"
 EXCLUSIVE = "@exclusive"
 """`specific_failure` of a handler that only marks its node: no other thread takes a step while one is at this node."""
 
+ACTIVATION_NODE = "@activation"
+"""Name of the TASK node at which a worker executes the workflow's code. It makes a WfSpec resumable (03 section 14)."""
+
+END_NODE = "@end"
+"""Name of the EXIT node at which the branches of a resumable WfSpec end."""
+
+AWAITED = "@awaited"
+"""`specific_failure` of a handler that only marks its node: its outcome goes to an activation, or takes a shortcut."""
+
+GUARDED = "@guarded"
+"""The mark of an awaited node whose failure or cancellation executes code of the workflow."""
+
+REPEATED = "@repeated"
+"""The mark of an awaited node that its thread enters again after each outcome."""
+
+FROZEN_MODULE = "__frozen_module__"
+"""Attribute of a module of frozen code: the name that its file had at the deployment."""
+
 _STORE = "@store:"
 _CANCEL = "@cancel:"
 
@@ -75,6 +93,12 @@ def has_extensions(spec: WfSpec | PutWfSpecRequest) -> bool:
         or any(node.exit.failure_def.failure_name == RAISE for node in thread.nodes.values())
         for thread in spec.thread_specs.values()
     )
+
+
+def is_resumable(spec: WfSpec | PutWfSpecRequest) -> bool:
+    """Returns whether activations decide what the runs of a WfSpec do."""
+    threads, entrypoint = spec.thread_specs, spec.entrypoint_thread_name
+    return PYTHON_RULES in threads and entrypoint in threads and ACTIVATION_NODE in threads[entrypoint].nodes
 
 
 def store_in(variable: str) -> str:
@@ -100,12 +124,17 @@ def class_name(cls: type) -> str:
     """
     if cls.__module__ == "builtins":
         return cls.__qualname__
-    file = getattr(sys.modules.get(cls.__module__), "__file__", None)
-    if file is None or cls.__module__.partition(".")[0] in sys.stdlib_module_names:
-        return f"{cls.__module__}.{cls.__qualname__}"
+    return f"{stable_module_name(cls.__module__)}.{cls.__qualname__}"
+
+
+def stable_module_name(name: str) -> str:
+    """Returns the name of an imported module that depends only on its file."""
+    attributes = getattr(sys.modules.get(name), "__dict__", {})
+    file = attributes.get("__file__")
+    if file is None or name.partition(".")[0] in sys.stdlib_module_names:
+        return str(attributes.get(FROZEN_MODULE, name))
     # Stored workflows catch the converter's errors by their released names.
-    module = _module_name(file).replace("littlehorse.values.converter.", "littlehorse.converter.")
-    return f"{module}.{cls.__qualname__}"
+    return _module_name(file).replace("littlehorse.values.converter.", "littlehorse.converter.")
 
 
 @functools.cache

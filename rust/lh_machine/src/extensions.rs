@@ -25,9 +25,40 @@ pub const INDEX_VARIABLE: &str = "_@index";
 /// End of the names of TaskDefs whose output is masked if an input is, because they only compute (03/E-1004).
 pub const COMPUTING_TASK: &str = "python-step";
 
-/// Returns whether a handler only marks its node, at which no other thread takes a step (03/E-1009).
-pub fn is_exclusive_mark(handler: &pb::FailureHandlerDef) -> bool {
-    matches!(&handler.failure_to_catch, Some(FailureToCatch::SpecificFailure(name)) if name == "@exclusive")
+/// Name of the TASK node at which a worker executes the workflow's code. A WfSpec with Python rules whose entrypoint
+/// ThreadSpec has this node is *resumable* (03/E-1101).
+pub const ACTIVATION_NODE: &str = "@activation";
+
+/// Name of the EXIT node at which the branches of a resumable WfSpec end.
+pub const END_NODE: &str = "@end";
+
+/// Marks a node at which no other thread takes a step (03/E-1009).
+pub const EXCLUSIVE: &str = "@exclusive";
+
+/// Marks a node whose outcome goes to an activation, unless a shortcut applies (03/E-1103).
+pub const AWAITED: &str = "@awaited";
+
+/// Marks an awaited node whose failure or cancellation executes code of the workflow (03/E-1106).
+pub const GUARDED: &str = "@guarded";
+
+/// Marks an awaited node that its thread enters again after each outcome (03/E-1104).
+pub const REPEATED: &str = "@repeated";
+
+fn mark_of(handler: &pb::FailureHandlerDef) -> Option<&str> {
+    match &handler.failure_to_catch {
+        Some(FailureToCatch::SpecificFailure(name)) => Some(name.as_str()),
+        _ => None,
+    }
+}
+
+/// Returns whether a handler only marks its node, and handles no failure.
+pub fn is_mark(handler: &pb::FailureHandlerDef) -> bool {
+    mark_of(handler).is_some_and(|name| [EXCLUSIVE, AWAITED, GUARDED, REPEATED].contains(&name))
+}
+
+/// Returns whether a node has this mark.
+pub fn has_mark(node: &pb::Node, mark: &str) -> bool {
+    node.failure_handlers.iter().any(|handler| mark_of(handler) == Some(mark))
 }
 
 /// Returns the variable to which a handler with this `handler_spec_name` writes the failure, instead of starting a
@@ -49,7 +80,7 @@ pub fn handler_threads(node: &pb::Node) -> impl Iterator<Item = &str> {
     let names = node
         .failure_handlers
         .iter()
-        .filter(|handler| !is_exclusive_mark(handler))
+        .filter(|handler| !is_mark(handler))
         .map(|handler| handler.handler_spec_name.as_str());
     names.filter(|name| stored_variable(name).is_none())
 }

@@ -10,8 +10,10 @@ use std::{
 };
 
 use crate::{
+    extensions,
     pb::{self, node::Node, task_node::TaskToExecute},
-    spec::CompiledThreadSpec,
+    run::activation,
+    spec::{CompiledThreadSpec, CompiledWfSpec},
 };
 
 /// The TaskDefs that can follow each node of one ThreadSpec, computed on demand.
@@ -67,6 +69,20 @@ pub fn next_task_defs(
         open.extend(started.and_then(|name| Some((name.as_str(), threads.get(name)?.entrypoint.as_str()))));
     }
     found
+}
+
+/// Returns the TaskDef of the activations, if no shortcut leaves this node.
+pub fn activation_after(spec: &CompiledWfSpec, thread: &str, from: &str) -> Option<String> {
+    let node = spec.node(thread, from).filter(|node| extensions::has_mark(node, extensions::AWAITED))?;
+    if node.outgoing_edges.iter().any(|edge| !activation::is_drawn_only(edge)) {
+        return None;
+    }
+    match &spec.node(thread, extensions::ACTIVATION_NODE)?.node {
+        Some(Node::Task(pb::TaskNode { task_to_execute: Some(TaskToExecute::TaskDefId(id)), .. })) => {
+            Some(id.name.clone())
+        }
+        _ => None,
+    }
 }
 
 /// Returns the sinks of a node's edges, as thread and node.

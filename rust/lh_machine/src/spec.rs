@@ -43,6 +43,8 @@ pub struct CompiledWfSpec {
     pub uses_user_tasks: bool,
     /// Whether its threads behave like the tasks of asyncio (03/E-1004).
     pub has_python_rules: bool,
+    /// Whether activations decide what its runs do (03/E-1101).
+    pub is_resumable: bool,
     /// Whether the exceptions behind its failures may be read.
     pub reads_failures: bool,
     /// Description of a feature that the WfSpec uses and this server does not support;
@@ -101,6 +103,9 @@ impl CompiledWfSpec {
         let inherits_variables =
             access_levels.values().any(|level| *level == pb::WfRunVariableAccessLevel::InheritedVar);
         let has_python_rules = wf_spec.thread_specs.contains_key(extensions::PYTHON_RULES);
+        let entrypoint = wf_spec.thread_specs.get(&wf_spec.entrypoint_thread_name);
+        let is_resumable =
+            has_python_rules && entrypoint.is_some_and(|thread| thread.nodes.contains_key(extensions::ACTIVATION_NODE));
         let reads_failures =
             has_python_rules || variable_types.keys().any(|name| name.starts_with(extensions::FAILURE_VARIABLE));
         Self {
@@ -117,6 +122,7 @@ impl CompiledWfSpec {
             sets_child_ids,
             uses_user_tasks,
             has_python_rules,
+            is_resumable,
             reads_failures,
             unsupported_feature,
         }
@@ -154,7 +160,10 @@ impl CompiledWfSpec {
     pub fn feeds(&self, thread: &str, node: &str) -> &[String] {
         let Some(compiled) = self.threads.get(thread) else { return &[] };
         compiled.next_task_defs.after(node, || {
-            let task_defs = next_tasks::next_task_defs(&self.wf_spec, &self.threads, thread, node);
+            let mut task_defs = next_tasks::next_task_defs(&self.wf_spec, &self.threads, thread, node);
+            if self.is_resumable {
+                task_defs.extend(next_tasks::activation_after(self, thread, node));
+            }
             task_defs.iter().map(|name| crate::step_queues::of_worker(name, &self.id.name).into_owned()).collect()
         })
     }

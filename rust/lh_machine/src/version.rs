@@ -18,7 +18,7 @@ impl MachineVersion {
     pub const FIRST: Self = Self(0);
 
     /// Version that this machine stamps its batches with.
-    pub const CURRENT: Self = Self(11);
+    pub const CURRENT: Self = Self(12);
 
     /// Returns the version that a batch was written with.
     pub fn from_stamp(stamp: &Stamp) -> Self {
@@ -352,6 +352,12 @@ impl MachineVersion {
     /// Returns whether tasks get the trace context of a caller that is not sampled. Before version 11, they got none.
     pub fn passes_unsampled_traces(self) -> bool {
         self.0 >= 11
+    }
+
+    /// Returns whether activations can decide what a run does. Before version 12, such a WfSpec was rejected
+    /// (03/E-1101).
+    pub fn knows_activations(self) -> bool {
+        self.0 >= 12
     }
 
     /// Returns whether the store contains the machine version that it was written with, so that no older program opens

@@ -13,6 +13,9 @@ pub mod admin {
     include!(concat!(env!("OUT_DIR"), "/lhadmin.rs"));
 }
 
+// Generated records refer to the package by this name.
+use admin as lhadmin;
+
 /// Commands, log entries and private records. They are never sent to clients.
 pub mod internal {
     include!(concat!(env!("OUT_DIR"), "/lhinternal.rs"));

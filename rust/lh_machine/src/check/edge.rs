@@ -2,19 +2,19 @@
 
 use super::view::ThreadSpecView;
 use super::{Reason, condition, mutation};
-use crate::pb;
+use crate::{extensions, pb};
 
 /// Checks all edges of a node.
 pub(super) fn require_all(view: &ThreadSpecView<'_>, node_name: &str, node: &pb::Node) -> Result<(), Reason> {
     for edge in &node.outgoing_edges {
-        require(view, node_name, edge)
+        require(view, (node_name, node), edge)
             .map_err(|reason| format!("Edge with sink node {} invalid: {reason}", edge.sink_node_name))?;
     }
     Ok(())
 }
 
-fn require(view: &ThreadSpecView<'_>, node_name: &str, edge: &pb::Edge) -> Result<(), Reason> {
-    if edge.sink_node_name == node_name {
+fn require(view: &ThreadSpecView<'_>, (node_name, node): (&str, &pb::Node), edge: &pb::Edge) -> Result<(), Reason> {
+    if edge.sink_node_name == node_name && !extensions::has_mark(node, extensions::AWAITED) {
         return Err("Self loop not allowed!".to_owned());
     }
     let Some(sink) = view.thread.nodes.get(&edge.sink_node_name) else {

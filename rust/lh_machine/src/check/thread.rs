@@ -112,8 +112,7 @@ fn disagreement(one: &str, one_output: &Output, other: &str, other_output: &Outp
 
 /// Checks the failure handlers of a node (X-20, N-5).
 fn require_handlers(view: &ThreadSpecView<'_>, node: &pb::Node) -> Result<(), Reason> {
-    let handlers =
-        node.failure_handlers.iter().filter(|it| !view.has_python_rules() || !extensions::is_exclusive_mark(it));
+    let handlers = node.failure_handlers.iter().filter(|it| !view.has_python_rules() || !extensions::is_mark(it));
     let invalid: Vec<&str> = handlers
         .clone()
         .filter(|handler| !view.has_python_rules() || extensions::cancelling_variable(handler).is_none())

@@ -187,6 +187,7 @@ fn claim(
     }
     if entry.reminder.is_none() {
         trace::add_context(run, node_ref, &mut task);
+        run::activation::request::add_to(&mut task, run, node_ref, now_ms);
     }
     Some(task)
 }

@@ -9,7 +9,10 @@ use crate::{
     mutants::{self, Mutant},
     node::task,
     pb::{self, TaskStatus, report_task_run, task_attempt},
-    run::{Run, TaskRunRef, advance, cause, edge, milliseconds, scope::masking, size_limit, task_run_ref, timestamp},
+    run::{
+        Run, TaskRunRef, activation, advance, cause, edge, milliseconds, scope::masking, size_limit, task_run_ref,
+        timestamp,
+    },
     value,
 };
 
@@ -53,6 +56,10 @@ impl CommandBehavior for pb::ReportTaskRun {
         let Some(mut run) = state.take_run(&run_key) else { return Err(unknown()) };
         let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
         run.add_grown_bytes(prost::Message::encoded_len(self));
+        let result = match run.nodes.get(&at.node_run).is_some_and(|record| record.activation.is_some()) {
+            true => take_activation_result(&mut run, at, result),
+            false => result,
+        };
         record_result(&mut run, at, self, result, &context);
         task_run_ref::clear_deadlines(&mut run, at);
         task::end_attempt(&mut run, at, &mut context);
@@ -149,6 +156,22 @@ fn interpret(report: &pb::ReportTaskRun) -> Result<ReportedOutcome, Rejection> {
         None => None,
     };
     Ok(ReportedOutcome { status, result })
+}
+
+/// Moves the result of an activation out of its report, so that clients never see it. Any other report is a failure
+/// that is retried: it comes from a worker that cannot execute this version (03/E-1108).
+fn take_activation_result(run: &mut Run, at: TaskRunRef, reported: ReportedOutcome) -> ReportedOutcome {
+    let failed =
+        |error| ReportedOutcome { status: TaskStatus::TaskFailed, result: Some(task_attempt::Result::Error(error)) };
+    let output = match reported.result {
+        Some(task_attempt::Result::Error(error)) => return failed(error),
+        Some(task_attempt::Result::Output(output)) if reported.status == TaskStatus::TaskSuccess => output,
+        _ => pb::VariableValue::default(),
+    };
+    match activation::commit::accept(run, at.node_run, output) {
+        Ok(()) => ReportedOutcome { status: TaskStatus::TaskSuccess, result: None },
+        Err(message) => failed(error(pb::LhErrorType::TaskError, message)),
+    }
 }
 
 enum AttemptState {

@@ -11,7 +11,7 @@ use crate::{
     missing_records::ancestor_records,
     pb::{self, LhStatus, node_run::NodeType, wait_for_threads_run::WaitingThreadStatus},
     read::public_wf_run,
-    run::{NodeRunRef, Run, advance, edge, halt, handler, is_terminal, related_runs::RelatedRuns},
+    run::{NodeRunRef, Run, activation, advance, edge, halt, handler, is_terminal, related_runs::RelatedRuns},
     state::Context,
 };
 
@@ -65,6 +65,9 @@ fn failed_precondition(message: impl Into<String>) -> Rejection {
 
 /// Checks that a thread can be rescued (03/E-730).
 pub(crate) fn check(run: &Run, number: i32) -> Result<(), Rejection> {
+    if activation::rescue::applies(run) {
+        return activation::rescue::check(run).map_err(failed_precondition);
+    }
     let Some(thread) = run.thread_index(number).map(|index| &run.wf_run.thread_runs[index]) else {
         return Err(failed_precondition(format!("Thread {number} is no longer active.")));
     };
@@ -128,6 +131,14 @@ fn rescue_copy(
 ) -> Result<Box<Run>, Rejection> {
     let RescuedThread { thread_run_number: number, skip_current_node: skip, is_alone, .. } = *request;
     check(run, number)?;
+    if activation::rescue::applies(run) {
+        let above = if is_alone { None } else { rescue_waiting_parent(run, ancestors, context)? };
+        let mut rescued = Box::new(run.clone());
+        revive(&mut rescued, 0);
+        activation::rescue::rescue(&mut rescued, skip, context);
+        ancestors.extend(above);
+        return Ok(rescued);
+    }
     let failed_threads = failed_threads(run, number);
     if context.machine_version.checks_rescued_parents() {
         failed_threads[1..].iter().try_for_each(|parent| check(run, *parent))?;
@@ -183,6 +194,12 @@ fn waiting_parent<'a>(run: &Run, related_runs: &'a RelatedRuns) -> Result<Option
     let found = parent.and_then(|parent| Some((parent, parent.children.get(&id.id)?.waiting?)));
     let Some((parent, waiting)) = found else { return Ok(None) };
     let node_ref = NodeRunRef::new(waiting.thread_run_number, waiting.position);
+    if parent.threads.get(&node_ref.thread).is_some_and(|thread| thread.branch.is_some()) {
+        if !activation::rescue::retries(parent, node_ref) {
+            return Err(failed_precondition("The failure of the WfRun was handled by its parent WfRun."));
+        }
+        return check(parent, 0).map(|()| Some((parent, 0)));
+    }
     let failure = parent.node_run(node_ref).and_then(|node_run| node_run.failures.last());
     let is_handled = failure.is_some_and(|failure| failure.was_properly_handled)
         || parent.current_node_ref(node_ref.thread) != Some(node_ref);
@@ -218,6 +235,9 @@ pub(crate) fn failed_ancestors<'a>(
 
 /// Returns a thread, followed by the threads above it that have failed because of it.
 fn failed_threads(run: &Run, number: i32) -> Vec<i32> {
+    if activation::rescue::applies(run) {
+        return vec![0];
+    }
     std::iter::successors(Some(number), |below| failed_because_of(run, *below)).collect()
 }
 

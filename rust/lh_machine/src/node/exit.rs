@@ -5,7 +5,7 @@ use super::NodeProgress;
 use crate::{
     extensions,
     pb::{self, LhStatus, exit_node::Result as ExitResult},
-    run::{NodeRunRef, Run, cause, failure, interrupt, scope::RunScope},
+    run::{NodeRunRef, Run, activation, cause, failure, interrupt, scope::RunScope},
     state::Context,
     value,
 };
@@ -16,7 +16,8 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_
         return NodeProgress::Waiting;
     };
     let node = spec.node(&node_run.thread_spec_name, &node_run.node_name).and_then(|node| node.node.as_ref());
-    let Some(pb::node::Node::Exit(exit)) = node else { return NodeProgress::done(context) };
+    let chosen = activation::arguments::chosen_node(run, node_ref);
+    let Some(pb::node::Node::Exit(exit)) = chosen.as_ref().or(node) else { return NodeProgress::done(context) };
     let scope = RunScope::of(run, node_ref.thread, context);
     if !matches!(exit.result, Some(ExitResult::FailureDef(_))) {
         match children(run, node_ref.thread) {

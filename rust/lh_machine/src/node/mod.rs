@@ -19,7 +19,7 @@ pub(crate) mod wait_for_threads;
 
 use crate::{
     pb,
-    run::{NodeRunRef, Run, control::abandonment},
+    run::{NodeRunRef, Run, activation, control::abandonment},
     state::Context,
 };
 
@@ -54,11 +54,12 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
     use pb::{node::Node, node_run::NodeType};
     let spec = run.spec_of(node_ref.thread).clone();
     let is_abandoned = abandonment::on_arrival(run, node_ref, context);
+    let chosen = activation::arguments::on_arrival(run, node_ref);
     let Some(node_run) = run.nodes.get_mut(&node_ref).and_then(|record| record.node_run.as_mut()) else {
         return Ok(());
     };
     let node = spec.node(&node_run.thread_spec_name, &node_run.node_name).and_then(|node| node.node.as_ref());
-    match node {
+    match chosen.as_ref().or(node) {
         // The contract reports a NOP as `entrypoint` (03 section 5).
         Some(Node::Entrypoint(_) | Node::Nop(_)) => {
             node_run.node_type = Some(NodeType::Entrypoint(pb::EntrypointRun {}));

@@ -36,7 +36,7 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Contex
     };
     let node = spec.node(&node_run.thread_spec_name, &node_run.node_name).and_then(|node| node.node.as_ref());
     let Some(pb::node::Node::Sleep(node)) = node else { return NodeProgress::Waiting };
-    if matches!(node.sleep_length, Some(SleepLength::RawSeconds(_))) {
+    if spec.is_resumable || matches!(node.sleep_length, Some(SleepLength::RawSeconds(_))) {
         return NodeProgress::Waiting;
     }
     match wake_time(run, node_ref, node, context) {

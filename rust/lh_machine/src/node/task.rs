@@ -268,10 +268,14 @@ fn is_returned(attempt: &pb::TaskAttempt) -> bool {
 /// Schedules or prepares the next attempt. Returns false if there is none.
 fn retry(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) -> bool {
     let tenant = run.tenant.clone();
+    let is_given_up = run::activation::gives_up(run, at);
     let Some((task_run, state)) = run.task_mut(at) else { return false };
     if state.limits.is_some() {
         let messages = limits::permits::return_messages(task_run, state, at, 0);
         limits::permits::send(&tenant, messages, context.slots, context.effects);
+    }
+    if is_given_up {
+        return false;
     }
     let mut returned = 0;
     if context.machine_version.reschedules_returned_tasks() {

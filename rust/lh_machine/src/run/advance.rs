@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::{
-    NodeRunRef, Run, TaskRunRef,
+    NodeRunRef, Run, TaskRunRef, activation,
     control::{abandonment, withdrawal},
     correlation, failure, finish, halt, handler, history, inherited_variables, interrupt,
     loop_guard::{self, LoopGuard},
     metric_events, migration, related_runs, thread_limit, timestamp,
 };
 use crate::{
-    extensions::is_exclusive_mark,
+    extensions,
     limits::run_start,
     node::{self, NodeProgress},
     pb,
@@ -112,7 +112,7 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
             exclusive = exclusive_thread(run, holders, context);
         }
     }
-    changed
+    changed || activation::schedule(run, context)
 }
 
 /// Returns the first of these threads that is at a node at which no other thread may take a step (03/E-1009). A thread
@@ -122,11 +122,11 @@ fn exclusive_thread<'a>(
     mut threads: impl Iterator<Item = &'a pb::ThreadRun>,
     context: &Context<'_>,
 ) -> Option<i32> {
-    if run.wf_run.thread_runs.len() == 1 || !run.has_python_rules(0, context.machine_version) {
+    if run.wf_run.thread_runs.len() == 1 || run.spec.is_resumable || !run.has_python_rules(0, context.machine_version) {
         return None;
     }
     let is_exclusive = |node: &pb::Node| {
-        matches!(node.node, Some(pb::node::Node::Nop(_))) || node.failure_handlers.iter().any(is_exclusive_mark)
+        matches!(node.node, Some(pb::node::Node::Nop(_))) || extensions::has_mark(node, extensions::EXCLUSIVE)
     };
     let holder = threads.find(|thread| {
         let node_ref = NodeRunRef::current(thread);
@@ -152,6 +152,9 @@ fn step(run: &mut Run, thread_index: usize, context: &mut Context<'_>) -> bool {
     }
     if migration::migrate_at_current_node(run, node_ref, context) {
         return true;
+    }
+    if let Some(changed) = activation::step(run, node_ref, context) {
+        return changed;
     }
     let progress = match run.has_python_rules(node_ref.thread, context.machine_version) {
         true => abandonment::progress(run, node_ref, context),
@@ -210,6 +213,7 @@ pub fn enter(run: &mut Run, thread: i32, node_name: &str, context: &mut Context<
     node_run.set_status(pb::LhStatus::Running);
     let mut record = crate::internal::NodeRecord { node_run: Some(node_run), ..Default::default() };
     history::record_arrival(run, node_ref, &mut record, context);
+    activation::record_arrival(run, number, &mut record);
     run.nodes.insert(node_ref, Box::new(record));
     if run.history.trace.is_some() {
         trace::begin_step(run, node_ref, context.now_ms);

@@ -204,14 +204,22 @@ pub fn raise(content: &pb::VariableAssignment, scope: &RunScope<'_>) -> Result<R
         let is_hidden = is_masked && !object["content"].is_null();
         failure.content = Some(if is_hidden { mask::mask_value() } else { value::json::to_value(&object["content"])? });
     }
-    Ok(RaisedFailure { failure, cause, origin: origin(&object["origin"], scope.thread) })
+    Ok(RaisedFailure { failure, cause, origin: origin(&object["origin"], scope) })
 }
 
 /// Maximum length of the message of a raised failure, in bytes. That of a task fits, with the prefixes of its parents.
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
 
-fn origin(origin: &Json, thread: i32) -> Option<FailureOrigin> {
+/// Returns the origin that a failure names, if it is in this thread or the run has activations.
+fn origin(origin: &Json, scope: &RunScope<'_>) -> Option<FailureOrigin> {
     let number = |key: &str| origin[key].as_i64().and_then(|number| i32::try_from(number).ok());
-    let node_name = origin["node"].as_str().filter(|_| number("thread") == Some(thread))?.to_owned();
-    Some(FailureOrigin { position: number("position")?, node_name, child: number("child") })
+    let other_thread = Some(number("thread")?).filter(|thread| *thread != scope.thread);
+    let node_name =
+        origin["node"].as_str().filter(|_| other_thread.is_none() || scope.run.spec.is_resumable)?.to_owned();
+    Some(FailureOrigin {
+        position: number("position")?,
+        node_name,
+        child: number("child"),
+        thread_run_number: other_thread,
+    })
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    NodeRunRef, Run, VariableRef, advance,
+    NodeRunRef, Run, VariableRef, activation, advance,
     encoding::archived_parts,
     failure,
     history::{self, VariableWriter},
@@ -30,6 +30,20 @@ pub fn take_edge(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>)
         }
         Err(error) => failure::fail_node(run, node_ref, failure::value_failure("VAR_SUB_ERROR", error), context),
     }
+}
+
+/// Takes the first edge of an awaited node whose condition holds (03/E-1105). Returns false, and changes nothing, if
+/// there is none or something cannot be evaluated.
+pub(super) fn take_shortcut(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
+    let spec = run.spec_of(node_ref.thread).clone();
+    let Some(node_run) = run.node_run(node_ref) else { return false };
+    let Some(node) = spec.node(&node_run.thread_spec_name, &node_run.node_name) else { return false };
+    let source = EdgeSource { thread: node_ref.thread, name: &node_run.node_name, node, node_ref: None, mutates: true };
+    let Ok((sink, written)) = choose_from(run, &source, context) else { return false };
+    activation::outcomes::on_shortcut(run, written.keys().map(|(_, _, name)| name));
+    write_all(run, node_ref, written, context);
+    advance::activate(run, node_ref.thread, &sink, context);
+    true
 }
 
 fn write_all(run: &mut Run, left: NodeRunRef, written: VariableWrites, context: &mut Context<'_>) {

@@ -1,7 +1,9 @@
 //! Processes failures: starts a failure handler, or ends the ThreadRun, and the WfRun if it
 //! was thread 0 (spec 03 section 6).
 
-use super::{NodeRunRef, Run, cause, control::cancellation, finish, halt, handler, interrupt, is_terminal, timestamp};
+use super::{
+    NodeRunRef, Run, activation, cause, control::cancellation, finish, halt, handler, interrupt, is_terminal, timestamp,
+};
 use crate::{extensions, pb, state::Context, value::VarSubError};
 
 /// Creates a technical failure from an evaluation error.
@@ -25,6 +27,9 @@ pub fn status_of(failure_name: &str) -> pb::LhStatus {
 pub fn fail_node(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, context: &mut Context<'_>) {
     let is_first = run.node_run(node_ref).is_some_and(|node_run| node_run.failures.is_empty());
     record(run, node_ref, failure.clone(), context);
+    if activation::outcomes::on_failed(run, node_ref, &failure) {
+        return;
+    }
     match is_first.then(|| handler::of_node(run, node_ref, &failure)).flatten() {
         Some(handler_name) => match extensions::stored_variable(&handler_name) {
             Some(variable) if run.has_python_rules(node_ref.thread, context.machine_version) => {

@@ -1,8 +1,8 @@
 //! Finishes NodeRuns, completes ThreadRuns and ends WfRuns (03/E-302, E-221).
 
 use super::{
-    NodeRunRef, Run, control::cancellation, edge, handler, is_terminal, migration, scope::masking, thread_limit,
-    timestamp,
+    NodeRunRef, Run, activation, control::cancellation, edge, handler, is_terminal, migration, scope::masking,
+    thread_limit, timestamp,
 };
 use crate::{
     internal::deadline::{Kind, Retention},
@@ -33,6 +33,9 @@ pub fn finish_node(
     }
     if output.is_some() && context.machine_version.masks_all_by_source() {
         masking::mask_output(run, node_ref, &node_name, context.definitions);
+    }
+    if activation::is_awaited(run, node_ref) {
+        return activation::outcomes::on_finished(run, node_ref, output, context);
     }
     store_output(run, node_ref.thread, &node_name, output, context);
     edge::take_edge(run, node_ref, context);

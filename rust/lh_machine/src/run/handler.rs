@@ -41,8 +41,7 @@ pub(super) fn of_node(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) ->
     let cancelling = run.nodes.get(&node_ref)?.cancelling_handler.filter(|_| failure.failure_name == CANCELLED);
     // The handler of a variable takes other cancellations only if no other handler does (03/E-1007).
     let handler = cancelling.and_then(|index| handlers.get(index as usize)).or_else(|| {
-        let catching =
-            handlers.iter().filter(|it| catches(it, &failure.failure_name) && !extensions::is_exclusive_mark(it));
+        let catching = handlers.iter().filter(|it| catches(it, &failure.failure_name) && !extensions::is_mark(it));
         catching.min_by_key(|handler| extensions::cancelling_variable(handler).is_some())
     })?;
     Some(handler.handler_spec_name.clone())

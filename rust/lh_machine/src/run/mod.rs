@@ -1,5 +1,6 @@
 //! Represents a WfRun in memory, and advances it in passes and steps over its ThreadRuns (spec 03 section 4).
 
+pub mod activation;
 pub mod advance;
 pub mod cause;
 pub mod clock_set_back;

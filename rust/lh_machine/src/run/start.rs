@@ -4,8 +4,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Run, StoreState, TrackedMap, TreeRecord, VariableRef, advance, guid_suffix, scope::RunScope, thread_limit,
-    timestamp,
+    Run, StoreState, TrackedMap, TreeRecord, VariableRef, activation, advance, guid_suffix, scope::RunScope,
+    thread_limit, timestamp,
 };
 use crate::{
     Rejection, internal, key,
@@ -157,6 +157,9 @@ pub(super) fn activate_thread(
     let awaits_cancellation =
         parent.and_then(|parent| run.threads.get(&parent)).is_some_and(|it| it.awaits_cancellation);
     run.threads.insert(number, internal::ThreadState { number, awaits_cancellation, ..Default::default() });
+    if number == 0 && run.spec.is_resumable && context.machine_version.knows_activations() {
+        activation::begin(run);
+    }
     thread.start_time = Some(now);
     thread.current_node_position = -1;
     thread.set_status(pb::LhStatus::Running);

@@ -130,6 +130,11 @@ pub fn has_open_reminder(record: &NodeRecord) -> bool {
     record.reminders.iter().filter_map(|reminder| reminder.task_run.as_ref()).any(|task| is_open(task.status()))
 }
 
+/// Returns whether a worker still has the attempt of a NodeRun that no longer waits for it (03/E-1107).
+pub fn is_left_running(record: &NodeRecord) -> bool {
+    record.is_abandoned && record.task_run.as_ref().is_some_and(|task| task.status() == TaskStatus::TaskRunning)
+}
+
 /// Returns the content of a deadline if it is the heartbeat check of this TaskRun.
 pub fn heartbeat_check(deadline: &Deadline, at: TaskRunRef) -> Option<&HeartbeatCheck> {
     let Some(Kind::HeartbeatCheck(check)) = &deadline.kind else { return None };

@@ -298,7 +298,7 @@ fn spill(
         .nodes
         .iter()
         .filter(|(node_ref, record)| !current.contains(node_ref) && is_closed(record.node_run.as_ref()))
-        .filter(|(_, record)| !task_run_ref::has_open_reminder(record))
+        .filter(|(_, record)| !task_run_ref::has_open_reminder(record) && !task_run_ref::is_left_running(record))
         .filter(|(_, record)| has_many || record.encoded_len() >= LARGE_VALUE_BYTES)
         .map(|(node_ref, _)| *node_ref)
         .collect();

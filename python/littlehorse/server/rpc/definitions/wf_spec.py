@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.connection.admin.admin_pb2 import ListChildWorkflowsRequest, ListChildWorkflowsResponse
-from littlehorse.definitions.spec_extensions import has_extensions
+from littlehorse.definitions.spec_extensions import has_extensions, is_resumable
 from littlehorse.definitions.workflow_release import release_of, set_release
 from littlehorse.model import (
     DeleteWfSpecRequest,
@@ -32,13 +32,17 @@ from littlehorse.shard.scan import Position, encode_position
 EXTENSIONS_SINCE = 9
 """First machine version that knows the names of `spec_extensions` (`knows_extensions` in version.rs)."""
 
+ACTIVATIONS_SINCE = 12
+"""First machine version that executes resumable WfSpecs (`knows_activations` in version.rs)."""
+
 
 def put(services: Services, call: Call, request: PutWfSpecRequest) -> WfSpec:
     """Stores a new version by the rules of 02 sections 10 and 11, or returns the latest one if nothing changed
     (02/V-2) or if it belongs to a newer release (02/V-8)."""
     release = release_of(request)
     if has_extensions(request):
-        require_upgraded_members(services, EXTENSIONS_SINCE, f"WfSpec '{request.name}' cannot run")
+        since = ACTIVATIONS_SINCE if is_resumable(request) else EXTENSIONS_SINCE
+        require_upgraded_members(services, since, f"WfSpec '{request.name}' cannot run")
 
     def check(release: int | None) -> CheckedWfSpec:
         set_release(request, release)

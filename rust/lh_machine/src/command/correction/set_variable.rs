@@ -8,7 +8,7 @@ use crate::{
     missing_records::family_records,
     pb::{self, LhStatus},
     run::{
-        Run, VariableRef, advance,
+        Run, VariableRef, activation, advance,
         control::{cancellation, corrected_inputs},
         edge,
         history::VariableWriter,
@@ -50,6 +50,7 @@ impl CommandBehavior for internal::SetVariable {
         let variable = (0, self.thread_run_number, self.name.clone());
         let writer = VariableWriter::Client(self.principal.clone());
         edge::write(&mut run, writer, variable, value.unwrap_or_default(), &mut context);
+        activation::control::on_corrected(&mut run, self.thread_run_number, &self.name);
         let run = limits::counting::on_corrected(run, self.thread_run_number, &self.name, &mut context);
         let run = advance::advance(run, &mut context);
         let related_runs = context.related_runs;
@@ -104,7 +105,7 @@ pub(super) fn accept(
     value::check_named(format!("Variable {name}"), &value)
         .map_err(|text| Rejection::new(RejectionCode::ResourceExhausted, text))?;
     let thread_spec = run.thread(thread).map_or("", |thread| thread.thread_spec_name.as_str());
-    let value = match run.spec_of(thread).declared(thread_spec, name) {
+    let value = match run.spec_of(thread).declared(thread_spec, name).filter(|_| !activation::is_local(run, name)) {
         Some(declared) => value::ingress::accept(declared, value, definitions)
             .map_err(|error| Rejection::invalid(format!("Variable {name} invalid: {}", error.message)))?,
         None => value,

@@ -10,6 +10,8 @@ pub mod trigger;
 
 use prost::Message;
 
+use std::borrow::Cow;
+
 use super::NodeProgress;
 use crate::{
     internal::UserTaskState,
@@ -156,8 +158,8 @@ pub fn bytes_without_results(task: &pb::UserTaskRun) -> usize {
 /// # Errors
 /// `on_cancellation_exception_name` cannot be evaluated.
 pub fn cancellation(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Result<pb::Failure, VarSubError> {
-    let name = definition(run.spec_of(node_ref.thread), run, node_ref)
-        .and_then(|node| node.on_cancellation_exception_name.as_ref());
+    let node = definition(run.spec_of(node_ref.thread), run, node_ref);
+    let name = node.as_deref().and_then(|node| node.on_cancellation_exception_name.as_ref());
     let name = text(run, node_ref, name, context)?.filter(|name| !is_blank(name));
     Ok(cancellation_failure(name.as_deref().unwrap_or(CANCELLED)))
 }
@@ -203,10 +205,13 @@ pub fn cancel_orphaned(run: &mut Run, context: &Context<'_>) {
 }
 
 /// Returns the USER_TASK node of a NodeRun.
-fn definition<'a>(spec: &'a CompiledWfSpec, run: &Run, node_ref: NodeRunRef) -> Option<&'a pb::UserTaskNode> {
+fn definition<'a>(spec: &'a CompiledWfSpec, run: &Run, node_ref: NodeRunRef) -> Option<Cow<'a, pb::UserTaskNode>> {
+    if let Some(Node::UserTask(node)) = crate::run::activation::arguments::chosen_node(run, node_ref) {
+        return Some(Cow::Owned(node));
+    }
     let node_run = run.node_run(node_ref)?;
     match &spec.node(&node_run.thread_spec_name, &node_run.node_name)?.node {
-        Some(Node::UserTask(node)) => Some(node),
+        Some(Node::UserTask(node)) => Some(Cow::Borrowed(node)),
         _ => None,
     }
 }

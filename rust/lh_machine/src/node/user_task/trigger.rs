@@ -59,8 +59,8 @@ pub fn add_all(run: &mut Run, node_ref: NodeRunRef, scheduled: ScheduledActions)
 
 /// Returns the start of a delay that counts from the latest assignment; `None` if it counts from the arrival.
 pub fn started_ms(run: &Run, node_ref: NodeRunRef, trigger: &UserTaskTrigger) -> Option<i64> {
-    let action =
-        definition(run.spec_of(node_ref.thread), run, node_ref)?.actions.get(usize::try_from(trigger.action).ok()?)?;
+    let node = definition(run.spec_of(node_ref.thread), run, node_ref)?;
+    let action = node.actions.get(usize::try_from(trigger.action).ok()?)?;
     let events = &user_task(run, node_ref).filter(|_| action.hook() == UtHook::OnTaskAssigned)?.events;
     let assigned = events.iter().rfind(|event| matches!(event.event, Some(Event::Assigned(_))))?;
     assigned.time.as_ref().map(milliseconds)
@@ -99,7 +99,8 @@ pub fn run_action(
 ) {
     let spec = run.spec_of(node_ref.thread).clone();
     let action = usize::try_from(trigger.action).ok();
-    let action = definition(&spec, run, node_ref).zip(action).and_then(|(node, index)| node.actions.get(index));
+    let node = definition(&spec, run, node_ref);
+    let action = node.as_deref().zip(action).and_then(|(node, index)| node.actions.get(index));
     let Some(action) = action else { return };
     let Some(task) = user_task(run, node_ref).filter(|task| is_open(task)) else { return };
     let same_epoch = task.epoch == trigger.epoch;

@@ -75,6 +75,9 @@ pub(super) fn abandon_if_due(run: &mut Run, node_ref: NodeRunRef, context: &mut 
     if is_abandoned(run, node_ref) {
         return true;
     }
+    if run.spec.is_resumable {
+        return false;
+    }
     if !run.node_of(node_ref).is_some_and(is_wait) || run.node_run(node_ref).is_none_or(|it| !it.failures.is_empty()) {
         return false;
     }
@@ -83,9 +86,15 @@ pub(super) fn abandon_if_due(run: &mut Run, node_ref: NodeRunRef, context: &mut 
     if !is_cancelled && due.is_none() {
         return false;
     }
-    let Some(record) = run.nodes.get_mut(&node_ref) else { return false };
+    abandon(run, node_ref, due.filter(|_| !is_cancelled).map(|(index, _)| index), context);
+    true
+}
+
+/// Stops the work of a node. `handler` is the index of the failure handler whose variable has cancelled it.
+pub(in crate::run) fn abandon(run: &mut Run, node_ref: NodeRunRef, handler: Option<u32>, context: &mut Context<'_>) {
+    let Some(record) = run.nodes.get_mut(&node_ref) else { return };
     record.is_abandoned = true;
-    record.cancelling_handler = due.filter(|_| !is_cancelled).map(|(index, _)| index);
+    record.cancelling_handler = handler;
     match record.node_run.as_ref().and_then(|node_run| node_run.node_type.clone()) {
         Some(NodeType::Task(_)) => withdrawal::enforce(run, TaskRunRef::node(node_ref), context),
         Some(NodeType::UserTask(_)) if user_task::user_task(run, node_ref).is_some_and(user_task::is_open) => {
@@ -95,7 +104,6 @@ pub(super) fn abandon_if_due(run: &mut Run, node_ref: NodeRunRef, context: &mut 
         Some(NodeType::Sleep(_) | NodeType::ExternalEvent(_)) => deadline::clear(run, node_ref),
         _ => {}
     }
-    true
 }
 
 /// Has a child run cancelled by a later command, which has the runs below it in memory.
@@ -107,7 +115,8 @@ fn cancel_child(run: &Run, child: Option<pb::WfRunId>, context: &mut Context<'_>
     context.effects.pending_messages.push(PendingMessage { target_shard, tenant: run.tenant.to_string(), message });
 }
 
-fn cancelled() -> pb::Failure {
+/// Returns the failure of an abandoned node.
+pub(in crate::run) fn cancelled() -> pb::Failure {
     failure::technical(CANCELLED, "The step was cancelled.")
 }
 
@@ -156,7 +165,8 @@ fn has_live_children(run: &Run, number: i32) -> bool {
 
 /// Sets the deadline for the earliest time at which a variable cancels a node.
 pub fn update_deadline(run: &mut Run, context: &Context<'_>) {
-    if !run.spec.has_python_rules && run.migration.is_none() || !context.machine_version.knows_extensions() {
+    let is_compiled = run.spec.has_python_rules && !run.spec.is_resumable;
+    if !is_compiled && run.migration.is_none() || !context.machine_version.knows_extensions() {
         return;
     }
     run.deadlines.retain(|deadline| !matches!(deadline.kind, Some(Kind::Abandon(_))));

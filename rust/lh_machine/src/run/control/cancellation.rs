@@ -8,7 +8,7 @@ use crate::{
     missing_records::descendants,
     mutants::{self, Mutant},
     pb::{self, LhStatus, thread_halt_reason::Reason},
-    run::{NodeRunRef, Run, advance, failure, halt, handler, is_terminal},
+    run::{NodeRunRef, Run, activation, advance, failure, halt, handler, is_terminal},
     state::Context,
 };
 
@@ -105,7 +105,7 @@ fn needs_cleanup(run: &Run, context: &Context<'_>) -> bool {
     run.has_python_rules(0, context.machine_version)
         && has_begun
         && !run.is_terminal()
-        && run.wf_run.thread_runs.iter().any(is_prepared)
+        && activation::control::needs_cleanup(run).unwrap_or_else(|| run.wf_run.thread_runs.iter().any(is_prepared))
 }
 
 /// Has the waiting node of each thread fail once. Stopped threads resume for that, and queued ones never start.
@@ -122,9 +122,12 @@ fn start_cleanup(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>)
         if let Some(thread) = run.thread_mut(node_ref.thread) {
             thread.halt_reasons.retain(|present| !matches!(present.reason, Some(Reason::ManualHalt(_))));
         }
-        run.threads.entry(node_ref.thread).or_default().awaits_cancellation = true;
-        abandonment::abandon_if_due(run, node_ref, context);
+        if !run.spec.is_resumable {
+            run.threads.entry(node_ref.thread).or_default().awaits_cancellation = true;
+            abandonment::abandon_if_due(run, node_ref, context);
+        }
     }
+    activation::control::on_cancelled(run, context);
 }
 
 /// Ends a run whose thread 0 has finished its cleanup, possibly with a failure.

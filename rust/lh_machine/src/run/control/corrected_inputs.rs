@@ -6,6 +6,7 @@
 use std::cell::Cell;
 
 use super::{open_tasks, withdrawal};
+use crate::run::activation;
 use crate::{
     Effects, MachineVersion, Stamp, State,
     internal::{CorrectedInputs, CorrectedTask},
@@ -140,7 +141,8 @@ fn evaluate(run: &mut Run, at: TaskRunRef, context: &Context<'_>) -> Result<(), 
         context.definitions.task_def(&run.tenant, task::task_def_name(&changed))
     };
     let task_def = task_def.ok_or_else(|| VarSubError::new("The TaskDef does not exist."))?;
-    let mut values = task::inputs(run, at.node_run, node, &task_def, context)?;
+    let chosen = spec.is_resumable.then(|| activation::arguments::with_inputs(node, &changed, &inputs));
+    let mut values = task::inputs(run, at.node_run, chosen.as_ref().unwrap_or(node), &task_def, context)?;
     if !has_task_def {
         let pairs = values.iter_mut().zip(std::mem::take(&mut changed.input_variables)).zip(0..);
         pairs.filter(|(_, index)| !inputs.contains(index)).for_each(|((value, before), _)| *value = before);

@@ -80,6 +80,8 @@ impl MessageKind {
             (NodeRecord, 20) => UserTaskRun,
             (NodeRecord, 21) => UserTaskState,
             (NodeRecord, 22) => Reminder,
+            // An ActivationRecord.
+            (NodeRecord, 115) => ValueIn(5),
             // A VariableBefore.
             (NodeRecord, 111) => ValueIn(3),
             (NodeRun, 24) => RunChildWfNodeRun,

@@ -49,6 +49,10 @@ pub(super) fn call<'s>(
     let resolve = |argument| resolve::resolve_borrowed(argument, None, scope);
     match (name, arguments) {
         (b"same", [value]) => return resolve(value),
+        (b"masked", [value]) => {
+            scope.on_masked_read();
+            return resolve(value);
+        }
         (b"ok", [value]) => return Ok(Cow::Owned(boolean(resolve(value).is_ok()))),
         (b"if", [test, then, otherwise]) => return resolve(if is_true(&*resolve(test)?)? { then } else { otherwise }),
         // Resolving an Array would search all its items for masked fields, in each round of a loop over it.

@@ -1,0 +1,85 @@
+//! Combines a node of the WfSpec with the arguments that an activation has chosen for it (03/E-1103).
+//!
+//! The WfSpec alone decides what a node refers to: its TaskDef, event, form or child workflow.
+
+use prost::Message;
+
+use crate::{
+    pb::{self, node::Node, ut_action_trigger::Action, variable_assignment::Source, variable_value::Value},
+    run::{NodeRunRef, Run},
+    value,
+};
+
+/// Returns the node of a NodeRun with the arguments of its step; `None` if it has none.
+pub fn chosen_node(run: &Run, node_ref: NodeRunRef) -> Option<Node> {
+    let step = run.nodes.get(&node_ref)?.step.as_deref()?;
+    combine(run.node_of(node_ref)?, &step.arguments)
+}
+
+/// Does the same when the node is entered. The arguments of a task are dropped, because its TaskRun gets them.
+pub fn on_arrival(run: &mut Run, node_ref: NodeRunRef) -> Option<Node> {
+    let node = run.spec.is_resumable.then(|| chosen_node(run, node_ref)).flatten()?;
+    if let (Node::Task(_), Some(step)) = (&node, run.nodes.get_mut(&node_ref).and_then(|it| it.step.as_mut())) {
+        step.arguments = Vec::new();
+    }
+    Some(node)
+}
+
+/// Returns `None` unless the arguments are a node of the same kind. A task keeps the options that they lack; for
+/// `retries`, that is -1.
+pub(super) fn combine(declared: &pb::Node, arguments: &[u8]) -> Option<Node> {
+    let given = pb::Node::decode(arguments).ok()?.node?;
+    Some(match (declared.node.as_ref()?, given) {
+        (Node::Task(node), Node::Task(given)) => Node::Task(pb::TaskNode {
+            task_to_execute: node.task_to_execute.clone(),
+            timeout_seconds: if given.timeout_seconds > 0 { given.timeout_seconds } else { node.timeout_seconds },
+            retries: if given.retries >= 0 { given.retries } else { node.retries },
+            exponential_backoff: given.exponential_backoff.or(node.exponential_backoff),
+            variables: given.variables,
+        }),
+        (Node::ExternalEvent(node), Node::ExternalEvent(given)) => {
+            Node::ExternalEvent(pb::ExternalEventNode { correlation_key: given.correlation_key, ..node.clone() })
+        }
+        (Node::ThrowEvent(node), Node::ThrowEvent(given)) => {
+            Node::ThrowEvent(pb::ThrowEventNode { content: given.content, ..node.clone() })
+        }
+        (Node::UserTask(node), Node::UserTask(mut given)) => {
+            given.actions.retain(|trigger| matches!(trigger.action, Some(Action::Reassign(_))));
+            let pb::UserTaskNode { user_id, user_group, notes, actions, .. } = given;
+            Node::UserTask(pb::UserTaskNode { user_id, user_group, notes, actions, ..node.clone() })
+        }
+        (Node::RunChildWf(node), Node::RunChildWf(pb::RunChildWfNode { inputs, child_id, .. })) => {
+            Node::RunChildWf(pb::RunChildWfNode { inputs, child_id, ..node.clone() })
+        }
+        (Node::Sleep(_), given @ Node::Sleep(_))
+        | (Node::Exit(_), given @ Node::Exit(_))
+        | (Node::WaitForChildWf(_), given @ Node::WaitForChildWf(_)) => given,
+        _ => return None,
+    })
+}
+
+/// Returns the arguments of a step for a node.
+pub(super) fn encode(node: Node) -> Vec<u8> {
+    pb::Node { node: Some(node), ..Default::default() }.encode_to_vec()
+}
+
+/// Returns an assignment of a value.
+pub(super) fn literal(value: pb::VariableValue, is_masked: bool) -> pb::VariableAssignment {
+    let assignment = |source| pb::VariableAssignment { source: Some(source), ..Default::default() };
+    let plain = assignment(Source::LiteralValue(value));
+    if !is_masked {
+        return plain;
+    }
+    let function = assignment(Source::LiteralValue(value::of(Value::Bytes(b"masked".to_vec()))));
+    let call = pb::variable_assignment::FormatString { format: Some(Box::new(function)), args: vec![plain] };
+    assignment(Source::FormatString(Box::new(call)))
+}
+
+/// Returns the node that creates a TaskRun again. The inputs with these indexes are evaluated as in the WfSpec.
+pub fn with_inputs(declared: &pb::TaskNode, task_run: &pb::TaskRun, evaluated: &[u32]) -> pb::TaskNode {
+    let inputs = task_run.input_variables.iter().zip(0..).map(|(input, index)| {
+        let assignment = declared.variables.get(index as usize).filter(|_| evaluated.contains(&index));
+        assignment.cloned().unwrap_or_else(|| literal(input.value.clone().unwrap_or_default(), input.masked))
+    });
+    pb::TaskNode { variables: inputs.collect(), ..declared.clone() }
+}

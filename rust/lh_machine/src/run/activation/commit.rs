@@ -1,0 +1,194 @@
+//! Accepts the result of an activation, and applies all of it or nothing (03/E-1102, E-1108, E-1109).
+
+use prost::Message;
+
+use super::{
+    MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, branch, has_timed_out, outcomes, position_of, request,
+    rescue, steps,
+};
+use crate::{
+    admin::{ActivationFailure, ActivationResult, ActivationVariable, BranchStep, branch_step::Action},
+    extensions::{ACTIVATION_NODE, END_NODE, RAISE},
+    internal::{ActivationRecord, StoredState},
+    node::{self, NodeProgress},
+    pb::{self, LhStatus, node::Node, variable_value::Value},
+    run::{
+        NodeRunRef, Run, TaskRunRef, VariableRef, edge, failure, history::VariableWriter, scope::ComputedValue,
+        task_run_ref::is_open, timestamp,
+    },
+    state::Context,
+    value,
+};
+
+/// Maximum length of the id of a state, in bytes.
+const STATE_ID_BYTES_MAX: usize = 64;
+
+/// Stores the output that a worker has reported for an activation, until its thread takes the next step.
+///
+/// # Errors
+/// Why the output is no result for this run.
+pub fn accept(run: &mut Run, node_ref: NodeRunRef, output: pb::VariableValue) -> Result<(), String> {
+    let decoded = match &output.value {
+        Some(Value::Bytes(bytes)) => ActivationResult::decode(bytes.as_slice()).ok(),
+        _ => None,
+    };
+    let mut result = decoded.ok_or("The worker is of an earlier release, and cannot execute this version.")?;
+    check(run, node_ref, &result).map_err(|reason| format!("The result of the activation is invalid: {reason}."))?;
+    let rows = result.change.as_mut().map(|change| std::mem::take(&mut change.rows));
+    if let Some(record) = run.nodes.get_mut(&node_ref).and_then(|record| record.activation.as_deref_mut()) {
+        record.parts.extend(rows.map(|rows| value::of(Value::Bytes(rows))));
+        record.result = Some(result.encode_to_vec());
+    }
+    Ok(())
+}
+
+fn check(run: &Run, node_ref: NodeRunRef, result: &ActivationResult) -> Result<(), String> {
+    let state = run.history.activations.as_deref().and_then(|activations| activations.state.as_ref());
+    let staged = run.nodes.get(&node_ref).and_then(|record| record.activation.as_deref()).map(|it| it.parts.len());
+    if let Some(change) = &result.change {
+        let is_based = change.base.is_empty() || state.is_some_and(|state| state.id == change.base);
+        if !is_based || !(1..=STATE_ID_BYTES_MAX).contains(&change.id.len()) {
+            return Err("its rows do not continue the state of the run".to_owned());
+        }
+    }
+    if staged != Some(result.staged_parts as usize) {
+        return Err("a part of its rows is missing".to_owned());
+    }
+    for variable in &result.variables {
+        if !run.variables.contains_key(&VariableRef::new(0, &variable.name)) {
+            return Err(format!("the run has no variable {}", variable.name));
+        }
+        value::check_named(
+            format!("Variable {}", variable.name),
+            variable.value.as_ref().unwrap_or(&Default::default()),
+        )?;
+    }
+    let failing = result.failure.as_ref().map(raise_step);
+    result.steps.iter().chain(&failing).filter(|step| step.action() == Action::Enter).try_for_each(|step| {
+        let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name);
+        let is_known = node.is_some_and(|node| match step.arguments.is_empty() {
+            true => !matches!(node.node, Some(Node::Entrypoint(_))),
+            false => arguments::combine(node, &step.arguments).is_some(),
+        });
+        let is_allowed = is_known && step.node_name != ACTIVATION_NODE && step.branch != SPARE_BRANCH;
+        is_allowed.then_some(()).ok_or_else(|| format!("the WfSpec has no such node as {}", step.node_name))
+    })
+}
+
+/// Executes one step of the thread of an activation. Returns whether anything has changed.
+pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
+    match node::progress(run, node_ref, context) {
+        NodeProgress::Waiting | NodeProgress::Handled => return false,
+        NodeProgress::Failed(failure) => failure::fail_node(run, node_ref, failure, context),
+        NodeProgress::Finished { .. } => finish(run, node_ref, context),
+    }
+    true
+}
+
+fn end(run: &mut Run, node_ref: NodeRunRef) {
+    activations_mut(run).current = None;
+    outcomes::set_idle(run, node_ref.thread);
+}
+
+/// Handles an activation that has used up its attempts or could not begin. Another one follows if workers have only
+/// handed it back.
+pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure) {
+    end(run, node_ref);
+    outcomes::set_handled(run, node_ref);
+    let Some(record) = run.nodes.get(&node_ref) else { return };
+    let message = match (has_timed_out(record), &record.task_run) {
+        (false, Some(_)) => return activations_mut(run).is_due = true,
+        (false, None) => failure.message.clone(),
+        (true, _) => "The code of the workflow did not reach an await in time, or its workers died.".to_owned(),
+    };
+    let content = serde_json::json!({"name": failure.failure_name, "message": message}).to_string();
+    let content = Some(arguments::literal(value::of(Value::JsonObj(content)), false));
+    let raised = pb::FailureDef { failure_name: RAISE.to_owned(), content, ..Default::default() };
+    let arguments =
+        arguments::encode(Node::Exit(pb::ExitNode { result: Some(pb::exit_node::Result::FailureDef(raised)) }));
+    activations_mut(run).failure = Some(ActivationFailure { arguments, ..Default::default() });
+}
+
+fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
+    end(run, node_ref);
+    let Some(record) = run.nodes.get_mut(&node_ref) else { return };
+    if let Some(node_run) = &mut record.node_run {
+        node_run.set_status(LhStatus::Completed);
+        node_run.end_time = Some(timestamp(context.now_ms));
+    }
+    let mut activation = record.activation.replace(Box::default()).unwrap_or_default();
+    let result = activation.result.take().and_then(|result| ActivationResult::decode(result.as_slice()).ok());
+    let Some(mut result) = result.filter(|_| !activation.is_outdated) else {
+        return activations_mut(run).is_due = true;
+    };
+    let corrected = |name: &str| run.history.activations.as_deref().and_then(|it| it.written.get(name)) == Some(&true);
+    let variables = activation.variables.iter().map(|name| request::variable(run, name, corrected(name))).collect();
+    if let Some(failure) = result.failure.take() {
+        rescue::keep_variables(run, variables);
+        activations_mut(run).failure = Some(failure);
+        return write_variables(run, node_ref, result.variables, context);
+    }
+    rescue::consume(run, activation.outcomes as usize, variables);
+    store(run, node_ref, *activation, &result);
+    write_variables(run, node_ref, result.variables, context);
+    result.steps.into_iter().for_each(|step| steps::apply(run, step, context));
+    if branch(run, node_ref.thread).is_some_and(|branch| branch.id == SPARE_BRANCH) {
+        steps::apply(run, BranchStep { node_name: END_NODE.to_owned(), ..Default::default() }, context);
+    }
+}
+
+/// Makes the rows of an activation the state of the run.
+fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: ActivationRecord, result: &ActivationResult) {
+    let activations = activations_mut(run);
+    for name in std::mem::take(&mut activation.variables) {
+        activations.written.remove(&name);
+    }
+    activations.is_due = !activations.written.is_empty();
+    activations.is_rescued &= activation.outcomes == 0 && activations.is_due;
+    activations.allows_shortcuts = result.allows_shortcuts;
+    activations.has_conditions = result.has_conditions;
+    activations.needs_cleanup = result.needs_cleanup;
+    if let Some(change) = &result.change {
+        let state = StoredState { id: change.id.clone(), activation: Some(position_of(node_ref)) };
+        activation.base = activations.state.replace(state).filter(|_| !change.base.is_empty());
+        activation.state.clone_from(&change.id);
+    }
+    if let Some(record) = run.nodes.get_mut(&node_ref) {
+        record.activation = Some(Box::new(activation));
+    }
+}
+
+fn write_variables(run: &mut Run, node_ref: NodeRunRef, variables: Vec<ActivationVariable>, context: &mut Context<'_>) {
+    for ActivationVariable { name, value, is_masked, .. } in variables {
+        let value = ComputedValue { value: value.unwrap_or_default(), is_masked };
+        edge::write(run, VariableWriter::Edge(node_ref), (0, 0, name), value, context);
+    }
+}
+
+fn raise_step(failure: &ActivationFailure) -> BranchStep {
+    BranchStep {
+        branch: MAIN_BRANCH,
+        node_name: RAISE.to_owned(),
+        arguments: failure.arguments.clone(),
+        call_path: failure.call_path.clone(),
+        ..Default::default()
+    }
+}
+
+/// Fails thread 0 with the failure of an activation, unless it must wait for its task first, which a rescue would
+/// otherwise execute twice. Returns whether it did.
+pub(super) fn fail_run(run: &mut Run, context: &mut Context<'_>) -> bool {
+    let Some(main) = run.current_node_ref(0) else { return false };
+    if run.task(TaskRunRef::node(main)).is_some_and(|task_run| is_open(task_run.status())) {
+        return false;
+    }
+    let Some(step) = activations_mut(run).failure.as_ref().map(raise_step) else { return false };
+    steps::apply(run, step, context);
+    let Some(exit) = run.current_node_ref(0) else { return true };
+    if let NodeProgress::Failed(failure) = node::progress(run, exit, context) {
+        failure::fail_node(run, exit, failure, context);
+    } else {
+        activations_mut(run).failure = None;
+    }
+    true
+}

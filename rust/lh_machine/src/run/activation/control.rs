@@ -1,0 +1,60 @@
+//! Tells the activations of a run that it was cancelled, or that a variable was corrected (03/E-1110, E-1111).
+
+use super::{MAIN_BRANCH, activations_mut, branch, has_mark, is_parked, node_ref_of, outcomes, steps};
+use crate::{
+    admin::{OperationOutcome, operation_outcome::Kind},
+    extensions::GUARDED,
+    internal::PendingOutcome,
+    pb::node_run::NodeType,
+    run::Run,
+    state::Context,
+};
+
+/// Returns whether a cancellation of the run would execute code of the workflow; `None` if it has no activations.
+pub fn needs_cleanup(run: &Run) -> Option<bool> {
+    let activations = run.history.activations.as_deref()?;
+    let main = run.current_node_ref(0)?;
+    Some(match outcomes::may_continue(run, main) {
+        true => has_mark(run, main, GUARDED),
+        false if activations.failure.is_some() => false,
+        false => activations.needs_cleanup || activations.current.is_some() || !activations.inbox.is_empty(),
+    })
+}
+
+/// Returns whether thread 0 has reached its node by shortcuts. A worker learns of that only with the node's outcome.
+pub(super) fn is_in_shortcut(run: &Run) -> bool {
+    branch(run, 0).is_some_and(|main| main.follows_shortcuts)
+}
+
+/// Has the workflow function cancelled. Its own operation stops at once, without waiting for a worker.
+pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
+    let Some(main) = run.current_node_ref(0).filter(|_| run.history.activations.is_some()) else { return };
+    let outcome = OperationOutcome { kind: Kind::RunCancelled as i32, branch: MAIN_BRANCH, ..Default::default() };
+    activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
+    discard_result(run);
+    let is_ending = run.node_run(main).is_some_and(|it| matches!(it.node_type, Some(NodeType::Exit(_))));
+    if branch(run, 0).is_some_and(|it| it.step.is_some() || it.follows_shortcuts && !it.is_idle)
+        && !is_parked(run, main)
+        && !is_ending
+        && run.nodes.get(&main).is_some_and(|record| record.activation.is_none())
+    {
+        steps::cancel(run, main, context);
+    }
+}
+
+/// Has the next activation bind a variable to its new value.
+pub fn on_corrected(run: &mut Run, thread: i32, name: &str) {
+    let Some(activations) = run.history.activations.as_deref_mut().filter(|_| thread == 0) else { return };
+    activations.written.insert(name.to_owned(), true);
+    activations.is_due |= activations.has_conditions;
+    discard_result(run);
+}
+
+/// Discards the result of an activation that a worker already has, because it could start operations without knowing of
+/// a client's command. A claim resets the mark.
+fn discard_result(run: &mut Run) {
+    let current = activations_mut(run).current.map(node_ref_of);
+    if let Some(activation) = current.and_then(|at| run.nodes.get_mut(&at)?.activation.as_deref_mut()) {
+        activation.is_outdated = true;
+    }
+}

@@ -1,0 +1,163 @@
+//! Executes runs of resumable WfSpecs, in which a worker chooses each thread's next node (03 section 14, decision 056).
+//!
+//! The workflow's asyncio tasks and timers are *branches*, and each branch that waits for the server has a thread. When
+//! an awaited node ends, its outcome goes to the run's inbox and its thread becomes idle. An *activation* is a task that
+//! gives the outcomes to a worker, and whose result has the changed rows of state and the next steps.
+//!
+//! `outcomes` fills the inbox · `request` builds the task · `commit` applies its result · `steps` moves threads ·
+//! `arguments` combines a step with its node · `control` cancels and corrects · `rescue` returns to a savepoint.
+
+pub mod arguments;
+pub mod commit;
+pub mod control;
+pub mod outcomes;
+pub mod request;
+pub mod rescue;
+mod steps;
+
+use super::{NodeRunRef, Run, TaskRunRef, advance, is_terminal};
+use crate::{
+    extensions::{self, ACTIVATION_NODE},
+    internal::{Activations, Branch, NodeRecord, NodeRunPosition},
+    pb::{self, LhStatus, TaskStatus, node_run::NodeType, variable_assignment::Source, variable_value::Value},
+    state::Context,
+};
+
+/// The branch of the workflow function, which has thread 0.
+const MAIN_BRANCH: u64 = 1;
+
+/// The branch of a thread that only executes an activation, because no other one is free.
+const SPARE_BRANCH: u64 = 0;
+
+/// Number of timeouts of one activation at which the run fails. Its code may never end, and blocks a thread of a worker
+/// each time.
+const TIMEOUTS_MAX: usize = 3;
+
+/// Prepares a new run, before thread 0 enters its ENTRYPOINT node.
+pub(super) fn begin(run: &mut Run) {
+    let inputs = run.variables.iter().filter(|(_, it)| it.value.as_ref().is_some_and(|value| value.value.is_some()));
+    let written = inputs.map(|(variable, _)| (variable.name.clone(), false)).collect();
+    let threads = [(MAIN_BRANCH, 0)].into();
+    run.history.activations =
+        Some(Box::new(Activations { written, threads, allows_shortcuts: true, ..Default::default() }));
+    run.threads.entry(0).or_default().branch = Some(Box::new(Branch { id: MAIN_BRANCH, ..Default::default() }));
+}
+
+fn branch(run: &Run, thread: i32) -> Option<&Branch> {
+    run.threads.get(&thread)?.branch.as_deref()
+}
+
+fn branch_mut(run: &mut Run, thread: i32) -> Option<&mut Branch> {
+    run.threads.get_mut(&thread)?.branch.as_deref_mut()
+}
+
+/// Returns the state of the activations of a run for which [`begin`] was called.
+fn activations_mut(run: &mut Run) -> &mut Activations {
+    run.history.activations.get_or_insert_default()
+}
+
+fn node_ref_of(position: NodeRunPosition) -> NodeRunRef {
+    NodeRunRef::new(position.thread_run_number, position.position)
+}
+
+fn position_of(node_ref: NodeRunRef) -> NodeRunPosition {
+    NodeRunPosition { thread_run_number: node_ref.thread, position: node_ref.position }
+}
+
+fn has_mark(run: &Run, node_ref: NodeRunRef, mark: &str) -> bool {
+    run.node_of(node_ref).is_some_and(|node| extensions::has_mark(node, mark))
+}
+
+/// Returns whether the outcome of a NodeRun goes to an activation, unless a shortcut applies.
+pub(super) fn is_awaited(run: &Run, node_ref: NodeRunRef) -> bool {
+    run.spec.is_resumable && branch(run, node_ref.thread).is_some() && has_mark(run, node_ref, extensions::AWAITED)
+}
+
+/// Returns whether only an activation can take an edge, which exists for the diagram.
+pub fn is_drawn_only(edge: &pb::Edge) -> bool {
+    let Some(pb::edge::EdgeCondition::Condition(condition)) = &edge.edge_condition else { return false };
+    matches!(&condition.source, Some(Source::LiteralValue(pb::VariableValue { value: Some(Value::Bool(false)) })))
+}
+
+/// Returns whether a variable is no input, so that it can hold a value of any type, as in Python.
+pub fn is_local(run: &Run, name: &str) -> bool {
+    let thread = run.spec.thread(&run.spec.wf_spec.entrypoint_thread_name).filter(|_| run.spec.is_resumable);
+    thread.into_iter().flat_map(|thread| &thread.variable_defs).any(|definition| {
+        let is_optional = |variable: &pb::VariableDef| variable.name == name && variable.default_value.is_none();
+        !definition.required && definition.var_def.as_ref().is_some_and(is_optional)
+    })
+}
+
+/// Adds to a new NodeRun that it is an activation, or the step that has chosen it.
+pub(super) fn record_arrival(run: &Run, thread: i32, record: &mut NodeRecord) {
+    let Some(branch) = run.spec.is_resumable.then(|| branch(run, thread)).flatten() else { return };
+    let node_name = record.node_run.as_ref().map_or("", |node_run| &node_run.node_name);
+    if node_name == ACTIVATION_NODE {
+        record.activation = Some(Box::default());
+    } else if !branch.follows_shortcuts {
+        record.step = branch.step.clone().filter(|step| step.node_name == node_name).map(Box::new);
+    }
+}
+
+/// Executes one step of a thread that is idle or at an activation, and returns whether anything has changed. Returns
+/// `None` for all other threads.
+pub(super) fn step(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> Option<bool> {
+    let branch = run.spec.is_resumable.then(|| branch(run, node_ref.thread)).flatten()?;
+    if branch.is_idle || is_parked(run, node_ref) {
+        return Some(false);
+    }
+    let is_activation = run.nodes.get(&node_ref)?.activation.is_some();
+    is_activation.then(|| commit::progress(run, node_ref, context))
+}
+
+/// Returns whether a NodeRun only shows where its branch waits for other branches.
+fn is_parked(run: &Run, node_ref: NodeRunRef) -> bool {
+    run.node_run(node_ref).is_some_and(|node_run| matches!(node_run.node_type, Some(NodeType::WaitForCondition(_))))
+}
+
+/// Begins an activation if one is due and none is running, or ends a run whose activation has failed (03/E-1102).
+/// Returns whether it did.
+pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
+    let Some(activations) = run.history.activations.as_deref() else { return false };
+    let Some(main) = run.thread(0).filter(|main| main.status() == LhStatus::Running) else { return false };
+    let main = NodeRunRef::current(main);
+    if activations.failure.is_some() {
+        return commit::fail_run(run, context);
+    }
+    let is_ending = run.node_run(main).is_some_and(|it| matches!(it.node_type, Some(NodeType::Exit(_))));
+    let is_free = |thread: i32| {
+        let running = run.thread(thread).filter(|thread| thread.status() == LhStatus::Running);
+        running.is_some_and(|it| {
+            branch(run, thread).is_some_and(|it| it.is_idle) || is_parked(run, NodeRunRef::current(it))
+        })
+    };
+    let is_due = activations.is_due || !activations.inbox.is_empty();
+    if activations.current.is_some() || !is_due || !is_free(0) && (is_ending || control::is_in_shortcut(run)) {
+        return false;
+    }
+    let waiting = activations.inbox.first().and_then(|pending| pending.outcome.as_ref());
+    let free = waiting.map(|outcome| outcome.thread_run_number).into_iter().chain([0]).find(|thread| is_free(*thread));
+    let thread = free.unwrap_or_else(|| steps::thread_of(run, SPARE_BRANCH, context));
+    steps::leave(run, thread, context);
+    if let Some(branch) = branch_mut(run, thread) {
+        (branch.is_idle, branch.step) = (false, None);
+    }
+    let next = run.current_node_ref(thread).map(|at| NodeRunRef::new(thread, at.position + 1));
+    activations_mut(run).current = next.map(position_of);
+    advance::activate(run, thread, ACTIVATION_NODE, context);
+    true
+}
+
+/// Returns whether a task gets no further attempt: nothing waits for it, or it is an activation that never ends.
+pub fn gives_up(run: &Run, at: TaskRunRef) -> bool {
+    let Some(record) = run.nodes.get(&at.node_run).filter(|_| run.spec.is_resumable && at.reminder.is_none()) else {
+        return false;
+    };
+    let is_left = record.node_run.as_ref().is_some_and(|node_run| is_terminal(node_run.status()));
+    is_left || record.activation.is_some() && has_timed_out(record)
+}
+
+fn has_timed_out(activation: &NodeRecord) -> bool {
+    let attempts = activation.task_run.iter().flat_map(|task_run| &task_run.attempts);
+    attempts.filter(|attempt| attempt.status() == TaskStatus::TaskTimeout).count() >= TIMEOUTS_MAX
+}

@@ -1,0 +1,102 @@
+//! Builds the request that a worker gets with the task of an activation (03/E-1102). It is never stored.
+
+use prost::Message;
+
+use super::{branch, node_ref_of};
+use crate::{
+    admin::{ActivationRequest, ActivationVariable, StateChange, StateCursor, operation_outcome::Kind},
+    internal::{ActivationRecord, Activations, StoredState},
+    pb::{self, variable_value::Value},
+    run::{NodeRunRef, Run, VariableRef},
+    value::{self, mask},
+};
+
+/// Size of the variables and outcomes at which a request takes no further one, in bytes. The first may have the size of
+/// any value, and the request still fits into one message.
+const VALUES_BYTES_MAX: usize = 512 << 10;
+
+/// Maximum size of the rows in a request, in bytes. A worker that lacks earlier ones reads them.
+const ROWS_BYTES_MAX: usize = 16 << 10;
+
+/// Adds the request to a claimed task if it is an activation, and records what it delivers.
+pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef, now_ms: i64) {
+    let Some(activations) = run.history.activations.as_deref() else { return };
+    if activations.current.map(node_ref_of) != Some(node_ref) {
+        return;
+    }
+    let mut request = ActivationRequest {
+        state: activations.state.as_ref().map(|state| state.id.clone()).unwrap_or_default(),
+        branch: branch(run, node_ref.thread).map_or(0, |branch| branch.id),
+        now_ms,
+        is_rescued: activations.is_rescued,
+        ..Default::default()
+    };
+    add_values(&mut request, run, activations);
+    add_changes(&mut request, run, activations.state.as_ref());
+    if let Some(record) = run.nodes.get_mut(&node_ref) {
+        let variables = request.variables.iter().map(|variable| variable.name.clone()).collect();
+        let outcomes = request.outcomes.len() as u32;
+        record.activation = Some(Box::new(ActivationRecord { outcomes, variables, ..Default::default() }));
+    }
+    let value = Some(value::of(Value::Bytes(request.encode_to_vec())));
+    task.variables.push(pb::VarNameAndVal { var_name: "activation".to_owned(), value, masked: true });
+}
+
+/// Returns a variable as an activation gets it.
+pub(super) fn variable(run: &Run, name: &str, is_corrected: bool) -> ActivationVariable {
+    let stored = run.variables.get(&VariableRef::new(0, name));
+    let value = stored.and_then(|stored| stored.value.clone());
+    let is_masked = stored.is_some_and(|stored| stored.masked) || value.as_ref().is_some_and(mask::has_masked_fields);
+    ActivationVariable { name: name.to_owned(), value, is_masked, is_corrected }
+}
+
+/// Adds the written variables, and then the outcomes, as far as they fit. A failure does not follow other outcomes,
+/// because a rescue could not undo what those start.
+fn add_values(request: &mut ActivationRequest, run: &Run, activations: &Activations) {
+    let mut total = 0;
+    let mut fits = |bytes: usize| {
+        let is_first = total == 0;
+        total += bytes;
+        is_first || total <= VALUES_BYTES_MAX
+    };
+    for (name, is_corrected) in &activations.written {
+        let variable = variable(run, name, *is_corrected);
+        if !fits(variable.encoded_len()) {
+            return;
+        }
+        request.variables.push(variable);
+    }
+    for outcome in activations.inbox.iter().filter_map(|pending| pending.outcome.as_ref()) {
+        let follows_others = request.outcomes.first().is_some_and(|first| first.kind() != Kind::Failed);
+        if outcome.kind() == Kind::Failed && follows_others || !fits(outcome.encoded_len()) {
+            return;
+        }
+        request.outcomes.push(outcome.clone());
+    }
+}
+
+/// Adds the latest changes that are small and in the record of the run.
+fn add_changes<'a>(request: &mut ActivationRequest, run: &'a Run, mut next: Option<&'a StoredState>) {
+    let mut total = 0;
+    while let Some(state) = next {
+        let at = node_ref_of(state.activation.unwrap_or_default());
+        let record = run.nodes.get(&at).and_then(|record| record.activation.as_deref());
+        total += record.map_or(0, |record| record.parts.iter().map(Message::encoded_len).sum());
+        let Some(record) = record.filter(|_| total <= ROWS_BYTES_MAX) else {
+            request.older = Some(StateCursor { thread_run_number: at.thread, position: at.position, part: 0 });
+            return;
+        };
+        let rows = record.parts.iter().map(rows_of).collect::<Vec<_>>().concat();
+        let base = record.base.as_ref().map(|base| base.id.clone()).unwrap_or_default();
+        request.changes.push(StateChange { id: state.id.clone(), base, rows });
+        next = record.base.as_ref();
+    }
+}
+
+/// Returns the bytes of a stored part.
+pub fn rows_of(part: &pb::VariableValue) -> &[u8] {
+    match &part.value {
+        Some(Value::Bytes(rows)) => rows,
+        _ => &[],
+    }
+}

@@ -1,0 +1,99 @@
+//! Moves the threads of branches to the nodes that an activation has chosen (03/E-1103, E-1107).
+
+use std::collections::BTreeMap;
+
+use super::{MAIN_BRANCH, activations_mut, branch, branch_mut, is_parked, outcomes, rescue};
+use crate::{
+    admin::{BranchStep, branch_step::Action, operation_outcome::Kind},
+    extensions::END_NODE,
+    internal::{Branch, PendingOutcome},
+    node::task,
+    pb::{self, LhStatus, TaskStatus, node::Node, node_run::NodeType},
+    run::{NodeRunRef, Run, TaskRunRef, advance, control::abandonment, failure, halt, is_terminal, start, timestamp},
+    state::Context,
+};
+
+/// Executes a step of a committed activation, or one that a rescue repeats.
+pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) {
+    let known = activations_mut(run).threads.get(&step.branch).copied();
+    if step.action() == Action::Cancel {
+        let is_open = |thread: &i32| {
+            branch(run, *thread).and_then(|it| it.step.as_ref()).is_some_and(|it| it.operation == step.operation)
+        };
+        if let Some(node_ref) = known.filter(is_open).and_then(|thread| run.current_node_ref(thread)) {
+            cancel(run, node_ref, context);
+        }
+        return;
+    }
+    if step.node_name == END_NODE
+        && step.branch != MAIN_BRANCH
+        && activations_mut(run).threads.remove(&step.branch).is_none()
+    {
+        return;
+    }
+    let thread = known.unwrap_or_else(|| thread_of(run, step.branch, context));
+    leave(run, thread, context);
+    let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name);
+    if !matches!(node.and_then(|node| node.node.as_ref()), Some(Node::Exit(_) | Node::WaitForCondition(_))) {
+        rescue::record_effect(run, &step.node_name);
+    }
+    let node_name = step.node_name.clone();
+    if let Some(branch) = branch_mut(run, thread) {
+        *branch = Branch { id: branch.id, step: Some(step), ..Default::default() };
+    }
+    advance::activate(run, thread, &node_name, context);
+}
+
+/// Asks the operation at a NodeRun to stop.
+pub(super) fn cancel(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
+    let Some(node_run) = run.node_run(node_ref).filter(|node_run| !is_terminal(node_run.status())) else { return };
+    if matches!(node_run.node_type, Some(NodeType::WaitForChildWf(_))) {
+        // A cancelled run cannot continue.
+        rescue::record_effect(run, &node_run.node_name.clone());
+    }
+    abandonment::abandon(run, node_ref, None, context);
+}
+
+/// Returns the thread of a branch. A new one is a child of thread 0, and has its ThreadSpec but no variables.
+pub(super) fn thread_of(run: &mut Run, id: u64, context: &mut Context<'_>) -> i32 {
+    if let Some(thread) = activations_mut(run).threads.get(&id) {
+        return *thread;
+    }
+    let spec = run.spec.clone();
+    let name = &spec.wf_spec.entrypoint_thread_name;
+    let thread = start::start_thread(run, (&spec, name), pb::ThreadType::Child, Some(0), BTreeMap::new(), context);
+    run.threads.entry(thread).or_default().branch = Some(Box::new(Branch { id, ..Default::default() }));
+    activations_mut(run).threads.insert(id, thread);
+    if run.thread(0).is_some_and(|main| matches!(main.status(), LhStatus::Halting | LhStatus::Halted)) {
+        halt::halt(run, thread, halt::parent_halted(0));
+    }
+    thread
+}
+
+/// Ends the current NodeRun of a thread. Its operation is cancelled, and a worker that has its task is not waited for.
+pub(super) fn leave(run: &mut Run, thread: i32, context: &mut Context<'_>) {
+    let Some(node_ref) = run.current_node_ref(thread) else { return };
+    let Some(node_run) = run.node_run(node_ref).filter(|node_run| !is_terminal(node_run.status())) else { return };
+    if is_parked(run, node_ref) || matches!(node_run.node_type, Some(NodeType::Entrypoint(_))) {
+        if let Some(node_run) = run.node_run_mut(node_ref) {
+            node_run.set_status(LhStatus::Completed);
+            node_run.end_time = Some(timestamp(context.now_ms));
+        }
+        return;
+    }
+    let (at, node_name) = (TaskRunRef::node(node_ref), node_run.node_name.clone());
+    let is_child = matches!(node_run.node_type, Some(NodeType::WaitForChildWf(_)));
+    let outcome = Some(outcomes::outcome(run, node_ref, Kind::Cancelled));
+    rescue::record_cancelled(run, PendingOutcome { outcome, retry: Some(outcomes::retry_step(run, node_ref)) });
+    // Only a failing run leaves a child without having cancelled it, and its rescue waits for the child again.
+    if !is_child {
+        abandonment::abandon(run, node_ref, None, context);
+    }
+    match run.task(at).map(pb::TaskRun::status) {
+        Some(TaskStatus::TaskPending) => task::end_withdrawn(run, at, context),
+        Some(_) => rescue::record_effect(run, &node_name),
+        None => {}
+    }
+    failure::record(run, node_ref, abandonment::cancelled(), context);
+    outcomes::set_handled(run, node_ref);
+}
