@@ -61,6 +61,12 @@ ACTIVATION_NODE = "@activation"
 END_NODE = "@end"
 """Name of the EXIT node at which the branches of a resumable WfSpec end."""
 
+RETURN_NODE = "@return"
+"""Name of the EXIT node at which an activation completes a run. One that fails it has the name `RAISE`."""
+
+WORKFLOW_FRAMES = "_@workflow-frames"
+"""Key among the `fields` of a failure: the file, the line and the function of each frame in the workflow."""
+
 AWAITED = "@awaited"
 """`specific_failure` of a handler that only marks its node: its outcome goes to an activation, or takes a shortcut."""
 

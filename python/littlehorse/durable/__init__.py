@@ -1,4 +1,4 @@
-"""Workflows as ordinary Python functions, which are compiled to a WfSpec when they are deployed.
+"""Workflows as ordinary Python functions, which a run stores between their awaits.
 
     @task(retries=5)
     async def charge(order: Order) -> Receipt: ...
@@ -8,15 +8,18 @@
         receipt = await charge(order)
         return receipt.number
 
-A run does what CPython does with the same function, or the deployment is refused.
-
 | File | Contents |
 |---|---|
 | `definitions.py`, `options.py` | the decorators, and the objects that they return |
 | `primitives.py` | what workflows use besides asyncio: events, conditions, forms |
 | `direct.py` | runs a workflow as plain Python, for unit tests |
 | `deployment.py` | registers a workflow with everything that it uses |
-| `compiler/` | translates a function to a WfSpec |
+| `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |
+| `activation/` | executes frozen code for a run, on a worker |
+| `library/`, `machine/` | asyncio, frames and operations in a form that can be stored |
+| `state/` | stores objects as rows |
+| `values/` | converts and checks arguments and results |
+| `compat/` | executes the steps of WfSpecs that earlier releases have compiled |
 """
 
 from importlib import import_module

@@ -124,7 +124,8 @@ class Deployment:
         tasks = {name: task.implementation for name, task in self.tasks.items() if not task.is_external}
         compiled = [name for name, it in self._workflows.items() if PYTHON_RULES in it.compiled.request.thread_specs]
         served = [] if BUILT_IN_TASK in tasks else compiled
-        return TaskFunctions(self._steps | tasks, dict.fromkeys(served, BUILT_IN_STEPS[BUILT_IN_TASK]))
+        built_in = BUILT_IN_STEPS if served else {}  # for the open runs of earlier releases
+        return TaskFunctions(built_in | self._steps | tasks, dict.fromkeys(served, BUILT_IN_STEPS[BUILT_IN_TASK]))
 
     def register(self, config: LHConfig) -> None:
         """Registers everything. Unchanged definitions get no new version. Raises DeploymentError and grpc.RpcError."""

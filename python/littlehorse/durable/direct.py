@@ -46,7 +46,10 @@ class Mailbox:
 
     def __init__(self) -> None:
         self.emitted: list[tuple[str, Any]] = []
-        self.handlers: dict[str, Callable[[Any], None]] = {}
+        self.handlers: dict[str, Callable[[Any], object]] = {}
+        self.context: contextvars.Context | None = None
+        """That of the workflow, in which handlers run."""
+        self._running: list[asyncio.Future[Any]] = []
         self._items: defaultdict[object, deque[Any]] = defaultdict(deque)
         self._changed = asyncio.Event()
 
@@ -62,17 +65,24 @@ class Mailbox:
             await self.wait_for_change()
         return self._items[address].popleft()
 
-    def add_handler(self, name: str, handler: Callable[[Any], None]) -> None:
+    def add_handler(self, name: str, handler: Callable[[Any], object]) -> None:
         """Registers the handler of an event, which also gets those that have arrived so far."""
-        self.handlers[name] = handler
+        self.handlers[name], self.context = handler, contextvars.copy_context()
         for content in self._items.pop((name, None), ()):
             self.handle(name, content)
 
     def handle(self, name: str, content: Any) -> None:
         """Calls a handler as soon as the workflow awaits. The event loop logs its exception."""
         loop = asyncio.get_running_loop()
-        loop.call_soon(self.handlers[name], content)
-        loop.call_soon(self.notify)
+        loop.call_soon(self._call, self.handlers[name], content, context=self.context)
+
+    def _call(self, handler: Callable[[Any], object], content: Any) -> None:
+        try:
+            if inspect.iscoroutine(result := handler(content)):
+                self._running.append(task := asyncio.ensure_future(result))
+                task.add_done_callback(lambda _: self.notify())
+        finally:
+            self.notify()
 
     def notify(self) -> None:
         """Wakes everything that waits for a change."""

@@ -1,6 +1,6 @@
 """Defines what workflows use besides asyncio: events, conditions, forms and a bounded fan-out.
 
-The compiler translates calls of these functions. Their bodies run only in direct calls, and define their meaning.
+Their bodies run only in direct calls. A deployed workflow gets those of `library/primitives.py`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from littlehorse.durable.values.contents import as_sent, read_data
 from littlehorse.worker.task_definition import resolved_signature
 
 T = TypeVar("T")
-Handler = TypeVar("Handler", bound=Callable[[], None] | Callable[[Any], None])
+Handler = TypeVar("Handler", bound=Callable[[], object] | Callable[[Any], object])
 
 _POLL_SECONDS = 0.01
 """Interval at which a direct call checks a condition. Python does not report that a branch has changed a variable."""
@@ -69,12 +69,11 @@ def on(name: str, /) -> Callable[[Handler], Handler]:
             nonlocal price
             price = new_price
 
-    The handler runs once for each event, in order, while the workflow is at an `await`. It cannot await.
+    The handler runs once for each event, in order, while the workflow is at an `await`. An `async` handler runs as a
+    task of its own.
     """
 
     def register(handler: Any) -> Any:
-        if inspect.iscoroutinefunction(handler):
-            raise TypeError(f"The handler of {name} cannot be `async`: set a variable, and wait for it with until()")
         mailbox = current_mailbox.get()
         if mailbox is not None:
             annotations = [each.annotation for each in resolved_signature(handler).parameters.values()][:1]

@@ -57,6 +57,8 @@ async def run_task(
     """
     scheduled_task = attempt.task
     current_task.set(scheduled_task)
+    if task.activate is not None and len(scheduled_task.variables) > len(task.task_def.input_vars):
+        return await _activate(task.activate(scheduled_task, client, threads), scheduled_task)
     if task.inputs.may_need_newer_function(scheduled_task.variables) and (
         returned := await task.inputs.hand_back_if_newer(scheduled_task, client)
     ):
@@ -70,6 +72,19 @@ async def run_task(
     if log := context.log_output:
         report.log_output.str = truncate_text(log, text_limit(settings.LOG_MAX_BYTES, scheduled_task.attempt_number))
     report.total_checkpoints = context.checkpoints
+    return report
+
+
+async def _activate(activation: Awaitable[bytes], scheduled_task: ScheduledTask) -> ReportTaskRun:
+    """Returns the report of an activation. After an error, the server offers it to workers again."""
+    report = new_report(scheduled_task)
+    try:
+        report.output.bytes, report.status = await activation, TaskStatus.TASK_SUCCESS
+    except Exception as error:
+        if type(error).__name__ != "CannotExecute":
+            return _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR)
+        _log.about(scheduled_task).warning("%s", error)
+        set_error(report, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, str(error))
     return report
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from inspect import Parameter, Signature
@@ -70,6 +70,8 @@ class LHTask:
         # `littlehorse.durable.task` sets a writer that also checks each result.
         writer = getattr(callable, "_lh_result_writer", None) or partial(value_writer, signature.return_annotation)
         self._write_result: Callable[[Any], VariableValue] = writer(task_def.return_type.return_type)
+        self.activate: Callable[..., Awaitable[bytes]] | None = getattr(callable, "_lh_activate", None)
+        """Executes an activation of a Python workflow, whose task has a further input (03/E-1102)."""
         self._function = TaskFunction(callable, parameters, hooks, processes)
         remember_task(task_def.id.name, KnownTask(callable, min(len(inputs), len(task_def.input_vars))))
 

@@ -1,29 +1,37 @@
-"""Translates a workflow function to a WfSpec (decision 041).
-
-A run does what CPython does with the same function, or `compile_workflow` raises CompileError.
+"""Freezes a workflow function with the code that it reaches, and builds its WfSpec (decision 056).
 
 | Part | Job |
 |---|---|
-| `parse/` | finds the syntax tree of a function, its names, and what it changes |
-| `lower/` | infers types, and builds the control-flow graph of `graph.py` with the expressions of `expression.py` |
-| `waits/` | adds concurrency, timeouts, events, user tasks and child workflows to `lower/` |
-| `emit.py` | writes the graph as a request and a source map |
+| `freezing.py`, `references.py`, `constants.py`, `origins.py` | decide what is frozen, and what stays the worker's own |
+| `places.py` | finds the calls and awaits that become nodes |
+| `lowering/` | rewrites coroutines and generators into blocks |
+| `graph.py`, `interfaces.py`, `source_map.py` | build the WfSpec, its variables, events and forms, and its source |
+| `bundling.py` | writes the frozen code |
 """
 
 from __future__ import annotations
 
+import ast
+import inspect
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
-from littlehorse.durable.compat import BUILT_IN_STEPS, step_function
-from littlehorse.durable.compiler import waits  # noqa: F401  # it registers its constructs
-from littlehorse.durable.compiler.emit import emit_request, emit_source
-from littlehorse.durable.compiler.lower import lower_workflow
-from littlehorse.durable.compiler.names import UserCode
-from littlehorse.durable.compiler.parse.source import source_of
+from littlehorse.durable.activation.program import OwnCode
+from littlehorse.durable.activation.worker import step_functions
+from littlehorse.durable.compiler.bundling import Bundling, shared_classes
+from littlehorse.durable.compiler.constants import ConstantTable, stand_in
+from littlehorse.durable.compiler.freezing import Freezer, Unit
+from littlehorse.durable.compiler.graph import Graph
+from littlehorse.durable.compiler.interfaces import Interfaces, local_annotations, local_of
+from littlehorse.durable.compiler.lowering.assembly import Lowering
+from littlehorse.durable.compiler.lowering.blocks import Blocks
+from littlehorse.durable.compiler.names import UNKNOWN, local_names, own_nodes
+from littlehorse.durable.compiler.places import Place, Places
 from littlehorse.durable.compiler.refusal import CompileError, Location
+from littlehorse.durable.compiler.source_map import source_map
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.values.signature import signature_text
 from littlehorse.model.service_pb2 import PutWfSpecRequest
@@ -40,30 +48,108 @@ class CompiledWorkflow:
     source: WfSpecSource | None
     tasks: list[TaskDefinition[..., Any]]
     steps: dict[str, Callable[..., Any]]
-    """The task functions that evaluate its expressions, by the names of their TaskDefs."""
+    """The task functions that execute its code, by the names of their TaskDefs."""
     children: list[WorkflowDefinition[..., Any]]
     definitions: list[Any]
     """Requests that register its events and forms."""
+    code: OwnCode | None = None
+    """Its frozen code."""
 
 
 def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkflow:
-    """Compiles a workflow. Raises CompileError if the server could not run it exactly as Python does."""
-    source = source_of(definition.function)
-    if source is None or hasattr(definition.function, "__wrapped__"):
-        code = definition.function.__code__
-        reason = "@workflow must be directly above `async def`" if source else "its source is not in a file"
-        raise CompileError(
-            f"{definition.name} cannot be compiled: {reason}", Location(code.co_filename, code.co_firstlineno)
-        )
-    graph = lower_workflow(definition, source, UserCode())
-    described = emit_source(source, graph)
+    """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
+    freezer, inner = Freezer(definition.function), inspect.unwrap(definition.function)
+    location = Location(inner.__code__.co_filename, inner.__code__.co_firstlineno)
+    entry = freezer.entry_of(definition.function, None, None)
+    main = freezer.unit(freezer.entry_of(inner, None, None))
+    interfaces = Interfaces(freezer)
+    if main.tree is None or not interfaces.require_signature(definition, location):
+        freezer.refusals.check()
+    is_wrapped = inner is not definition.function
+    annotations = {} if is_wrapped else local_annotations(main)
+    facts = _facts(definition, freezer, main, annotations) | {"main": entry}
+    places, shared = Places(freezer), shared_classes(freezer)
+    for place in places.all:
+        for target in (it for it in place.targets if isinstance(it, (TaskDefinition, WorkflowDefinition))):
+            interfaces.require_signature(target, Location(place.unit.file, place.line) if place.unit else location)
+    freezer.refusals.check()
+    sites = _lower(freezer, places, None if is_wrapped else main)
+    graph = Graph(definition, places.all, interfaces)
+    _declare_variables(definition, graph, interfaces, facts["variables"], annotations, location)
+    freezer.refusals.check()
+    source = source_map(main, graph, places.all, facts["variables"])
     inputs = {input_name(each): each.annotation for each in definition.signature.parameters.values()}
-    described.signature = signature_text(inputs, definition.signature.return_annotation)
+    source.signature = signature_text(inputs, definition.signature.return_annotation)
+    bundle = Bundling(freezer, sites).bundle(graph, facts)
+    graph.finish(bundle.code_digest, bundle.data_digest)
+    code = OwnCode(bundle, shared, {unit.name: unit.variable for unit in freezer.units if unit.variable is not None})
+    used = list(freezer.definitions.values())
     return CompiledWorkflow(
-        request=emit_request(definition.name, graph),
-        source=described,
-        tasks=graph.tasks,
-        steps={name: BUILT_IN_STEPS.get(name) or step_function(definition) for name in sorted(graph.step_tasks)},
-        children=graph.children,
-        definitions=graph.definitions,
+        request=graph.request,
+        source=source,
+        tasks=[each for each in used if isinstance(each, TaskDefinition)],
+        steps=step_functions(definition, code),
+        children=[each for each in used if isinstance(each, WorkflowDefinition)],
+        definitions=interfaces.requests,
+        code=code,
     )
+
+
+def _facts(
+    definition: WorkflowDefinition[..., Any], freezer: Freezer, main: Unit, annotations: dict[str, Any]
+) -> dict[str, Any]:
+    """Returns what a worker must know of the workflow function. `variables` has its names by those in the WfSpec."""
+    parameters = definition.signature.parameters
+    variables = {input_name(each): name for name, each in parameters.items()}
+    if main.value is definition.function:
+        hidden = {
+            getattr(it, "name", None)
+            for it in own_nodes(*main.tree.body)
+            if isinstance(it, (ast.stmt, ast.alias, ast.ExceptHandler))
+        }
+        variables |= {
+            name: name for name in local_names(main.tree) if name not in {*parameters, *variables, *hidden, "_"}
+        }
+    table = ConstantTable(freezer, Unit("", None), None)
+    types = {name: rows for name, each in annotations.items() if name in variables and (rows := table.rows(each))}
+    return {
+        "workflow": definition.name,
+        "signature": table.signature_rows(stand_in(definition)),
+        "variables": variables,
+        "types": types,
+        "masked": sorted(definition.options.masked),
+        "searchable": sorted(definition.options.searchable),
+    }
+
+
+def _lower(freezer: Freezer, places: Places, main: Unit | None) -> dict[tuple[Blocks, int], Place]:
+    """Lowers all units, and returns the places of the awaits in the user's code."""
+    sites = {}
+    for unit in (each for each in freezer.units if each.tree is not None):
+        refuse = partial(lambda unit, reason, node: freezer.refuse(reason, unit, node.lineno), unit)
+        lowering = Lowering(refuse, main and main.tree)
+        lowering.visit(unit.tree)
+        for function in () if unit.is_library else lowering.functions:
+            sites |= {(function, pc): places.add_site(unit, function, site) for pc, site in function.sites.items()}
+    return sites
+
+
+def _declare_variables(
+    definition: WorkflowDefinition[..., Any],
+    graph: Graph,
+    interfaces: Interfaces,
+    variables: dict[str, str],
+    annotations: dict[str, Any],
+    location: Location,
+) -> None:
+    options, parameters = definition.options, definition.signature.parameters
+    for name in variables.values():
+        is_searchable = name in options.searchable
+        declared = (
+            interfaces.input_of(parameters[name], location)
+            if name in parameters
+            else local_of(name, annotations.get(name, UNKNOWN), is_searchable)
+        )
+        declared.searchable = is_searchable
+        declared.var_def.type_def.masked |= name in options.masked
+        graph.thread.variable_defs.append(declared)

@@ -1,75 +1,128 @@
-"""Defines the control-flow graph that lowering builds and `emit` writes as a WfSpec."""
+"""Builds the WfSpec of a workflow: a node for each place, and a variable for each local of its function."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+import json
+import re
+from dataclasses import dataclass
+from typing import Any
 
-from littlehorse.durable.compiler.expression import Expr
-from littlehorse.durable.compiler.parse.source import Source
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.model import wf_spec_pb2
-from littlehorse.model.wf_spec_pb2 import InterruptDef, ThreadVarDef
+from littlehorse.definitions import spec_extensions as names
+from littlehorse.durable.compat import task_of_workflow
+from littlehorse.durable.compiler.interfaces import Interfaces
+from littlehorse.durable.compiler.places import WAIT, Place
+from littlehorse.durable.definitions import WorkflowDefinition
+from littlehorse.durable.machine.operations import ASK, CHILD, DEADLINE, EMIT, HANDLE, RECEIVE, SLEEP, TASK
+from littlehorse.durable.options import Backoff
+from littlehorse.durable.values.assignments import UNSET, call, literal
+from littlehorse.model import PutWfSpecRequest, TaskNode, VariableValue
+from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.worker.task_definition import input_name
 
+ENTRYPOINT, START = "entrypoint", "0-entrypoint-ENTRYPOINT"
 
-class Line(NamedTuple):
-    """The lines of a statement in a function."""
+_HAND_BACKS_MAX = 20
+"""Number of retries of an activation after which the next one gets a NodeRun of its own."""
 
-    source: Source
-    first: int
-    last: int
+_HAND_BACK_DELAY = Backoff(initial=0.05, multiplier=2, maximum=30)
+_LATEST = -1
+"""Major version that the server replaces by the child's latest one when the parent is registered (03/E-481)."""
 
 
 @dataclass(eq=False)
-class Edge:
-    """A transition. Its assignments happen in order, if its condition is the first of its node that holds."""
+class Step:
+    """The node of a place and one of its targets. A child workflow has a second one, at which the thread waits."""
 
-    origin: Node
-    condition: Expr | None = None
-    assignments: list[tuple[str, Expr]] = field(default_factory=list)
-    sink: Node | None = None
-
-
-@dataclass(eq=False)
-class Node:
-    """A node. `message` has its kind and its handlers, `lines` the stack of calls that leads to it, outermost first."""
-
+    place: Place
+    target: Any
     name: str
-    message: wf_spec_pb2.Node
-    lines: tuple[Line, ...]
-    label: str = ""
-    """The word that people see; empty for a node that the user did not write as a step."""
-    edges: list[Edge] = field(default_factory=list)
-
-    def add_edge(self, condition: Expr | None = None) -> Edge:
-        """Adds an edge that has no sink yet."""
-        self.edges.append(Edge(self, condition))
-        return self.edges[-1]
+    label: str
+    awaited: str
+    """Name of the node that has the outcome."""
 
 
-@dataclass(eq=False)
-class Thread:
-    """A ThreadSpec. Its first node is the entrypoint."""
-
-    name: str
-    label: str = ""
-    nodes: list[Node] = field(default_factory=list)
-    variables: dict[str, ThreadVarDef] = field(default_factory=dict)
-    interrupts: list[InterruptDef] = field(default_factory=list)
-    is_one_call: bool = False
-    """Whether it is a branch that only awaits a task or a child run."""
-
-
-@dataclass
 class Graph:
-    """A workflow, with what it needs. Its first thread is the entrypoint."""
+    """The request that registers a workflow. All branches use the nodes of its one ThreadSpec."""
 
-    threads: list[Thread] = field(default_factory=list)
-    visible: dict[str, tuple[str, Source]] = field(default_factory=dict)
-    """The variables that people see: the name in Python and the function, by the stored name."""
-    tasks: list[TaskDefinition[..., Any]] = field(default_factory=list)
-    step_tasks: set[str] = field(default_factory=set)
-    """The TaskDefs of the steps that evaluate expressions."""
-    children: list[WorkflowDefinition[..., Any]] = field(default_factory=list)
-    definitions: list[Any] = field(default_factory=list)
-    """Requests that register events and forms."""
+    def __init__(self, definition: WorkflowDefinition[..., Any], places: list[Place], interfaces: Interfaces) -> None:
+        self.request = PutWfSpecRequest(name=definition.name, entrypoint_thread_name=ENTRYPOINT)
+        names.use_python_rules(self.request)
+        self.thread = self.request.thread_specs[ENTRYPOINT]
+        self.steps: list[Step] = []
+        self._interfaces = interfaces
+        self._add(START, Node(entrypoint={}), names.AWAITED)
+        for place in sorted(places, key=lambda it: (it.unit is None, it.unit and int(it.unit.name[2:]), it.line)):
+            for target in place.targets if place.kind else ():
+                self._add_step(place, target)
+        self._add(names.RETURN_NODE, Node(exit={"return_content": UNSET}))
+        self._add(names.END_NODE, Node(exit={"return_content": UNSET}))
+        self._add(names.RAISE, Node(exit={"failure_def": {"failure_name": names.RAISE, "content": UNSET}}))
+
+    def _add(self, name: str, node: Node, *marks: str) -> str:
+        self.thread.nodes[name].CopyFrom(node)
+        for mark in marks:
+            self.thread.nodes[name].failure_handlers.add(specific_failure=mark)
+        return name
+
+    def _add_named(self, label: str, node: Node, *marks: str) -> str:
+        title = re.sub(r"[^A-Za-z0-9]+", "-", label).strip("-") or "step"
+        return self._add(f"{len(self.thread.nodes)}-{title}-{str(node.WhichOneof('node')).upper()}", node, *marks)
+
+    def _add_step(self, place: Place, target: Any) -> None:
+        label, node = self._node(place, target)
+        marks = [names.GUARDED] + [names.AWAITED] * (place.kind != CHILD) + [names.REPEATED] * (place.kind == HANDLE)
+        name = awaited = self._add_named(label, node, *marks)
+        if place.kind == CHILD:
+            waiting = {"child_wf_run_id": {"node_output": {"node_name": name}}, "child_wf_run_source_node": name}
+            awaited = self._add_named(label, Node(wait_for_child_wf=waiting), names.AWAITED, names.GUARDED)
+            self.thread.nodes[name].outgoing_edges.add(sink_node_name=awaited)
+        self.steps.append(Step(place, target, name, label, awaited))
+
+    def _node(self, place: Place, target: Any) -> tuple[str, Node]:
+        """Returns the label and the node. An activation supplies the arguments that are UNSET here."""
+        if place.kind == TASK:
+            return target.name, Node(task=target.node([UNSET] * len(target.signature.parameters)))
+        if place.kind == CHILD:
+            inputs = {input_name(each): UNSET for each in target.signature.parameters.values()}
+            return target.name, Node(
+                run_child_wf={"wf_spec_name": target.name, "major_version": _LATEST, "inputs": inputs}
+            )
+        if place.kind in (SLEEP, DEADLINE):
+            return "sleep" if place.kind == SLEEP else "timeout", Node(sleep={"timestamp": UNSET})
+        if place.kind in (RECEIVE, HANDLE):
+            key = {"correlation_key": UNSET} if self._interfaces.add_event(place, target) else {}
+            return target, Node(external_event={"external_event_def_id": {"name": target}, **key})
+        if place.kind == EMIT:
+            self._interfaces.add_emitted(target)
+            return target, Node(throw_event={"event_def_id": {"name": target}, "content": UNSET})
+        if place.kind == ASK:
+            name = self._interfaces.add_form(place, target)
+            cancelled = literal(VariableValue(str="user-task-cancelled"))
+            return name, Node(
+                user_task={"user_task_def_name": name, "user_id": UNSET, "on_cancellation_exception_name": cancelled}
+            )
+        assert place.kind == WAIT
+        return place.label or "wait", Node(wait_for_condition={"condition": call("bool", UNSET)})
+
+    def draw(self, source: str, sink: str) -> None:
+        """Adds an edge that only an activation can take."""
+        edges = self.thread.nodes[source].outgoing_edges
+        if all(edge.sink_node_name != sink for edge in edges):
+            edges.add(sink_node_name=sink, condition=literal(VariableValue(bool=False)))
+
+    def finish(self, code: str, data: str) -> None:
+        """Adds the node of the activations, which names the digests of the frozen code and of its computed constants."""
+        header = VariableValue(str=json.dumps({"code": code, "data": data}))
+        task = TaskNode(
+            task_def_id={"name": task_of_workflow(self.request.name)},
+            variables=[literal(header), literal(VariableValue(json_arr="[]"))],
+            retries=_HAND_BACKS_MAX,
+            exponential_backoff=_HAND_BACK_DELAY.to_message(),
+        )
+        self._add(names.ACTIVATION_NODE, Node(task=task))
+        reached = {edge.sink_node_name for node in self.thread.nodes.values() for edge in node.outgoing_edges}
+        for name, node in sorted(self.thread.nodes.items()):
+            if name not in reached and name not in (START, names.ACTIVATION_NODE):
+                self.draw(names.ACTIVATION_NODE, name)
+            if name == START or not (node.outgoing_edges or node.HasField("exit") or name == names.ACTIVATION_NODE):
+                self.draw(name, names.ACTIVATION_NODE)

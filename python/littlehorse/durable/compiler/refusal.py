@@ -1,4 +1,4 @@
-"""Defines the error for a function that has no exact translation."""
+"""Defines the error for a workflow that cannot be deployed."""
 
 from __future__ import annotations
 
@@ -15,15 +15,35 @@ class Location(NamedTuple):
 
 
 class CompileError(ValueError):
-    """A workflow that the server cannot run exactly as Python does. The message gives the file, line and a fix.
+    """A workflow that cannot run as it does in Python. The message gives the file, line and a fix.
 
-    `callers` are the lines through which the workflow reaches a helper function, outermost first.
+    `callers` are the lines through which the workflow reaches a helper function, outermost first. `others` are the further
+    places that were refused, which the message lists too.
     """
 
-    def __init__(self, reason: str, location: Location, callers: Sequence[Location] = ()) -> None:
-        self.reason = reason
+    def __init__(
+        self, reason: str, location: Location, callers: Sequence[Location] = (), others: Sequence[CompileError] = ()
+    ) -> None:
+        self.reason, self.callers, self.others = reason, callers, others
         self.file, self.line = location
         self.source_line = linecache.getline(self.file, self.line).strip()
         lines = [f"{self.file}:{self.line}: {reason}", *([f"    {self.source_line}"] if self.source_line else [])]
         lines += [f"  called from {file}:{line}" for file, line in reversed(callers)]
-        super().__init__("\n".join(lines))
+        super().__init__("\n".join([*lines, *map(str, others)]))
+
+
+class Refusals:
+    """Collects all places that cannot be deployed, so that one error lists them."""
+
+    def __init__(self) -> None:
+        self._errors: dict[tuple[Location, str], CompileError] = {}
+
+    def add(self, reason: str, location: Location, callers: Sequence[Location] = ()) -> None:
+        """Records a place."""
+        self._errors.setdefault((location, reason), CompileError(reason, location, callers))
+
+    def check(self) -> None:
+        """Raises CompileError if there is any."""
+        if self._errors:
+            first, *others = (self._errors[key] for key in sorted(self._errors))
+            raise CompileError(first.reason, Location(first.file, first.line), first.callers, others)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import UTC
 from typing import Any
 
@@ -31,3 +32,8 @@ def read_data(data: Any, annotation: Any, what: str) -> Any:
         return passed(value)  # the sender may have called the constructor, too
     except ValueError as error:
         raise SerdeException(f"{what} is not a valid {expected}: {error}") from error
+
+
+def form_name(form: type) -> str:
+    """Returns the name of the UserTaskDef of a form."""
+    return "-".join(re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z0-9]+", form.__name__)).lower()

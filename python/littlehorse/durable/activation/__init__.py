@@ -1,0 +1,13 @@
+"""Executes the activations of runs on a worker (decision 056).
+
+| File | Job |
+|---|---|
+| `worker.py` | the task function: finds the code and the state of a run, and keeps the runs that it has just served |
+| `bundle.py`, `program.py` | the stored form of frozen code, and its execution |
+| `run_state.py` | the heap of one run, and the bytes in which the server stores its changes |
+| `execution.py` | one activation: gives outcomes to the workflow, and returns what it does next |
+| `steps.py` | tells the threads of the branches where to go |
+| `borders.py`, `failures.py` | convert the values and exceptions that enter and leave a run |
+| `variables.py` | shows the locals of the workflow function as Variables, and applies corrections |
+| `masks.py` | decides which values clients must not see |
+"""

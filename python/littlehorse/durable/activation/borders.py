@@ -1,0 +1,234 @@
+"""Converts the arguments and results that leave and enter a run, by their annotations. Nothing else does."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+import json
+import math
+import typing
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from types import CodeType, NoneType, TracebackType
+from typing import Any
+
+from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.program import Program
+from littlehorse.durable.machine.operations import (
+    ASK,
+    CHILD,
+    DEADLINE,
+    EMIT,
+    HANDLE,
+    RECEIVE,
+    SLEEP,
+    TASK,
+    Call,
+    Definition,
+)
+from littlehorse.durable.machine.scope import Fault, Request
+from littlehorse.durable.state import tracebacks
+from littlehorse.durable.values.assignments import argument, literal
+from littlehorse.durable.values.contents import form_name, read_data
+from littlehorse.durable.values.losses import Unstorable
+from littlehorse.durable.values.passing import Passage, is_checked
+from littlehorse.exceptions import SerdeException
+from littlehorse.model import TypeDefinition, UTActionTrigger, VariableValue
+from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.utils import extract_value
+from littlehorse.values.converter import codec_for, json_text
+from littlehorse.values.converter.json_values import to_json_value
+from littlehorse.values.converter.type_hints import to_typed_value, value_reader
+from littlehorse.values.converter.unions import WRAPPER, UnionCodec
+
+_LAST_MILLISECOND = 253_402_300_799_000
+"""The end of the year 9999, which stands for any later time."""
+
+_passage = functools.lru_cache(maxsize=4096)(Passage)
+_reader = functools.lru_cache(maxsize=4096)(value_reader)
+
+
+@contextlib.contextmanager
+def _converting(what: str = "") -> Iterator[None]:
+    """Ends the run for a value that cannot cross its border, since Python would not have raised anything."""
+    try:
+        yield
+    except (Unstorable, SerdeException, TypeError, ValueError, RecursionError) as error:
+        raise Fault(f"{what}: {error}" if what and not isinstance(error, Unstorable) else str(error)) from error
+
+
+def json_data(value: VariableValue) -> Any:
+    """Returns a value of the contract as JSON data."""
+    is_time = value.HasField("utc_timestamp")
+    return to_json_value(value.utc_timestamp.ToDatetime(UTC) if is_time else extract_value(value))
+
+
+def json_value(data: Any) -> VariableValue:
+    """Returns any value in its JSON form, as a value of the contract. Raises TypeError or ValueError."""
+    if type(data) not in (NoneType, bool, int, float, str):
+        text = json_text(data)
+        if text[0] in "[{":
+            return VariableValue(json_arr=text) if text[0] == "[" else VariableValue(json_obj=text)
+        data = json.loads(text)
+    return to_typed_value(data, TypeDefinition())
+
+
+def read_value(value: VariableValue, annotation: Any, what: str) -> Any:
+    """Returns an input or a result as a value of its annotation. Raises Fault."""
+    if annotation in (None, NoneType):
+        return None
+    with _converting(f"{what} is not a valid {getattr(annotation, '__name__', annotation)}"):
+        return codec_for(annotation).read(value) if is_checked(annotation) else _reader(annotation)(value)
+
+
+def result_value(value: Any, definition: Definition) -> VariableValue:
+    """Returns the result of a run, which has no declared type. Raises Fault."""
+    annotation, what = definition.result, f"the result of {definition.__name__}"
+    if annotation in (None, NoneType) and value is not None:
+        raise Fault(f"{what} is declared as None, but is a {type(value).__qualname__}: change the annotation")
+    with _converting(f"{what} cannot be stored"):
+        if value is None:
+            return VariableValue()
+        _passage(annotation, what).check_json(value)
+        codec = codec_for(annotation)
+        if isinstance(codec, UnionCodec) and not codec.stands_alone:
+            return json_value({WRAPPER: value})
+        return VariableValue(bytes=value) if isinstance(value, bytes) else json_value(value)
+
+
+@functools.lru_cache(maxsize=4096)
+def signature_of(definition: Definition) -> inspect.Signature:
+    """Returns the signature that the arguments of a call are bound to."""
+    kinds = type(inspect.Parameter.KEYWORD_ONLY)
+    parameters = (
+        inspect.Parameter(name, kinds(kind), default=default[0] if default else inspect.Parameter.empty)
+        for name, kind, _, _, *default in definition.parameters
+    )
+    return inspect.Signature(list(parameters))
+
+
+def _text(value: Any, what: str) -> VariableValue:
+    if not isinstance(value, str):
+        raise TypeError(f"{what} is a str, not {type(value).__name__}: put str() around it")
+    return VariableValue(str=str.__str__(value))
+
+
+class Borders:
+    """The `Host` of the machine for one activation."""
+
+    def __init__(self, program: Program, masks: Masks) -> None:
+        self._program, self._masks = program, masks
+        self.uses_context = bool(program.facts["uses_context"])
+
+    def node_of(self, kind: str, target: str | None, place: int | None) -> str:
+        """Returns the node of a place; for a call without one, a node of the same kind and target."""
+        nodes = _node_index(self._program)
+        found = nodes.get((kind, target, place)) or nodes.get((kind, target, None)) or nodes.get((kind, target, -1))
+        if found is None:
+            raise Fault(
+                f"The deployment could not see that this workflow uses {target}: name it in the workflow's code"
+            )
+        return found
+
+    def request(self, call: Call) -> Request:
+        """Converts the arguments of a call. Raises what the call raises for wrong ones, and Fault."""
+        target, given = call.target, call.args or ()
+        name = target.name if call.kind in (TASK, CHILD) else form_name(target) if call.kind == ASK else target
+        node = self.node_of(call.kind, name, call.place)
+        if call.kind == TASK:
+            arguments = Node(task={"variables": self._inputs(call, node).values(), "retries": -1})
+        elif call.kind == CHILD:
+            arguments = Node(run_child_wf={"inputs": self._inputs(call, node)})
+        elif call.kind in (SLEEP, DEADLINE):
+            due = math.ceil(min(given[0] * 1000, _LAST_MILLISECOND))
+            arguments = Node(sleep={"timestamp": literal(VariableValue(int=max(due, 0)))})
+        elif call.kind == RECEIVE and given[0] is not None:
+            key = argument(_text(given[0], "the key of an event"), self._masks.hides_argument(node, "key", given[0]))
+            arguments = Node(external_event={"correlation_key": key})
+        elif call.kind in (RECEIVE, HANDLE):
+            arguments = Node(external_event={})
+        elif call.kind == EMIT:
+            with _converting(f"the event {name} cannot be stored"):
+                is_native = isinstance(given[0], (bytes, datetime))
+                content = to_typed_value(given[0], TypeDefinition()) if is_native else json_value(given[0])
+            arguments = Node(throw_event={"content": argument(content, self._masks.hides_argument(node, 1, given[0]))})
+        else:
+            arguments = self._user_task(node, *given)
+        return Request(node, arguments.SerializeToString())
+
+    def _inputs(self, call: Call, node: str) -> dict[str, Any]:
+        definition: Definition = call.target
+        values: Any = call.args
+        if call.kwargs or len(values) != len(definition.parameters) or any(it[1] > 1 for it in definition.parameters):
+            try:
+                bound = signature_of(definition).bind(*values, **call.kwargs or {})
+            except TypeError as error:
+                raise TypeError(f"{definition.__name__}() {error}") from None
+            bound.apply_defaults()
+            values = bound.arguments.values()
+        with _converting():
+            return {
+                stored: argument(
+                    _passage(annotation, f"the parameter {name} of {definition.__name__}").send(value),
+                    self._masks.hides_argument(node, name, value),
+                )
+                for (name, _, stored, annotation, *_), value in zip(definition.parameters, values, strict=True)
+            }
+
+    def _user_task(self, node: str, user: Any, group: Any, notes: Any, delay: Any, successor: Any) -> Node:
+        given = {"user": user, "group": group, "notes": notes, "reassign_to": successor}
+        texts = {
+            name: argument(_text(value, name), self._masks.hides_argument(node, name, value))
+            for name, value in given.items()
+            if value is not None
+        }
+        task = Node(
+            user_task={"user_id": texts.get("user"), "user_group": texts.get("group"), "notes": texts.get("notes")}
+        )
+        if delay is None and successor is None:
+            return task
+        if not isinstance(delay, int) or (successor is None and group is None):
+            raise ValueError(
+                "reassign_after is a number of seconds, and needs a new owner: pass reassign_to, or a group"
+            )
+        hook = UTActionTrigger.UTHook.ON_TASK_ASSIGNED if successor is None else UTActionTrigger.UTHook.ON_ARRIVAL
+        owner = {"user_id": texts.get("reassign_to"), "user_group": texts.get("group")}
+        task.user_task.actions.add(delay_seconds=literal(VariableValue(int=delay)), hook=hook, reassign=owner)
+        return task
+
+    def read_content(self, content: Any, annotation: Any, what: str) -> Any:
+        """Returns the JSON data of an event or a form as a value of a type. Raises SerdeException."""
+        return content if annotation in (Any, object) else read_data(content, annotation, what.capitalize())
+
+    def parameter_annotations(self, function: Any) -> tuple[Any, ...]:
+        """Returns the annotations of the parameters of a function; Any for one without."""
+        hints = typing.get_type_hints(function) if getattr(function, "__annotations__", None) else {}
+        return tuple(hints.get(name, Any) for name in inspect.signature(function).parameters)
+
+    def is_coroutine_function(self, function: Any) -> bool:
+        """Returns whether a function was written with `async def`."""
+        while isinstance(function, functools.partial):
+            function = function.func
+        code = getattr(function, "__code__", None)
+        return code is not None and (
+            self._program.function(code).get("kind") == "Coroutine" or inspect.iscoroutinefunction(function)
+        )
+
+    def is_tracked(self, code: CodeType) -> bool:
+        """Returns whether a function reports by itself which objects it reads."""
+        return bool(self._program.function(code).get("is_tracked"))
+
+    def traceback(self, code: CodeType, pc: int, inner: TracebackType | None) -> TracebackType | None:
+        """Returns a traceback with an entry for the place at which a lowered function waits."""
+        line = self._program.line(code, pc)
+        is_shown = line is not None and not code.co_filename.startswith("<littlehorse")
+        return tracebacks.extended((code.co_filename, line or 0, code.co_name), inner) if is_shown else inner
+
+
+@functools.lru_cache(maxsize=256)
+def _node_index(program: Program) -> dict[tuple[str, str | None, int | None], str]:
+    """Returns the nodes by kind, target and place. The place -1 stands for any."""
+    nodes = sorted(program.facts["nodes"].items())
+    index = {(node["kind"], node["target"], place): name for name, node in nodes for place in (-1, node["place"])}
+    return index

@@ -1,0 +1,338 @@
+"""Executes the frozen code of a version in modules of its own, and names its objects for the rows of its runs."""
+
+from __future__ import annotations
+import __future__
+
+import ast
+import builtins
+import contextlib
+import decimal
+import functools
+import gc
+import importlib
+import itertools
+import json
+import operator
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from types import CodeType, FunctionType, ModuleType
+from typing import Any
+
+from littlehorse.definitions.spec_extensions import FROZEN_MODULE, class_name, stable_module_name
+from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_of
+from littlehorse.durable.machine import runtime
+from littlehorse.durable.machine.operations import Definition
+from littlehorse.durable.machine.scope import Fault
+from littlehorse.durable.state import loading
+from littlehorse.durable.state.heap import Heap
+from littlehorse.durable.state.table import Table
+
+_ATOMS = (type(None), bool, int, float, str, bytes, tuple)
+_programs = itertools.count(1)
+
+
+class CannotExecute(Exception):
+    """This worker cannot execute a run, but another one may. The text says why."""
+
+
+@dataclass(frozen=True)
+class OwnCode:
+    """The version of a workflow that this process has compiled."""
+
+    bundle: Bundle
+    classes: Mapping[str, type]
+    """The classes that need no frozen copy, by their entries."""
+    variables: Mapping[str, tuple[Any, str]]
+    """The namespace and the name of each live entry."""
+    decimal_context: decimal.Context = field(default_factory=lambda: decimal.getcontext().copy())
+
+
+def _module(name: str) -> ModuleType:
+    """Returns a module by its stable name, which it may not have in this process."""
+    stem = name.rpartition(".")[2]
+    similar = (key for key in list(sys.modules) if key.rpartition(".")[2] in (stem, "__main__", "__mp_main__"))
+    found = name if name in sys.modules else next((key for key in similar if stable_module_name(key) == name), name)
+    return importlib.import_module(found)
+
+
+class _LiveVariables:
+    """The variables of the worker's own program that frozen code uses, as `_live_[entry]`."""
+
+    def __init__(self, units: list[dict[str, Any]], own: OwnCode, is_own: bool) -> None:
+        current = own.bundle.code["units"]
+        by_name = {
+            (it["module"], it["name"]): own.variables[f"u:{at}"]
+            for at, it in enumerate(current)
+            if it["kind"] == "live"
+        }
+        self._units = {f"u:{at}": unit for at, unit in enumerate(units) if unit["kind"] == "live"}
+        known = {entry: by_name.get((unit["module"], unit["name"])) for entry, unit in self._units.items()}
+        self.places = dict(own.variables) if is_own else {entry: it for entry, it in known.items() if it is not None}
+
+    def _place(self, entry: str) -> tuple[Any, str]:
+        if entry not in self.places:
+            module, name = self._units[entry]["module"], self._units[entry]["name"]
+            with contextlib.suppress(ImportError, ValueError):
+                if name in (namespace := vars(_module(module))):
+                    self.places[entry] = namespace, name
+            if entry not in self.places:
+                raise Fault(f"The worker's code has no {module}.{name}. Keep it until the runs that use it have ended")
+        return self.places[entry]
+
+    def __getitem__(self, entry: str) -> Any:
+        namespace, name = self._place(entry)
+        try:
+            return namespace[name]
+        except KeyError:
+            raise NameError(f"name {name!r} is not defined", name=name) from None
+
+    def __setitem__(self, entry: str, value: Any) -> None:
+        namespace, name = self._place(entry)
+        namespace[name] = value
+
+    def entry_of(self, value: Any) -> str | None:
+        """Returns the entry of the variable that has this object."""
+        for entry, (namespace, name) in list(self.places.items()):
+            if namespace.get(name) is value:
+                return entry
+        return None
+
+
+class Program(Table):
+    """A version, executed. Raises CannotExecute."""
+
+    def __init__(self, bundle: Bundle, own: OwnCode, shares_classes: bool = True) -> None:
+        super().__init__(bundle.code["packages"])
+        if bundle.code["machine"] > runtime.VERSION:
+            raise CannotExecute("This version was deployed with a newer release of littlehorse: upgrade the worker")
+        self.bundle, self.facts, self.decimal_context = bundle, bundle.code, own.decimal_context
+        is_own = bundle.code_digest == own.bundle.code_digest
+        self._live = _LiveVariables(self.facts["units"], own, is_own)
+        self._entries: dict[str, Any] = dict(own.classes) if is_own and shares_classes else {}
+        self._names: dict[int, str] = {}
+        self._codes: dict[int, tuple[CodeType, dict[str, Any]]] = {}
+        self._loading: set[str] = set()
+        self._constants: list[Any] = []
+        number = next(_programs)
+        self._modules = [
+            self._new_module(f"_littlehorse_{number}_{at}", it) for at, it in enumerate(self.facts["namespaces"])
+        ]
+        try:
+            self._load()
+        except (Exception, Fault) as error:
+            raise CannotExecute(
+                f"The code of this version cannot be loaded here: {type(error).__name__}: {error}"
+            ) from error
+
+    def _new_module(self, name: str, stored: dict[str, Any]) -> ModuleType:
+        module = sys.modules[name] = ModuleType(name)
+        vars(module).update(
+            {FROZEN_MODULE: stored["module"], "_rt_": runtime, "_live_": self._live, "__builtins__": builtins}
+        )
+        return module
+
+    def _load(self) -> None:
+        units = self.facts["units"]
+        self._bindings: dict[str, list[tuple[dict[str, Any], str]]] = {}
+        for module, stored in zip(self._modules, self.facts["namespaces"], strict=True):
+            for name, entry in stored["names"].items():
+                self._bindings.setdefault(entry, []).append((vars(module), name))
+        for entry in (each for each in self._bindings if each.startswith("rt:") or each in self._entries):
+            self._define(entry, runtime.scope if entry == "rt:scope" else self.entry(entry))
+        # Later units are those that earlier ones need. Annotations as text need imports without saying so.
+        for at in sorted(range(len(units)), key=lambda at: (units[at]["kind"] != "import", -at)):
+            if units[at]["kind"] != "live" or f"u:{at}" in self._bindings:
+                self.own_entry(f"u:{at}")
+        for at, unit in enumerate(units):
+            for name, entry in unit.get("attributes", {}).items():
+                setattr(self._entries[f"u:{at}"], name, self.entry(entry))
+        self._names |= {id(value): entry for entry, value in self._entries.items() if not isinstance(value, _ATOMS)}
+        self.main: Any = self.entry(self.facts["main"])
+        self.signature: Definition = self._value(self.facts["signature"], "signature")
+        self.types = {name: self._value(rows, f"type.{name}") for name, rows in self.facts["types"].items()}
+        self._unchanged = gc.get_referents(*self._constants)
+
+    def has_changed_constants(self) -> bool:
+        """Returns whether a run has changed an object that all runs share."""
+        now = gc.get_referents(*self._constants)
+        return len(now) != len(self._unchanged) or not all(map(operator.is_, now, self._unchanged))
+
+    def _define(self, entry: str, value: Any) -> Any:
+        for namespace, name in self._bindings.get(entry, ()):
+            namespace[name] = value
+        if not entry.startswith("rt:"):
+            self._entries[entry] = value
+        return value
+
+    def own_entry(self, name: str) -> Any:
+        """Returns an entry of the version's table, and loads it first if necessary. Raises LookupError."""
+        if name in self._entries:
+            return self._entries[name]
+        if name.startswith("error:"):
+            return self._error_class(name)
+        if not (name.startswith("u:") and name[2:].isdigit()) or name in self._loading:
+            raise LookupError(f"the version has no entry {name}")
+        unit = self.facts["units"][int(name[2:])]
+        if unit["kind"] == "live" and name not in self._bindings:
+            return self._live[name]
+        self._loading.add(name)
+        try:
+            return self._define(name, self._built(name, unit))
+        finally:
+            self._loading.remove(name)
+
+    def _built(self, entry: str, unit: dict[str, Any]) -> Any:
+        match unit["kind"]:
+            case "import":
+                return functools.reduce(getattr, filter(None, unit["path"].split(".")), _module(unit["module"]))
+            case "live":
+                return self._live[entry]
+            case "member":
+                return getattr(self.entry(unit["owner"]), unit["name"])
+            case "value":
+                return self._value(unit.get("rows") or self.bundle.data[entry], entry)
+            case "decorated":
+                decorator = self._callable(unit["decorator"])
+                return (decorator(**unit["options"]) if unit["options"] else decorator)(self.entry(unit["function"]))
+        return self._executed(entry, unit)
+
+    def _callable(self, entry: str) -> Any:
+        """Returns a function whose globals are all defined."""
+        unit = self.facts["units"][int(entry[2:])]
+        for needed in self.facts["namespaces"][unit["namespace"]]["names"].values() if "namespace" in unit else ():
+            if needed not in self._loading and needed.startswith("u:"):
+                self.own_entry(needed)
+        return self.own_entry(entry)
+
+    def _value(self, rows: list[Any], entry: str) -> Any:
+        heap = Heap(self)
+        (value,) = loading.load(heap, dict(enumerate(rows, 1)))
+        for each in heap.by_number.values():
+            if each.number > 1 and not isinstance(each.value, _ATOMS):
+                self._entries[name := f"{entry}.{each.number}"] = each.value
+                self._names[id(each.value)] = name
+                self._constants += [each.value] if isinstance(each.value, (list, dict, set)) else []
+                self._constants += (
+                    [vars(each.value)]
+                    if each.shape.tag == "instance"
+                    and not hasattr(each.value, "__slots__")
+                    and not _caches(type(each.value))
+                    else []
+                )
+        return value
+
+    def _executed(self, entry: str, unit: dict[str, Any]) -> Any:
+        """Executes a definition. What it needs at that time is loaded when it is missed."""
+        located, namespace = self.bundle.lines["units"][entry], vars(self._modules[unit["namespace"]])
+        tree = tree_of(unit["tree"], iter(located["lines"]))
+        if isinstance(tree, ast.Lambda):
+            tree = ast.copy_location(ast.Assign([ast.copy_location(ast.Name("_", ast.Store()), tree)], tree), tree)
+        body = tree.body if isinstance(tree, ast.Module) else [tree]
+        flags = __future__.annotations.compiler_flag if unit["is_lazy"] else 0
+        codes = [
+            self._renamed(compile(ast.Module([it], []), located["file"], "exec", flags, True), namespace) for it in body
+        ]
+        own: dict[str, Any] = {}
+        self._exec(codes[0], namespace, own)
+        value = own.pop(getattr(body[0], "name", "_"))
+        value.__qualname__, value.__name__ = unit["qualname"], unit.get("name", value.__name__)
+        self._define(entry, value)
+        for code in codes[1:]:
+            self._exec(code, namespace, {})
+        for name, member in vars(value).items() if isinstance(value, type) else ():
+            if isinstance(member, (FunctionType, type)):
+                self._entries[f"{entry}.{name}"] = member
+        return value
+
+    def _exec(self, code: CodeType, namespace: dict[str, Any], own: dict[str, Any]) -> None:
+        while True:
+            try:
+                return exec(code, namespace, own)
+            except NameError as error:
+                missing = [
+                    entry
+                    for entry, places in self._bindings.items()
+                    if entry not in self._entries
+                    and entry not in self._loading
+                    and any(name == error.name for _, name in places)
+                ]
+                if not any(each.startswith("u:") for each in missing):
+                    raise
+                for entry in missing:
+                    self.entry(entry)
+
+    def _renamed(self, code: CodeType, namespace: dict[str, Any], outer: CodeType | None = None) -> CodeType:
+        """Returns code in which steps are named after their functions, and lists the functions."""
+        named = outer if code.co_name == "_step_" and outer is not None else code
+        constants = tuple(
+            self._renamed(it, namespace, code) if isinstance(it, CodeType) else it for it in code.co_consts
+        )
+        qualname = named.co_qualname.replace("._step_.<locals>", "")
+        code = code.replace(co_consts=constants, co_name=named.co_name, co_qualname=qualname)
+        if (
+            code.co_firstlineno >= FUNCTION_LINE
+            and code.co_name not in ("__annotate__", "<module>")
+            and not code.co_name.startswith("<generic")
+        ):
+            self._codes.setdefault(code.co_firstlineno - FUNCTION_LINE, (code, namespace))
+        return code
+
+    def own_name(self, value: Any) -> str | None:
+        """Returns the name of an entry of the version's table."""
+        name = self._names.get(id(value))
+        return name if name is not None or isinstance(value, _ATOMS) else self._live.entry_of(value)
+
+    def code_number(self, code: CodeType) -> int | None:
+        """Returns the number of a function of the frozen code."""
+        number = code.co_firstlineno - FUNCTION_LINE
+        return number if number in self._codes and self._codes[number][0] is code else None
+
+    def code(self, number: int) -> tuple[CodeType, dict[str, Any]]:
+        """Returns a function of the frozen code with its globals. Raises LookupError."""
+        return self._codes[number]
+
+    def function(self, code: CodeType) -> dict[str, Any]:
+        """Returns what the bundle says about a function; nothing for one that is not frozen."""
+        number = self.code_number(code)
+        return {} if number is None else self.facts["functions"][number]
+
+    def site(self, frame: Any) -> dict[str, Any]:
+        """Returns what the bundle says about the place at which a frame waits; nothing before its first statement."""
+        found: dict[str, Any] = self.function(frame.step.__code__).get("sites", {}).get(str(frame.pc), {})
+        return found
+
+    def line(self, code: CodeType, pc: int) -> int | None:
+        """Returns the line of the await before a block."""
+        number = self.code_number(code)
+        return None if number is None else self.bundle.lines["sites"][number].get(str(pc))
+
+    def stand_in_class(self, name: str, bases: tuple[type, ...], has_own_text: bool) -> type:
+        """Returns the class for an exception of a task: its own one if the code knows that, else one of the same name.
+
+        Without `has_own_text`, `str()` gives the attribute `_lh_text`.
+        """
+        if has_own_text and class_name(bases[0]) == name:
+            return bases[0]
+        entry = "error:" + json.dumps([name, [self.name_of(base) for base in bases], has_own_text])
+        return self._entries.get(entry) or self._error_class(entry)
+
+    def _error_class(self, entry: str) -> type:
+        name, base_names, has_own_text = json.loads(entry.removeprefix("error:"))
+        bases = tuple(map(self.entry, base_names))
+        if not all(issubclass(base, BaseException) for base in bases):
+            raise LookupError(f"{name} is no exception")
+        members: dict[str, Any] = {"__module__": name.rpartition(".")[0] or "builtins"}
+        members |= {} if has_own_text else {"__str__": lambda error: error._lh_text}
+        cls = self._entries.setdefault(entry, type(name.rpartition(".")[2], bases, members))
+        self._names[id(cls)] = entry
+        return cls  # type: ignore[no-any-return]
+
+    @functools.cached_property
+    def exception_classes(self) -> list[type]:
+        """The classes of exceptions that the code names."""
+        return [it for it in self._entries.values() if isinstance(it, type) and issubclass(it, BaseException)]
+
+
+def _caches(cls: type) -> bool:
+    return any(isinstance(member, functools.cached_property) for base in cls.__mro__ for member in vars(base).values())

@@ -1,0 +1,104 @@
+"""Holds the heap of one run, and writes and reads the changes in which the server stores it."""
+
+from __future__ import annotations
+
+import json
+import os
+import zlib
+from collections.abc import Sequence
+from typing import Any
+
+from littlehorse.connection.admin.workflow_activation_pb2 import StateChange
+from littlehorse.durable.activation.program import CannotExecute, Program
+from littlehorse.durable.machine import runtime
+from littlehorse.durable.machine.loop import Loop
+from littlehorse.durable.machine.scope import Fault
+from littlehorse.durable.state import loading
+from littlehorse.durable.state.heap import Heap, Rows
+
+STATE_BYTES_MAX = 256 << 20
+"""Maximum size of the rows of a run as JSON, which is that of about two million small records."""
+
+_PLAIN, _COMPRESSED = b"j", b"z"
+_PLAIN_BYTES_MAX = 512
+_CHAIN_BYTES_MIN = 8 << 10
+"""Size of the changes up to which a small state is not written whole again."""
+
+_encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
+
+
+def _decoded(change: StateChange) -> tuple[dict[str, Any], Rows, int]:
+    """Returns the header, the rows and the size of a change. Raises DamagedRows."""
+    try:
+        text = change.rows[1:]
+        if change.rows[:1] == _COMPRESSED:
+            text = zlib.decompressobj().decompress(text, STATE_BYTES_MAX)
+        header, rows = json.loads(text)
+        if header["machine"] > runtime.VERSION:
+            raise CannotExecute("A worker with a newer release of littlehorse has stored this run: upgrade this one")
+        return header, {int(number): row for number, row in rows.items()}, len(text)
+    except (zlib.error, ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
+        raise loading.DamagedRows(f"a change cannot be read: {error}") from error
+
+
+class RunState:
+    """The objects of a run, as of the state `id`. `notes` are JSON data that the activations keep beside them."""
+
+    def __init__(self, program: Program) -> None:
+        self.program, self.heap, self.loop = program, Heap(program), Loop()
+        self.id = b""
+        self.notes: dict[str, Any] = {}
+        self.reach: dict[str, set[int]] = {}
+        """The rows of each variable's value, as far as they are known."""
+        self.whole_bytes = self.chain_bytes = 0
+        self.is_program_changed = False
+        """Whether the run has changed a constant, so that the program must be loaded anew."""
+
+    @classmethod
+    def load(cls, program: Program, changes: Sequence[StateChange]) -> RunState:
+        """Builds a run from a whole state and its later changes. Raises DamagedRows."""
+        state, decoded = cls(program), [_decoded(change) for change in changes]
+        state.loop = loading.load(state.heap, loading.merge(rows for _, rows, _ in decoded))
+        if type(state.loop) is not Loop:
+            raise loading.DamagedRows("the first row is no loop")
+        state.whole_bytes, state.chain_bytes = decoded[0][2], sum(size for _, _, size in decoded[1:])
+        state._adopt(changes[-1], decoded[-1][0])
+        return state
+
+    def catch_up(self, changes: Sequence[StateChange]) -> bool:
+        """Applies the changes of other workers. Returns False if the run must be loaded anew instead."""
+        for change in changes:
+            header, rows, size = _decoded(change)
+            try:
+                if not loading.update(self.heap, rows):
+                    return False
+            except loading.DamagedRows:  # a row that it needs was garbage when the run was loaded
+                return False
+            self.chain_bytes += size
+            self.reach = {name: known for name, known in self.reach.items() if known.isdisjoint(rows)}
+            self._adopt(change, header)
+        return True
+
+    def _adopt(self, change: StateChange, header: dict[str, Any]) -> None:
+        self.id, self.heap.count, self.notes = change.id, header["count"], header["notes"]
+
+    def write(self) -> Rows:
+        """Returns the rows that the activation has changed."""
+        return self.heap.write_changes() if self.id else self.heap.write_all(self.loop)
+
+    def change(self, rows: Rows) -> StateChange:
+        """Returns rows as the next state. Once the changes outweigh the state, it is written whole, without garbage."""
+        base = self.id
+        if base and self.chain_bytes > max(2 * self.whole_bytes, _CHAIN_BYTES_MIN):
+            base, rows, self.reach = b"", self.heap.write_all(self.loop), {}
+        text = _encode([{"machine": runtime.VERSION, "count": self.heap.count, "notes": self.notes}, rows]).encode()
+        if len(text) > STATE_BYTES_MAX:
+            raise Fault(
+                f"The variables of this run take more than {STATE_BYTES_MAX >> 20} MiB: have tasks store the data, or split the work among child workflows"
+            )
+        self.whole_bytes, self.chain_bytes = (
+            (self.whole_bytes, self.chain_bytes + len(text)) if base else (len(text), 0)
+        )
+        self.id = os.urandom(12)
+        stored = _PLAIN + text if len(text) <= _PLAIN_BYTES_MAX else _COMPRESSED + zlib.compress(text, 1)
+        return StateChange(id=self.id, base=base, rows=stored)

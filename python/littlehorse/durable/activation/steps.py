@@ -1,0 +1,131 @@
+"""Tells the threads of a run where their branches wait after an activation."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from littlehorse.connection.admin.workflow_activation_pb2 import BranchStep
+from littlehorse.definitions.spec_extensions import END_NODE
+from littlehorse.durable.activation.borders import Borders
+from littlehorse.durable.activation.program import Program
+from littlehorse.durable.machine.async_generators import Advance
+from littlehorse.durable.machine.frames import Awaiting, Frame
+from littlehorse.durable.machine.futures import Task
+from littlehorse.durable.machine.loop import Loop
+from littlehorse.durable.machine.operations import CHILD, TASK, Operation
+from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.tracking import touch
+
+MAIN_BRANCH = 1
+
+OPEN_TASKS_MAX = 1_024
+"""Number of tasks of a run that the server has at a time. Further ones begin as these end."""
+
+OPERATIONS_MAX = 100_000
+"""Maximum number of operations that a run waits for."""
+
+WAITS_MAX = 10_000
+"""Maximum number of them that are no tasks, since each has a thread from its start."""
+
+_ARGUMENTS_BYTES_MAX = 1 << 20
+"""Size of the arguments of one activation from which further tasks and child runs begin later."""
+
+
+def frames_of(task: Task) -> list[Frame]:
+    """Returns the calls in which a task waits, outermost first."""
+    frames, at = [], task.coroutine
+    while isinstance(at, (Frame, Awaiting, Advance)):
+        frames += [at] if isinstance(at, Frame) else []
+        at = at.generator if isinstance(at, Advance) else at.inner
+    return frames
+
+
+class Steps:
+    """Builds the steps of one activation."""
+
+    def __init__(self, loop: Loop, program: Program, borders: Borders) -> None:
+        self._loop, self._program, self._borders = loop, program, borders
+        self._steps: list[BranchStep] = []
+
+    def call_path(self, task: Task | None) -> list[int]:
+        """Returns the places of the awaits of a task in the user's code."""
+        places = (self._program.site(frame).get("place") for frame in (frames_of(task) if task else ()))
+        return [place for place in places if place is not None]
+
+    def build(self, idle: set[int]) -> list[BranchStep]:
+        """Returns the steps. The threads of the `idle` branches have left their nodes."""
+        loop = self._loop
+        for operation in scope.cancelled:
+            if not operation.done():
+                self._steps.append(
+                    BranchStep(action=BranchStep.CANCEL, branch=operation.branch, operation=operation.number)
+                )
+        moved = {
+            branch: loop.main if branch == MAIN_BRANCH else loop.tasks.get(branch) for branch in sorted(idle)
+        } | scope.moved
+        waiting = []
+        for branch, each in moved.items():
+            operation = each.waiter if isinstance(each, Task) else each
+            is_own = isinstance(operation, Operation) and operation.branch == branch and not operation.done()
+            if is_own and operation.arguments is not None:  # type: ignore[union-attr]
+                waiting.append(operation)
+            elif not is_own:
+                self._leave(branch, each, branch in idle)
+        self._begin(waiting, idle)
+        return self._steps
+
+    def _leave(self, branch: int, each: Task | Operation | None, is_idle: bool) -> None:
+        """Ends the thread of a branch without an operation, or shows where it waits."""
+        has_thread = each.node if isinstance(each, Task) else each is None or each.arguments is None
+        if branch != MAIN_BRANCH and not has_thread:
+            return
+        if branch != MAIN_BRANCH and (each is None or each.done()):
+            return self._steps.append(BranchStep(branch=branch, node_name=END_NODE))
+        assert isinstance(each, Task)
+        path = self.call_path(each)
+        node = self._borders.node_of("wait", None, path[-1] if path else None)
+        if is_idle or node != each.node:
+            touch(each).node = node
+            self._steps.append(BranchStep(branch=branch, node_name=node, call_path=path))
+
+    def _begin(self, new: list[Any], idle: set[int]) -> None:
+        """Starts operations in their order, as far as the server may have them."""
+        loop = self._loop
+        if len(loop.operations) > OPERATIONS_MAX:
+            raise Fault(f"A run can wait for {OPERATIONS_MAX:,} operations at a time: use each(), or child workflows")
+        if not (new or loop.queued):
+            return
+        begun = [each for each in loop.operations.values() if each.arguments is None]
+        free, size = OPEN_TASKS_MAX - sum(each.kind == TASK for each in begun), 0
+        queued = []
+        for operation in dict.fromkeys((*loop.queued, *new)):
+            if operation.done() or operation.arguments is None:
+                continue
+            is_held = (operation.kind == TASK and free <= 0) or (
+                operation.kind in (TASK, CHILD) and size > _ARGUMENTS_BYTES_MAX
+            )
+            if is_held and operation.branch != MAIN_BRANCH:
+                queued.append(operation)
+                continue
+            free, size = free - (operation.kind == TASK), size + len(operation.arguments)
+            self._enter(operation)
+        if sum(each.kind != TASK for each in (*begun, *new)) > WAITS_MAX:
+            raise Fault(f"A run can wait for {WAITS_MAX:,} timers, events and child runs at a time: use each()")
+        for operation in set(queued).intersection(new):
+            self._leave(operation.branch, loop.tasks.get(operation.branch), operation.branch in idle)
+        loop.queued[:] = queued
+        scope.changed.add(id(loop.queued))
+
+    def _enter(self, operation: Operation) -> None:
+        task = self._loop.tasks.get(operation.branch)
+        step = BranchStep(
+            branch=operation.branch,
+            operation=operation.number,
+            node_name=operation.node,
+            arguments=operation.arguments,
+            call_path=self.call_path(task),
+        )
+        self._steps.append(step)
+        touch(operation).arguments = None
+        if task is not None:
+            touch(task).node = operation.node

@@ -1,0 +1,159 @@
+"""Writes the units of a workflow as the bundle that `activation/program.py` loads."""
+
+from __future__ import annotations
+
+import ast
+import contextvars
+import decimal
+import random
+from typing import Any
+
+from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_data
+from littlehorse.durable.compiler.freezing import Freezer, Unit
+from littlehorse.durable.compiler.graph import Graph
+from littlehorse.durable.compiler.lowering.assembly import Assembly
+from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
+from littlehorse.durable.compiler.lowering.templates import expression
+from littlehorse.durable.compiler.names import static_value
+from littlehorse.durable.compiler.places import Numbering, Place
+from littlehorse.durable.compiler.source_map import shown_path
+from littlehorse.durable.machine import runtime
+from littlehorse.durable.values.contents import form_name
+
+_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
+
+
+class _Seeded(ast.NodeTransformer):
+    """Gives the functions of `random` a generator that belongs to the run."""
+
+    def visit(self, node: Any) -> Any:
+        function = static_value(node)
+        if getattr(function, "__self__", None) is random.seed.__self__ and not isinstance(node, ast.Constant):  # type: ignore[attr-defined]
+            return expression(f"_rt_.generator().{function.__name__}", node)
+        return self.generic_visit(node)
+
+
+def _static_values(units: list[Unit]) -> list[Any]:
+    return [node.static_ for unit in units for node in ast.walk(unit.tree) if hasattr(node, "static_")]
+
+
+def _site_data(site: Site, place: Place | None) -> dict[str, Any]:
+    return {
+        "place": place and place.number,
+        "live": sorted(site.live),
+        "handlers": site.handlers,
+        "again": site.again,
+        "after": site.after,
+    }
+
+
+class Bundling:
+    """Assembles lowered units. `sites` has the places of the awaits in the user's functions."""
+
+    def __init__(self, freezer: Freezer, sites: dict[tuple[Blocks, int], Place]) -> None:
+        self._freezer, self._sites = freezer, sites
+        self._functions: list[dict[str, Any]] = []
+        self._site_lines: list[dict[str, int]] = []
+        self.main_step: int | None = None
+
+    def bundle(self, graph: Graph, facts: dict[str, Any]) -> Bundle:
+        """Returns the bundle. `facts` describe the workflow function."""
+        freezer = self._freezer
+        defined = [unit for unit in freezer.units if unit.tree is not None]
+        values = [*_static_values(defined), *(unit.value for unit in freezer.units)]
+        is_seeded = any(each == random.seed for each in values if callable(each))
+        uses_context = any(
+            isinstance(it, contextvars.ContextVar) or it is decimal.getcontext or it is decimal.setcontext
+            for it in values
+        )
+        lines = {unit.name: self._assemble(unit, is_seeded) for unit in defined}
+        nodes = {
+            step.name: {
+                "kind": step.place.kind,
+                "target": _target_name(step.target),
+                "place": step.place.number if step.place.unit else None,
+                "awaited": step.awaited,
+            }
+            for step in graph.steps
+        }
+        code = facts | {
+            "machine": runtime.VERSION,
+            "units": [unit.stored for unit in freezer.units],
+            "namespaces": freezer.namespaces,
+            "functions": self._functions,
+            "main_step": self.main_step,
+            "nodes": nodes,
+            "packages": sorted(freezer.packages),
+            "uses_context": uses_context,
+        }
+        data = {unit.name: unit.data for unit in freezer.units if unit.data is not None}
+        return Bundle(code, data, {"units": lines, "sites": self._site_lines})
+
+    def _assemble(self, unit: Unit, is_seeded: bool) -> dict[str, Any]:
+        """Stores the final tree of a unit, and returns its file and its lines."""
+        tree = Numbering().visit(Assembly().visit(unit.tree))
+        tree = _Seeded().visit(tree) if is_seeded else tree
+        self._number(tree, unit, is_tracked=False)
+        lines: list[int] = []
+        unit.stored["tree"] = tree_data(tree, lines)
+        return {"file": "<littlehorse>" if unit.is_library else shown_path(unit.file), "lines": lines}
+
+    def _number(self, node: Any, unit: Unit, is_tracked: bool) -> None:
+        """Gives each function the number by which rows refer to it, and lists what a worker must know of it."""
+        is_tracked |= hasattr(node, "kind_")
+        if isinstance(node, _FUNCTIONS):
+            vars(node)["number_"] = FUNCTION_LINE + len(self._functions)
+            blocks: Blocks | None = getattr(node, "step_of_", None)
+            sites = blocks.sites if blocks else {}
+            if blocks is not None and blocks.is_main:
+                self.main_step = len(self._functions)
+            self._site_lines.append({str(pc): site.line for pc, site in sites.items()})
+            listed = {str(pc): _site_data(site, self._sites.get((blocks, pc))) for pc, site in sites.items()}  # type: ignore[arg-type]
+            self._functions.append(
+                {"unit": unit.name, "kind": getattr(node, "kind_", ""), "is_tracked": is_tracked, "sites": listed}
+            )
+        for child in ast.iter_child_nodes(node):
+            self._number(child, unit, is_tracked)
+
+
+def _target_name(target: Any) -> str | None:
+    return form_name(target) if isinstance(target, type) else getattr(target, "name", target)
+
+
+def shared_classes(freezer: Freezer) -> dict[str, type]:
+    """Returns the classes that a worker of this very version can use as they are, because freezing changes nothing.
+
+    Their instances are then the same to the workflow as to the worker's live objects. Call it before lowering.
+    """
+
+    def is_changed(unit: Unit) -> bool:
+        inner = (
+            [
+                it
+                for node in ast.walk(unit.tree)
+                if isinstance(node, _FUNCTIONS)
+                for part in ast.iter_child_nodes(node)
+                for it in ast.walk(part)
+            ]
+            if unit.tree
+            else []
+        )
+        has_frames = unit.tree is not None and any(vars(it).get("is_lowered_") for it in ast.walk(unit.tree))
+        has_objects = unit.stored["kind"] == "value" and len(unit.stored.get("rows") or unit.data) > 1
+        makes_functions = any(isinstance(it, (*_FUNCTIONS, ast.GeneratorExp)) for it in inner)
+        is_random = any(getattr(it, "__module__", "") == "random" for it in _static_values([unit] if unit.tree else []))
+        return (
+            unit.is_library
+            or has_frames
+            or has_objects
+            or makes_functions
+            or is_random
+            or any(it.startswith("rt:") and it != "rt:NoneType" for it in unit.uses)
+        )
+
+    changed = {unit.name for unit in freezer.units if is_changed(unit)}
+    while more := {unit.name for unit in freezer.units if unit.name not in changed and unit.uses & changed}:
+        changed |= more
+    return {
+        unit.name: unit.value for unit in freezer.units if unit.stored["kind"] == "class" and unit.name not in changed
+    }

@@ -1,0 +1,225 @@
+"""Describes what others see of a workflow: its variables, and the definitions of its events and forms."""
+
+from __future__ import annotations
+
+import ast
+import dataclasses
+import inspect
+from typing import Any
+
+from littlehorse.durable.compiler.freezing import Freezer, Unit
+from littlehorse.durable.compiler.names import UNKNOWN, static_value
+from littlehorse.durable.compiler.places import Place
+from littlehorse.durable.compiler.refusal import Location
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.machine.operations import HANDLE
+from littlehorse.durable.values.annotations import fields_of, type_of
+from littlehorse.durable.values.contents import form_name
+from littlehorse.durable.values.losses import Unstorable
+from littlehorse.durable.values.types import Kind, Type
+from littlehorse.exceptions import SerdeException
+from littlehorse.model import (
+    PutExternalEventDefRequest,
+    PutUserTaskDefRequest,
+    PutWorkflowEventDefRequest,
+    ThreadVarDef,
+    VariableType,
+    WfRunVariableAccessLevel,
+)
+from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.values.converter.type_hints import type_definition, value_writer
+from littlehorse.worker.task_definition import input_name
+
+_SCALARS = {Kind.BOOL: "BOOL", Kind.INT: "INT", Kind.FLOAT: "DOUBLE", Kind.STR: "STR"}
+_LOCALS = (
+    _SCALARS
+    | {Kind.TEXT: "STR"}
+    | dict.fromkeys((Kind.LIST, Kind.SET, Kind.FROZENSET, Kind.TUPLE, Kind.ROW), "JSON_ARR")
+)
+_DISPLAYS = {
+    ast.List: list,
+    ast.ListComp: list,
+    ast.Dict: dict,
+    ast.DictComp: dict,
+    ast.JoinedStr: str,
+    ast.Compare: bool,
+}
+
+
+def evaluated(node: ast.AST | None, unit: Unit) -> Any:
+    """Returns the type that an expression such as `list[Item]` stands for; UNKNOWN if only a run knows it."""
+    if isinstance(node, ast.Constant) and isinstance(node.value, str):
+        node = ast.parse(node.value, mode="eval").body
+    if node is None or any(isinstance(each, (ast.Call, ast.Await)) for each in ast.walk(node)):
+        return UNKNOWN
+    known = {it.id: static_value(it) for it in ast.walk(node) if isinstance(it, ast.Name) and hasattr(it, "static_")}
+    try:
+        return eval(ast.unparse(node), {**unit.variables, **unit.closure, **known})  # noqa: S307
+    except Exception:  # it reads a variable of the workflow
+        return UNKNOWN
+
+
+def _kind(annotation: Any) -> Type:
+    try:
+        return type_of(Any if annotation is UNKNOWN else annotation)
+    except (UnsupportedAnnotation, Unstorable):
+        return type_of(Any)
+
+
+class Interfaces:
+    """The definitions that a workflow needs besides its tasks."""
+
+    def __init__(self, freezer: Freezer) -> None:
+        self.requests: list[Any] = []
+        self._freezer = freezer
+
+    def _refuse(self, reason: str, place: Place) -> None:
+        assert place.unit is not None
+        self._freezer.refuse(reason, place.unit, place.line)
+
+    def _add(self, request: Any) -> None:
+        if request not in self.requests:
+            self.requests.append(request)
+
+    def add_event(self, place: Place, name: str) -> bool:
+        """Defines the event of a `receive` or a handler, and returns whether it may have a key."""
+        assert place.call is not None and place.unit is not None
+        request, given = PutExternalEventDefRequest(name=name), next(iter(place.call.args[1:]), None)
+        if place.kind == HANDLE:
+            handler = next(
+                (it for it in ast.walk(place.unit.tree) if place.call in getattr(it, "decorator_list", ())), None
+            )
+            given = (
+                next((it.annotation for it in ast.walk(handler.args) if isinstance(it, ast.arg)), None)
+                if isinstance(handler, (ast.FunctionDef, ast.AsyncFunctionDef))
+                else None
+            )
+        if (annotation := evaluated(given, place.unit)) not in (UNKNOWN, None):
+            self.require_type(annotation, f"the event {name}", Location(place.unit.file, place.line))
+            if declared := (_SCALARS | {Kind.RECORD: "JSON_OBJ"}).get(_kind(annotation).kind):
+                request.content_type.return_type.primitive_type = getattr(VariableType, declared)
+        if has_key := any(it.arg in ("key", None) and static_value(it.value) is not None for it in place.call.keywords):
+            request.correlated_event_config.SetInParent()
+        self._add(request)
+        return has_key
+
+    def add_emitted(self, name: str) -> None:
+        """Defines the event of an `emit`."""
+        self._add(PutWorkflowEventDefRequest(name=name))
+
+    def add_form(self, place: Place, form: Any) -> str:
+        """Defines the user task of an `ask`, and returns its name."""
+        request = PutUserTaskDefRequest(name=form_name(form))
+        if not dataclasses.is_dataclass(form):
+            self._refuse("the form must be a dataclass: write its name", place)
+            return request.name
+        for each in dataclasses.fields(form):
+            declared = fields_of(form)[each.name]
+            has_default = each.default is not dataclasses.MISSING or each.default_factory is not dataclasses.MISSING
+            if declared.kind not in _SCALARS or (declared.is_optional and not has_default):
+                advice = "use str, int, float or bool, and a default if it is optional"
+                self._refuse(
+                    f"{getattr(form, '__name__', '')}.{each.name} cannot be a field of a form: {advice}", place
+                )
+                continue
+            request.fields.add(
+                name=each.name,
+                type=getattr(VariableType, _SCALARS[declared.kind]),
+                display_name=each.metadata.get("label", each.name.replace("_", " ").capitalize()),
+                description=each.metadata.get("description"),
+                required=not has_default,
+            )
+        if any(type(it) is type(request) and it.name == request.name and it != request for it in self.requests):
+            self._refuse(f"two different forms are named {request.name}: rename one of the classes", place)
+        self._add(request)
+        return request.name
+
+    def require_type(self, annotation: Any, what: str, location: Location) -> bool:
+        """Refuses an annotation whose values cannot enter or leave a run. Returns whether they can."""
+        reason = ""
+        if annotation is inspect.Signature.empty:
+            reason = f"{what} has no annotation: add one"
+        elif isinstance(annotation, str):
+            reason = f"{what} has the type {annotation}, which its module does not define at run time: import it"
+        else:
+            try:
+                type_of(annotation)
+            except (UnsupportedAnnotation, Unstorable) as error:
+                reason = f"{what}: {error}"
+        if reason:
+            self._freezer.refusals.add(reason, location)
+        return not reason
+
+    def require_signature(
+        self, definition: TaskDefinition[..., Any] | WorkflowDefinition[..., Any], location: Location
+    ) -> bool:
+        """Refuses parameters and results that cannot be passed. Returns whether all can."""
+        signature, is_valid = definition.signature, True
+        for each in signature.parameters.values():
+            if each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD):
+                self._freezer.refusals.add(
+                    f"{definition.__name__} cannot have *{each.name}: name each parameter", location
+                )
+                return False
+            is_valid &= self.require_type(
+                each.annotation, f"the parameter {each.name} of {definition.__name__}", location
+            )
+        result = Any if signature.return_annotation is signature.empty else signature.return_annotation
+        return self.require_type(result, f"the result of {definition.__name__}", location) and is_valid
+
+    def input_of(self, parameter: inspect.Parameter, location: Location) -> ThreadVarDef:
+        """Returns the variable of a parameter of the workflow."""
+        declared = ThreadVarDef(
+            access_level=WfRunVariableAccessLevel.PRIVATE_VAR, var_def={"name": input_name(parameter)}
+        )
+        declared.var_def.type_def.CopyFrom(type_definition(parameter.annotation))
+        metadata = getattr(parameter.annotation, "__metadata__", ())
+        declared.var_def.type_def.masked = any(getattr(each, "masked", False) for each in metadata)
+        # The server replaces an explicit None by the default, so callers must pass such a parameter themselves.
+        is_ambiguous = type_of(parameter.annotation).is_optional and parameter.default is not None
+        declared.required = parameter.default is parameter.empty or is_ambiguous
+        if not declared.required:
+            declared.var_def.default_value.SetInParent()  # the explicit null distinguishes it from a local variable
+        if not declared.required and parameter.default is not None:
+            try:
+                declared.var_def.default_value.CopyFrom(
+                    value_writer(parameter.annotation, declared.var_def.type_def)(parameter.default)
+                )
+            except (SerdeException, TypeError, ValueError) as error:
+                self._freezer.refusals.add(f"the default of {parameter.name} cannot be stored: {error}", location)
+        return declared
+
+
+def local_annotations(unit: Unit) -> dict[str, Any]:
+    """Returns the types that the source of the workflow function shows for its variables, before it is lowered."""
+    found: dict[str, Any] = {}
+    for node in ast.walk(unit.tree):
+        for target in getattr(node, "targets", [node.target] if isinstance(node, ast.AnnAssign) else ()):
+            if isinstance(target, ast.Name) and not isinstance(node, ast.Delete):
+                annotation = evaluated(getattr(target, "annotation_", None), unit)
+                annotation = _annotation_of(vars(node)["value"], unit) if annotation is UNKNOWN else annotation
+                if annotation not in (UNKNOWN, type(None), None) and _kind(annotation).kind is not Kind.JSON:
+                    found.setdefault(target.id, annotation)
+    return found
+
+
+def _annotation_of(value: Any, unit: Unit) -> Any:
+    call = value.value if isinstance(value, ast.Await) else value
+    callee = static_value(call.func) if isinstance(call, ast.Call) else UNKNOWN
+    if isinstance(callee, (TaskDefinition, WorkflowDefinition)):
+        return callee.result_type if call is not value else UNKNOWN
+    if getattr(callee, "__name__", "") in ("receive", "ask") and call.args:
+        return evaluated(call.args[-1], unit) if len(call.args) > (callee.__name__ == "receive") else UNKNOWN
+    if static_value(value) is not UNKNOWN:
+        return type(static_value(value))
+    return callee if isinstance(callee, type) else int if callee is len else _DISPLAYS.get(type(value), UNKNOWN)
+
+
+def local_of(name: str, annotation: Any, is_searchable: bool) -> ThreadVarDef:
+    """Returns the variable of a local. Its declared type only informs people and clients: values are not converted."""
+    known = _kind(annotation)
+    declared = _LOCALS.get(known.kind, "STR" if is_searchable and known.kind is Kind.JSON else "JSON_OBJ")
+    if known.kind is Kind.ENUM:
+        declared = "STR" if all(isinstance(member.value, str) for member in known.cls) else "INT"
+    variable = {"name": name, "type_def": {"primitive_type": getattr(VariableType, declared)}}
+    return ThreadVarDef(access_level=WfRunVariableAccessLevel.PRIVATE_VAR, var_def=variable)

@@ -1,0 +1,20 @@
+"""Rewrites coroutines and generators into numbered blocks of ordinary Python, which `machine/frames.py` executes.
+
+    async def f(a):                 def f(a):
+        x = await g(a)                  x: ...
+        return x + 1                    def _step_(_f_, _v_):
+                                            nonlocal a, x
+                                            if _f_.pc == 0: return "await", g(a), 1
+                                            if _f_.pc == 1: x = _v_; return "return", x + 1
+                                        return _rt_.Coroutine(_step_)
+
+Statements that cannot suspend stay as they are, and variables are cells, so CPython does all the rest.
+
+| File | Job |
+|---|---|
+| `comprehensions.py` | turns comprehensions that await or outlive their statement into functions |
+| `blocks.py`, `expressions.py`, `statements.py` | build the blocks of one function |
+| `liveness.py` | finds the variables that are read after each await |
+| `tracked.py` | makes the blocks report which objects they use |
+| `assembly.py` | applies all this to a definition |
+"""

@@ -1,0 +1,108 @@
+"""Lowers all functions of a definition, and assembles their blocks to Python again."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Callable
+from typing import Any
+
+from littlehorse.durable.compiler.lowering.comprehensions import Comprehensions
+from littlehorse.durable.compiler.lowering.liveness import find_live_variables
+from littlehorse.durable.compiler.lowering.statements import Statements
+from littlehorse.durable.compiler.lowering.templates import expression, statements
+from littlehorse.durable.compiler.lowering.tracked import Tracking
+from littlehorse.durable.compiler.names import declared_names, is_lowered, own_nodes, parameter_names
+
+_LINEAR_BLOCKS_MAX = 4
+
+
+class Lowering(ast.NodeTransformer):
+    """Gives each coroutine function and generator function its blocks, as `blocks_`, whose statements become its body."""
+
+    def __init__(self, refuse: Callable[[str, Any], None], main: ast.AST | None) -> None:
+        self.functions: list[Statements] = []
+        self._refuse, self._main = refuse, main
+
+    def visit_FunctionDef(self, node: Any) -> Any:
+        """Lowers a function, and those in it."""
+        hoisting = Comprehensions()
+        body = [hoisting.visit(statement) for statement in node.body]
+        node.body = hoisting.functions + body
+        needs_blocks = is_lowered(node)
+        self.generic_visit(node)
+        if not needs_blocks:
+            return node
+        nodes = list(own_nodes(*node.body))
+        for call in nodes:
+            if isinstance(call, ast.Call) and getattr(call.func, "id", "") == "super" and not call.args:
+                call.args = [expression(name, call) for name in ("__class__", *parameter_names(node.args)[:1])]
+        yields = any(isinstance(each, (ast.Yield, ast.YieldFrom)) for each in nodes)
+        function = Statements(node, self._refuse, node is self._main)
+        vars(node)["outer_"] = sorted(declared_names(node, ast.Nonlocal))
+        vars(node)["kind_"] = (
+            "Generator" if isinstance(node, ast.FunctionDef) else "AsyncGenerator" if yields else "Coroutine"
+        )
+        function.add(node.body)
+        function.at = node.body[-1]
+        function.emit("return 'return', None")
+        find_live_variables(function)
+        # The function around it still needs the names that it reads.
+        node.body = [statement for block in function.blocks for statement in block]
+        vars(node)["blocks_"] = function
+        self.functions.append(function)
+        return node
+
+    visit_AsyncFunctionDef = visit_FunctionDef  # noqa: N815
+
+
+class Assembly(ast.NodeTransformer):
+    """Replaces each function that has blocks by one that returns a frame."""
+
+    def visit_FunctionDef(self, node: Any) -> Any:
+        """Assembles a function, and those in it."""
+        if not hasattr(node, "blocks_"):
+            return self.generic_visit(node)
+        function: Statements = node.blocks_
+        blocks = [[self.visit(it) for it in _reported(block, function)] for block in function.blocks]
+        names = sorted({*function.locals, *function.temporaries} - {it.name for it in getattr(node, "type_params", ())})
+        cells = statements(f"nonlocal {', '.join((*names, *node.outer_))}", node) if names or node.outer_ else []
+        declared = "".join(f"{name}: ...\n" for name in names if name not in parameter_names(node.args))
+        body = statements(
+            f"{declared}def _step_(_f_, _v_): STEP\nreturn _rt_.{node.kind_}(_step_)",
+            node,
+            STEP=cells + _dispatch(blocks, 0, node),
+        )
+        vars(body[-2])["step_of_"] = function
+        assembled = ast.FunctionDef(**{**{name: getattr(node, name, None) for name in node._fields}, "body": body})
+        vars(assembled)["kind_"] = node.kind_
+        return ast.copy_location(assembled, node)
+
+    visit_AsyncFunctionDef = visit_FunctionDef  # noqa: N815
+
+
+def _reported(block: list[ast.stmt], function: Statements) -> list[ast.stmt]:
+    """Returns the statements of a block with their tracking, and with the hook for corrected variables."""
+    result: list[ast.stmt] = []
+    for statement in block:
+        targets = [
+            it.id for it in getattr(statement, "targets", ()) if isinstance(it, ast.Name) and it.id in function.locals
+        ]
+        tracked = Tracking().visit(statement)
+        result += tracked if isinstance(tracked, list) else [tracked]
+        for name in targets if function.is_main and isinstance(statement, ast.Assign) else ():
+            result += statements(f"_f_.pin({name!r})", statement)
+    return result
+
+
+def _dispatch(blocks: list[list[ast.stmt]], first: int, at: ast.AST) -> list[ast.stmt]:
+    """Returns statements that find the current block by bisection."""
+    if len(blocks) <= _LINEAR_BLOCKS_MAX:
+        tests = (
+            statements(f"if _f_.pc == {number}: BODY", at, BODY=block)
+            for number, block in enumerate(blocks, first)
+            if block
+        )
+        return [test for each in tests for test in each] or statements("pass", at)
+    half = len(blocks) // 2
+    lower, upper = _dispatch(blocks[:half], first, at), _dispatch(blocks[half:], first + half, at)
+    return statements(f"if _f_.pc < {first + half}: A\nelse: B", at, A=lower, B=upper)

@@ -1,1 +1,0 @@
-"""Reads functions: `source.py` finds their syntax trees, `names.py` their variables, `changes.py` what they change."""

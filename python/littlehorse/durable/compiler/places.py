@@ -1,0 +1,193 @@
+"""Finds the places at which a workflow starts operations or waits, each of which becomes a node."""
+
+from __future__ import annotations
+
+import ast
+import asyncio
+import inspect
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from littlehorse.durable import primitives
+from littlehorse.durable.compiler.freezing import Freezer, Unit
+from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
+from littlehorse.durable.compiler.lowering.templates import expression
+from littlehorse.durable.compiler.names import UNKNOWN, parameter_names, static_value
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.machine.operations import ASK, CHILD, DEADLINE, EMIT, HANDLE, RECEIVE, SLEEP, TASK
+
+WAIT = "wait"
+"""The kind of a place at which a branch waits for other branches."""
+
+_KINDS: dict[Any, str] = {
+    asyncio.sleep: SLEEP,
+    **dict.fromkeys(
+        (asyncio.timeout, asyncio.timeout_at, asyncio.wait_for, asyncio.wait, asyncio.as_completed), DEADLINE
+    ),
+    primitives.receive: RECEIVE,
+    primitives.on: HANDLE,
+    primitives.ask: ASK,
+    primitives.emit: EMIT,
+}
+_EVENT_NAME = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")
+
+
+@dataclass(eq=False)
+class Place:
+    """A call or an await in the source. `targets` are the tasks, workflows, names of events or forms that it may use."""
+
+    number: int
+    unit: Unit | None
+    function: Any
+    """The innermost `def` around it."""
+    line: int
+    end_line: int
+    kind: str = ""
+    """Empty for an await that only calls further code."""
+    targets: list[Any] = field(default_factory=list)
+    call: ast.Call | None = None
+    label: str = ""
+
+
+class Places:
+    """The places of a workflow, in the order in which its units were found."""
+
+    def __init__(self, freezer: Freezer) -> None:
+        self.all: list[Place] = []
+        self._freezer = freezer
+        self._units = [unit for unit in freezer.units if unit.tree is not None and not unit.is_library]
+        called = set[ast.AST]()
+        for unit in self._units:
+            for node, function, statement in _walk(unit.tree, None, None):
+                if isinstance(node, ast.Call) and (kind := _kind_of(static_value(node.func))):
+                    called.add(node.func)
+                    self._add_call(unit, node, kind, function, statement or node)
+        self._add_unplaced(called)
+
+    def add(self, unit: Unit | None, function: Any, statement: Any, **fields: Any) -> Place:
+        """Adds a place in a statement, of which only the head counts."""
+        body = getattr(statement, "body", None)
+        end = body[0].lineno - 1 if isinstance(body, list) and body else getattr(statement, "end_lineno", 0)
+        line = getattr(statement, "lineno", 0)
+        self.all.append(place := Place(len(self.all), unit, function, line, max(line, end or 0), **fields))
+        return place
+
+    def _add_call(self, unit: Unit, call: ast.Call, kind: str, function: Any, statement: Any) -> None:
+        callee = static_value(call.func)
+        has_timeout = callee not in (asyncio.wait, asyncio.as_completed) or any(
+            it.arg == "timeout" for it in call.keywords
+        )
+        if not has_timeout:
+            return
+        targets = [callee] if kind in (TASK, CHILD) else [None]
+        if kind in (RECEIVE, HANDLE, EMIT, ASK):
+            targets = list(dict.fromkeys(self._constants(call.args[0] if call.args else None, function, 0)))
+            if kind == ASK and not all(isinstance(each, type) for each in targets or [None]):
+                return self._freezer.refuse("the form must be a dataclass: write its name", unit, call.lineno)
+            if kind != ASK and not all(isinstance(it, str) and _EVENT_NAME.fullmatch(it) for it in targets or [None]):
+                reason = "an event needs a constant name of letters, digits and hyphens: put the rest in its key"
+                return self._freezer.refuse(reason, unit, call.lineno)
+        vars(call)["place_"] = self.add(unit, function, statement, kind=kind, targets=targets, call=call)
+
+    def _constants(self, node: ast.AST | None, function: Any, depth: int) -> Iterator[Any]:
+        """Yields the values that an argument can have, as far as the source shows them; UNKNOWN for any other."""
+        if (value := static_value(node)) is not UNKNOWN:
+            yield from (
+                value
+                if depth and isinstance(value, (list, tuple, set, frozenset, dict))
+                else [getattr(value, "value", value) if isinstance(value, str) else value]
+            )
+        elif isinstance(node, (ast.IfExp, ast.Tuple, ast.List)):
+            for part in (node.body, node.orelse) if isinstance(node, ast.IfExp) else node.elts:
+                yield from self._constants(part, function, depth + 1)
+        elif isinstance(node, ast.Name) and function is not None and depth < 4:
+            sources = list(self._assigned(node.id, function))
+            for source, owner in sources:
+                yield from self._constants(source, owner, depth + 1)
+            yield from () if sources else [UNKNOWN]
+        else:
+            yield UNKNOWN
+
+    def _assigned(self, name: str, function: Any) -> Iterator[tuple[ast.AST | None, Any]]:
+        """Yields the expressions from which a variable gets its values, each with its function."""
+        for node in ast.walk(function):
+            targets = getattr(node, "targets", [getattr(node, "target", None)])
+            if any(getattr(target, "id", None) == name for target in targets):
+                yield (
+                    (None if isinstance(node, ast.AugAssign) else getattr(node, "iter", getattr(node, "value", None))),
+                    function,
+                )
+        names = parameter_names(function.args)
+        if name not in names:
+            return
+        defaults = dict(
+            zip(
+                reversed([it.arg for it in (*function.args.posonlyargs, *function.args.args)]),
+                reversed(function.args.defaults),
+                strict=False,
+            )
+        )
+        for call, caller, _ in (each for unit in self._units for each in _walk(unit.tree, None, None)):
+            if (
+                isinstance(call, ast.Call)
+                and getattr(call.func, "attr", getattr(call.func, "id", "").rpartition("__")[2]) == function.name
+            ):
+                positional = names[names[0] in ("self", "cls") :]
+                given = (
+                    defaults
+                    | dict(zip(positional, call.args, strict=False))
+                    | {it.arg: it.value for it in call.keywords}
+                )
+                yield given.get(name), caller
+
+    def _add_unplaced(self, called: set[ast.AST]) -> None:
+        """Adds places without a line, for calls whose callee only the run knows."""
+        used = [static_value(node) for unit in self._units for node in ast.walk(unit.tree) if node not in called]
+        in_constants = {entry for unit in self._freezer.units if unit.tree is None for entry in unit.uses}
+        for entry, definition in self._freezer.definitions.items():
+            if entry in in_constants or any(each is definition for each in used):
+                self.add(None, None, None, kind=_kind_of(definition), targets=[definition])
+        for kind in (SLEEP, DEADLINE, WAIT):
+            self.add(None, None, None, kind=kind, targets=[None])
+
+    def add_site(self, unit: Unit, function: Blocks, site: Site) -> Place:
+        """Adds the place of an await. It has a node unless the await leads to that of another place."""
+        operand = site.operand
+        callee = static_value(operand.func) if isinstance(operand, ast.Call) else UNKNOWN
+        is_own = inspect.iscoroutinefunction(callee) and not callee.__module__.startswith(("asyncio", "littlehorse"))
+        has_node = _kind_of(callee) not in ("", DEADLINE) or is_own or not site.is_await
+        label = getattr(callee, "__name__", None) or getattr(getattr(operand, "func", None), "attr", "wait").strip("_")
+        label = "wait" if label in ("aenter", "aexit", "Awaiting") else label
+        return self.add(unit, function.node, site.statement, kind="" if has_node else WAIT, targets=[None], label=label)
+
+
+class Numbering(ast.NodeTransformer):
+    """Gives each call of an operation the number of its place."""
+
+    def visit_Call(self, node: ast.Call) -> Any:
+        """Returns a call that passes its number on."""
+        self.generic_visit(node)
+        place = vars(node).pop("place_", None)
+        if place is not None and place.kind in (TASK, CHILD):
+            return expression(f"_rt_.placed(V, {place.number})", node, V=node)
+        if place is not None:
+            node.keywords.append(ast.keyword("_place_", expression(str(place.number), node)))
+        return node
+
+
+def _kind_of(callee: Any) -> str:
+    if isinstance(callee, (TaskDefinition, WorkflowDefinition)):
+        return TASK if isinstance(callee, TaskDefinition) else CHILD
+    return _KINDS.get(callee, "") if inspect.isfunction(callee) else ""
+
+
+def _walk(node: ast.AST, function: Any, statement: Any) -> Iterator[tuple[ast.AST, Any, Any]]:
+    """Yields nodes in the order of their evaluation, each with its innermost `def` and statement."""
+    inner = node if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)) else function
+    for child in ast.iter_child_nodes(node):
+        is_decorator = child in getattr(node, "decorator_list", ())
+        own = child if is_decorator else node if isinstance(node, ast.stmt) else statement
+        yield from _walk(child, function if is_decorator else inner, own)
+    yield node, function, statement

@@ -1,0 +1,65 @@
+"""Describes for people which line each node and each await of a workflow stands for."""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+from pathlib import Path
+from typing import Any
+
+from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse.durable.compiler.freezing import Unit
+from littlehorse.durable.compiler.graph import ENTRYPOINT, START, Graph
+from littlehorse.durable.compiler.places import Place
+from littlehorse.durable.compiler.sources import first_line
+from littlehorse.durable.machine.operations import CHILD
+
+
+def shown_path(file: str) -> str:
+    """Returns the path of a file from the working directory; the whole one for a file outside."""
+    with contextlib.suppress(ValueError):
+        return Path(file).relative_to(Path.cwd()).as_posix()
+    return Path(file).as_posix()
+
+
+def source_map(main: Unit, graph: Graph, places: list[Place], variables: dict[str, str]) -> WfSpecSource:
+    """Returns the text of the functions with the lines of nodes and places. `variables` has the names in the WfSpec."""
+    message = WfSpecSource()
+    numbers: dict[tuple[Unit, int], int] = {}
+
+    def number_of(unit: Unit, line: int) -> int:
+        assert unit.source is not None
+        trees = [it for same in unit.source.functions.values() for it in same if not isinstance(it, ast.Lambda)]
+        around = [
+            it
+            for it in trees
+            if first_line(it) <= line <= (it.end_lineno or 0) and it.lineno >= getattr(unit.tree, "lineno", 0)
+        ]
+        tree: Any = min(around, key=first_line, default=unit.tree)
+        first = first_line(tree) if hasattr(tree, "lineno") else line
+        if (unit, first) not in numbers:
+            numbers[unit, first] = len(numbers)
+            text = "".join(unit.source.lines[first - 1 : getattr(tree, "end_lineno", line)])
+            message.functions.add(
+                name=getattr(tree, "name", "<lambda>"), file=shown_path(unit.file), first_line=first, text=text
+            )
+        return numbers[unit, first]
+
+    number_of(main, main.tree.lineno)
+    for place in places:
+        frame = message.places.add()
+        if place.unit is not None:
+            frame.function, frame.line, frame.end_line = number_of(place.unit, place.line), place.line, place.end_line
+    thread = message.threads[ENTRYPOINT]
+    thread.label = graph.request.name
+    for name in graph.thread.nodes.keys() - {START}:
+        thread.nodes[name].is_hidden = True
+    for step in graph.steps:
+        for name in {step.name, step.awaited}:
+            entry = thread.nodes[name]
+            entry.is_hidden = step.place.kind == CHILD and name == step.name
+            entry.label = "" if entry.is_hidden else step.label
+            entry.frames.extend([message.places[step.place.number]] if step.place.unit else [])
+    for stored, name in variables.items():
+        message.variables[stored].name = name
+    return message

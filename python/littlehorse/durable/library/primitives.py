@@ -1,0 +1,92 @@
+"""Replaces the primitives of `littlehorse.durable`, whose own bodies serve direct calls."""
+
+from __future__ import annotations
+
+import logging
+from collections import abc
+from typing import Any
+
+from littlehorse.durable.library.timeouts import TaskGroup
+from littlehorse.durable.machine.runtime import Call, Operation, Task, placed, scope
+
+
+def _call(kind: str, target: Any, arguments: tuple[Any, ...], place: Any) -> Any:
+    return placed(Call(kind, target, arguments), place)
+
+
+async def receive(name: str, annotation: Any = None, /, *, key: str | None = None, _place_: Any = None) -> Any:
+    unread = scope.loop.take_unread(name, key)
+    content = unread[0] if unread else await _call("receive", name, (key,), _place_)
+    return None if annotation is None else scope.host.read_content(content, annotation, f"The event {name}")
+
+
+async def _handle(handler: Any, name: str, annotations: tuple[Any, ...], content: Any) -> None:
+    try:
+        result = handler(*[scope.host.read_content(content, each, f"The event {name}") for each in annotations])
+        if isinstance(result, abc.Awaitable):
+            await result
+    except Exception:
+        logging.getLogger("littlehorse.workflow").exception("The handler of the event %s failed", name)
+
+
+def on(name: str, /, *, _place_: Any = None) -> Any:
+    def register(handler: Any) -> Any:
+        annotations = scope.host.parameter_annotations(handler)[:1]
+        for earlier in list(scope.loop.operations.values()):
+            if earlier.kind == "handle" and earlier.target == name:
+                earlier.cancel()
+        Operation(_call("handle", name, (lambda it: Task(_handle(handler, name, annotations, it)),), _place_))
+        return handler
+
+    return register
+
+
+async def until(condition: Any, /) -> None:
+    while not condition():
+        await scope.loop.wait_until(condition)
+
+
+async def ask(
+    form: Any,
+    /,
+    *,
+    user: str | None = None,
+    group: str | None = None,
+    notes: str | None = None,
+    reassign_after: int | None = None,
+    reassign_to: str | None = None,
+    _place_: Any = None,
+) -> Any:
+    if user is None and group is None:
+        raise ValueError("ask() needs a user or a group")
+    answers = await _call("ask", form, (user, group, notes, reassign_after, reassign_to), _place_)
+    return scope.host.read_content(answers, form, f"The form {form.__name__}")
+
+
+async def emit(name: str, content: object = None, /, *, _place_: Any = None) -> None:
+    await _call("emit", name, (content,), _place_)
+
+
+async def each(calls: Any, /, *, at_once: int) -> list[Any]:
+    listed = list(calls)
+    if at_once < 1:
+        raise ValueError("at_once must be at least 1")
+    results: dict[int, Any] = {}
+    failures: list[Exception] = []
+    started = 0
+
+    async def work() -> None:
+        nonlocal started
+        try:
+            while not failures and started < len(listed):
+                index, started = started, started + 1
+                results[index] = await listed[index]
+        except Exception as error:
+            failures.append(error)
+
+    async with TaskGroup() as group:
+        for _ in range(min(at_once, len(listed))):
+            group.create_task(work())
+    if failures:
+        raise failures[0]
+    return [results[index] for index in range(len(results))]

@@ -1,0 +1,54 @@
+"""Says which objects frozen code gets in place of those that its source names."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import datetime as dt
+import decimal
+import inspect
+import itertools
+import time
+from typing import Any
+
+from littlehorse.durable import primitives as direct
+from littlehorse.durable.library import contexts, iterators, locks, primitives, tasks, timeouts
+from littlehorse.durable.machine import runtime
+
+
+def _by_name(original: Any, *modules: Any) -> list[tuple[Any, Any]]:
+    """Pairs the public functions and classes of library modules with those of the same name."""
+    members = ((name, value) for module in modules for name, value in vars(module).items())
+    own = ((name, value) for name, value in members if getattr(value, "__module__", "").startswith(__package__ or ""))
+    return [(getattr(original, name), value) for name, value in own if name[0] != "_" and hasattr(original, name)]
+
+
+_PAIRS = [
+    *_by_name(asyncio, tasks, timeouts, locks),
+    *_by_name(contextlib, contexts),
+    *_by_name(itertools, iterators),
+    *_by_name(direct, primitives),
+    (asyncio.Future, runtime.Future),
+    (asyncio.Task, runtime.Task),
+    (asyncio.get_running_loop, tasks.get_loop),
+    (asyncio.get_event_loop, tasks.get_loop),
+    (inspect.iscoroutine, tasks.iscoroutine),
+    (inspect.iscoroutinefunction, tasks.iscoroutinefunction),
+    (itertools.chain.from_iterable, iterators.chain_from_iterable),
+    (anext, iterators.anext),
+    (decimal.localcontext, contexts.localcontext),
+    (dt.datetime.now, runtime.now),
+    (dt.datetime.today, runtime.now),
+    (dt.datetime.utcnow, runtime.utcnow),
+    (dt.date.today, runtime.today),
+    *((clock, runtime.time) for clock in (time.time, time.monotonic, time.perf_counter)),
+    *((clock, runtime.time_ns) for clock in (time.time_ns, time.monotonic_ns, time.perf_counter_ns)),
+]
+_SUBSTITUTES = dict(_PAIRS)
+
+
+def substitute(value: Any) -> Any:
+    """Returns what frozen code gets for a class or a function, which is usually that itself."""
+    is_code = inspect.isclass(value) or inspect.isfunction(value) or inspect.isbuiltin(value)
+    is_hashable = is_code and isinstance(getattr(value, "__self__", None), (type, type(time), type(None)))
+    return _SUBSTITUTES.get(value, value) if is_hashable else value

@@ -1,0 +1,16 @@
+"""Executes frozen workflows: frames, asyncio tasks and operations, all as objects that a run can store.
+
+| File | Contents |
+|---|---|
+| `scope.py` | what one activation knows, and `Fault` |
+| `tracking.py` | records which stored objects the workflow may have changed |
+| `frames.py`, `async_generators.py` | execute the blocks of lowered functions |
+| `statements.py`, `cursors.py` | what lowered `with`, `except*` and `for` statements call |
+| `futures.py`, `loop.py` | asyncio's futures, tasks and event loop |
+| `operations.py` | calls that the server executes |
+| `clock.py` | the time and the random numbers of a run |
+| `runtime.py` | the names by which frozen code and stored rows refer to all this |
+
+Stored runs have these objects by the names of their slots, and frozen code calls them. So a name in `runtime.py`, a
+slot and a signature never change.
+"""

@@ -1,0 +1,69 @@
+"""Executes lowered asynchronous generators."""
+
+from __future__ import annotations
+
+from typing import Any, Self
+
+from littlehorse.durable.machine.frames import Frame, Resumable, as_exception
+from littlehorse.durable.machine.tracking import touch
+
+
+class AsyncGenerator(Frame):
+    """The call of a lowered `async def` with `yield`."""
+
+    __slots__ = ()
+    noun = "async generator"
+
+    def __aiter__(self) -> Self:
+        return self
+
+    def __anext__(self) -> Advance:
+        return Advance(self, None, None)
+
+    def asend(self, value: Any) -> Advance:
+        """Returns an awaitable that continues with a value."""
+        return Advance(self, value, None)
+
+    def athrow(self, error: Any, value: Any = None, traceback: Any = None) -> Advance:
+        """Returns an awaitable that continues with an exception."""
+        return Advance(self, None, as_exception(error, value))
+
+    def aclose(self) -> Advance:
+        """Returns an awaitable that runs the `finally` blocks."""
+        return Advance(self, None, GeneratorExit(), is_closing=True)
+
+
+class Advance(Resumable):
+    """Awaits the next item of an asynchronous generator."""
+
+    __slots__ = ("first", "generator", "is_closing")
+
+    def __init__(
+        self, generator: AsyncGenerator, value: Any, error: BaseException | None, is_closing: bool = False
+    ) -> None:
+        self.generator, self.is_closing = generator, is_closing
+        self.first: tuple[Any, BaseException | None] | None = (value, error)
+
+    def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
+        """As `Frame.resume`."""
+        if (first := touch(touch(self).first)) is not None:
+            if self.generator.inner is not None or self.generator.is_running:
+                raise RuntimeError(
+                    f"{'aclose' if self.is_closing else 'anext'}(): asynchronous generator is already running"
+                )
+            if self.generator.pc is None and first[1] is not None:
+                return "return", None
+            self.first, value, error = None, first[0], error or first[1]
+        try:
+            kind, out = self.generator.resume(value, error)
+        except GeneratorExit:
+            if not self.is_closing:
+                raise
+            kind, out = "return", None
+        if kind == "await":
+            return kind, out
+        if self.is_closing and kind == "yield":
+            raise RuntimeError("async generator ignored GeneratorExit")
+        if kind == "return" and not self.is_closing:
+            raise StopAsyncIteration
+        return "return", out

@@ -1,0 +1,44 @@
+"""Gives frozen code the server's time, which tests can move, and random numbers that belong to its run."""
+
+from __future__ import annotations
+
+import random
+import time as system
+from datetime import UTC, date, datetime, tzinfo
+
+from littlehorse.durable.machine.scope import scope
+from littlehorse.durable.machine.tracking import touch
+
+
+def time() -> float:
+    """Returns the seconds since the epoch. Outside an activation, such as in a class statement, the system's."""
+    return scope.now + (system.monotonic() - scope.began) if scope.now else system.time()
+
+
+def time_ns() -> int:
+    """Returns the nanoseconds since the epoch."""
+    return int(time() * 1e9)
+
+
+def now(tz: tzinfo | None = None) -> datetime:
+    """Replaces `datetime.now` and `datetime.today`."""
+    return datetime.fromtimestamp(time(), tz)
+
+
+def utcnow() -> datetime:
+    """Replaces `datetime.utcnow`."""
+    return now(UTC).replace(tzinfo=None)
+
+
+def today() -> date:
+    """Replaces `date.today`."""
+    return now().date()
+
+
+def generator() -> random.Random:
+    """Returns the generator behind the functions of `random`, for code that seeds it."""
+    loop = scope.loop
+    if loop.random is None:
+        touch(loop).random = random.Random()
+    assert loop.random is not None
+    return touch(loop.random)

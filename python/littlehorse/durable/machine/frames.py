@@ -1,0 +1,330 @@
+"""Executes lowered coroutines and generators.
+
+A lowered function returns a frame, whose `step` executes the block with the number `pc` and returns an action:
+
+| Action | Meaning |
+|---|---|
+| `("jump", pc, depth)` | continues at a block, after leaving all but `depth` of the open `try` statements |
+| `("await", value, pc)`, `("yieldfrom", value, pc)`, `("yield", value, pc)` | suspends; the block gets the result |
+| `("return", value)`, `("raise", error)` | ends the function, after leaving all `try` statements |
+"""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from types import CellType, CoroutineType, FunctionType, GeneratorType
+from typing import Any, NoReturn, Self
+
+from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.tracking import Tracked, touch
+
+Action = tuple[Any, ...]
+
+
+class Frame(Tracked):
+    """One call of a lowered function.
+
+    `blocks` has its open `try` statements, outermost first: `("except", pc)` and `("finally", pc)` name their handlers,
+    and `("interrupted", action)` is a handler that runs before the action continues. `inner` is what it waits for.
+    """
+
+    __slots__ = ("blocks", "inner", "is_awaiting", "is_running", "pc", "step")
+    noun = "coroutine"
+
+    def __init__(self, step: FunctionType) -> None:
+        self.step = step
+        self.pc: int | None = 0
+        self.blocks: tuple[tuple[str, Any], ...] = ()
+        self.inner: Any = None
+        self.is_awaiting = self.is_running = False
+
+    def __repr__(self) -> str:
+        return f"<{self.noun} object {self.__qualname__} at {id(self):#x}>"
+
+    def __getattr__(self, name: str) -> Any:
+        if name in ("__name__", "__qualname__"):
+            return getattr(self.step.__code__, f"co_{name.strip('_')}")
+        raise AttributeError(f"'{self.noun}' object has no attribute '{name}'")
+
+    def cells(self) -> dict[str, CellType]:
+        """Returns its variables."""
+        return dict(zip(self.step.__code__.co_freevars, self.step.__closure__ or (), strict=True))
+
+    def pin(self, name: str) -> None:
+        """Replaces the value that a variable has just got by the one that a client has set."""
+        if name in scope.pinned:
+            self.cells()[name].cell_contents = scope.pinned.pop(name)
+
+    def resumed_action(self) -> Action:
+        """Ends a handler, and returns the action that it has interrupted."""
+        action: Action = self.blocks[-1][1]
+        self.blocks = self.blocks[:-1]
+        return action
+
+    def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
+        """Runs until the next suspension, and returns its kind ("await", "yield" or "return") and its value."""
+        if self.is_running:
+            raise ValueError(f"{self.noun} already executing")
+        if self.pc is None:
+            return ("return", None) if error is None else throw(error)
+        if self.pc == 0 and value is not None:
+            raise TypeError(f"can't send non-None value to a just-started {self.noun}")
+        stack = [self._entered()]
+        while isinstance(stack[-1].inner, _Delegate) and not isinstance(error, GeneratorExit):
+            stack.append(stack[-1].inner._entered())
+        try:
+            return _run(stack, value, error)
+        finally:
+            for frame in stack:
+                frame.is_running = False
+
+    def _entered(self) -> Frame:
+        self.is_running = True
+        scope.touched.update((id(self), id(self.blocks), id(self.inner), id(self.step)))
+        return self
+
+    def _advance(self, value: Any, error: BaseException | None) -> Action:
+        """Gives a value to what it waits for, and executes one block unless that is suspended again."""
+        if (inner := self.inner) is not None:
+            self.inner = None
+            try:
+                out = _send(inner, value, error)
+            except StopIteration as stop:
+                value, error = stop.value, None
+            except BaseException as raised:
+                error = raised.with_traceback(_without_machine(raised))
+            else:
+                self.inner = inner
+                return "suspended", out
+        if error is not None:
+            host = getattr(scope, "host", None)
+            frames = host.traceback(self.step.__code__, self.pc or 0, error.__traceback__) if host else None
+            return "raise", error.with_traceback(frames)
+        try:
+            action: Action = self.step(self, value)
+        except BaseException as raised:
+            return "raise", self._as_in_cpython(raised.with_traceback(_without_machine(raised)))
+        return action
+
+    def _unwind(self, action: Action) -> bool:
+        """Leaves `try` statements for a jump, a return or an exception. Returns whether the frame continues."""
+        while len(self.blocks) > (action[2] if action[0] == "jump" else 0):
+            (kind, label), self.blocks = self.blocks[-1], self.blocks[:-1]
+            if kind == "finally" or (kind == "except" and action[0] == "raise"):
+                self.blocks += (("interrupted", action),)
+                self.pc = label
+                return True
+        self.pc = action[1] if action[0] == "jump" else None
+        return self.pc is not None
+
+    def _as_in_cpython(self, error: BaseException) -> BaseException:
+        """Returns the error for a variable without a value, which is a free variable of `step`."""
+        frames = error.__traceback__
+        if type(error) is not NameError or error.name not in self.cells() or frames is None or frames.tb_next:
+            return error
+        local = UnboundLocalError(
+            f"cannot access local variable '{error.name}' where it is not associated with a value"
+        )
+        local.__context__ = error.__context__
+        return local.with_traceback(frames)
+
+
+def _without_machine(error: BaseException) -> Any:
+    frames = error.__traceback__
+    while frames is not None and frames.tb_frame.f_globals.get("__package__") == __package__:
+        frames = frames.tb_next
+    return frames
+
+
+def _send(inner: Any, value: Any, error: BaseException | None) -> Any:
+    if error is None:
+        return next(inner) if value is None and hasattr(inner, "__next__") else inner.send(value)
+    if isinstance(error, GeneratorExit):
+        getattr(inner, "close", tuple)()
+    elif hasattr(inner, "throw"):
+        return inner.throw(error)
+    raise error
+
+
+def _handled(stack: list[Frame]) -> BaseException | None:
+    for frame in reversed(stack):
+        for kind, action in reversed(frame.blocks):
+            if kind == "interrupted" and action[0] == "raise":
+                handled: BaseException = action[1]
+                return handled
+    return None
+
+
+def _advance_in_handler(stack: list[Frame], value: Any, error: BaseException | None) -> Action:
+    """Advances with the exception that is being handled as the current one, for `raise` and `__context__`."""
+    if (handled := _handled(stack)) is None:
+        return stack[-1]._advance(value, error)
+    before = handled.__traceback__, handled.__context__
+    try:
+        raise handled
+    except BaseException:
+        handled.__traceback__, handled.__context__ = before
+        return stack[-1]._advance(value, error)
+
+
+def _run(stack: list[Frame], value: Any, error: BaseException | None) -> tuple[str, Any]:
+    """Executes frames that await each other, without recursion."""
+    while True:
+        frame, action = stack[-1], _advance_in_handler(stack, value, error)
+        kind, value, error = action[0], None, None
+        if scope.fault is not None:
+            raise scope.fault.with_traceback(action[1].__traceback__) if action[1] is scope.fault else scope.fault
+        if kind == "yield":
+            frame.pc, frame.is_awaiting = action[2], False
+        if kind in ("yield", "suspended"):
+            return "await" if stack[0].is_awaiting else "yield", action[1]
+        if kind in ("await", "yieldfrom"):
+            frame.pc, frame.is_awaiting = action[2], kind == "await"
+            try:
+                frame.inner = awaitable(action[1]) if frame.is_awaiting else iter(action[1])
+                if len(stack) > sys.getrecursionlimit():
+                    raise RecursionError("maximum recursion depth exceeded")
+            except BaseException as raised:
+                frame.inner, error = None, raised.with_traceback(None)
+            while isinstance(inner := stack[-1].inner, _Delegate) and inner.pc is not None and not inner.is_running:
+                stack.append(inner._entered())
+        elif not frame._unwind(action):
+            value, error = (action[1], None) if kind == "return" else (None, _leaving(frame, action[1]))
+            if len(stack) == 1:
+                return ("return", value) if error is None else throw(error)
+            stack.pop().is_running = False
+            stack[-1].inner = None
+
+
+def _leaving(frame: Frame, error: BaseException) -> BaseException:
+    """Returns the exception with which a frame ends. One that ends iterations is replaced, as by PEP 479."""
+    ends = (StopIteration, StopAsyncIteration) if frame.noun == "async generator" else StopIteration
+    if not isinstance(error, ends):
+        return error
+    replaced = RuntimeError(f"{frame.noun} raised {type(error).__name__}")
+    replaced.__cause__ = replaced.__context__ = error
+    return replaced
+
+
+def throw(error: BaseException) -> NoReturn:
+    """Raises an exception that is on its way, and keeps its context."""
+    context = error.__context__
+    try:
+        raise error
+    finally:
+        error.__context__ = context or error.__context__
+
+
+def awaitable(value: Any) -> Any:
+    """Returns the iterator that `await value` drives."""
+    if isinstance(value, CoroutineType):
+        value.close()
+        raise Fault(f"A workflow cannot await {value.__qualname__}(), which is not deployed with it: make it a task")
+    if isinstance(value, Coroutine):
+        if value.pc is None:
+            raise RuntimeError("cannot reuse already awaited coroutine")
+        if value.inner is not None:
+            raise RuntimeError("coroutine is being awaited already")
+        return value
+    if isinstance(value, Generator) and value.step.__code__.co_flags & inspect.CO_ITERABLE_COROUTINE:
+        return value
+    if not hasattr(type(value), "__await__"):
+        name = "generator" if isinstance(value, GeneratorType) else getattr(value, "noun", type(value).__name__)
+        raise TypeError(_NOT_AWAITABLE.format(name))
+    return value.__await__()
+
+
+_NOT_AWAITABLE = "object {} can't be used in 'await' expression"
+if sys.version_info >= (3, 14):
+    _NOT_AWAITABLE = "'{}' object can't be awaited"
+
+
+def as_exception(error: Any, value: Any = None) -> BaseException:
+    """Returns the exception that the arguments of `throw` describe."""
+    found: BaseException = value if isinstance(value, BaseException) else error
+    return (error() if value is None else error(value)) if isinstance(found, type) else found
+
+
+class Resumable(Tracked):
+    """The protocol of generators and coroutines, for a class that has `resume`."""
+
+    __slots__ = ()
+    noun = "coroutine"
+
+    def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
+        """As `Frame.resume`."""
+        raise NotImplementedError
+
+    def _next(self, value: Any, error: BaseException | None) -> Any:
+        kind, out = self.resume(value, error)
+        if kind == "return":
+            raise StopIteration if out is None else StopIteration(out)
+        return out
+
+    def __await__(self) -> Self:
+        return self
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Any:
+        return self._next(None, None)
+
+    def send(self, value: Any) -> Any:
+        """Continues with a value."""
+        return self._next(value, None)
+
+    def throw(self, error: Any, value: Any = None, traceback: Any = None) -> Any:
+        """Continues with an exception."""
+        return self._next(None, as_exception(error, value))
+
+    def close(self) -> None:
+        """Runs the `finally` blocks."""
+        try:
+            self._next(None, GeneratorExit())
+        except (GeneratorExit, StopIteration):
+            return
+        raise RuntimeError(f"{self.noun} ignored GeneratorExit")
+
+
+class _Delegate(Frame):
+    """A frame that another one can wait for directly."""
+
+    __slots__ = ()
+    _next, send, throw, close = Resumable._next, Resumable.send, Resumable.throw, Resumable.close
+
+
+class Coroutine(_Delegate):
+    """The call of a lowered `async def`."""
+
+    __slots__ = ()
+
+    def __await__(self) -> Awaiting:
+        return Awaiting(self)
+
+
+class Generator(_Delegate):
+    """The call of a lowered function with `yield`."""
+
+    __slots__ = ()
+    noun = "generator"
+    __iter__, __next__ = Resumable.__iter__, Resumable.__next__
+
+
+class Awaiting(Resumable):
+    """Awaits something, and returns `default` instead of raising one of the exceptions `ends`."""
+
+    __slots__ = ("default", "ends", "inner")
+
+    def __init__(self, inner: Any, ends: Any = (), default: Any = None) -> None:
+        self.inner, self.ends, self.default = awaitable(inner), ends, default
+
+    def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
+        """As `Frame.resume`."""
+        try:
+            return "await", _send(touch(self.inner), value, error)
+        except StopIteration as stop:
+            return "return", stop.value
+        except self.ends:
+            return "return", touch(self.default)

@@ -1,0 +1,227 @@
+"""Provides asyncio's `Future` and `Task` in a form that a run can store."""
+
+from __future__ import annotations
+
+import contextvars
+from asyncio import CancelledError, InvalidStateError
+from collections import abc
+from types import CoroutineType, GenericAlias
+from typing import Any, Self
+
+from littlehorse.durable.machine.frames import Resumable, awaitable, throw
+from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.tracking import Tracked, touch
+
+PENDING, CANCELLED, FINISHED = "pending", "cancelled", "finished"
+
+
+class Future(Tracked):
+    """A result that is not there yet. `value` is the message of a cancelled one."""
+
+    __slots__ = ("callbacks", "error", "state", "value")
+    __class_getitem__: Any = classmethod(GenericAlias)
+
+    def __init__(self, *, loop: Any = None) -> None:
+        self.state = PENDING
+        self.value: Any = None
+        self.error: BaseException | None = None
+        self.callbacks: tuple[Any, ...] = ()
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.state}>"
+
+    def __await__(self) -> Waiting:
+        return Waiting(self)
+
+    __iter__ = __await__
+
+    def changed(self) -> Self:
+        """Returns the future, of which a subclass is about to change an attribute."""
+        return touch(self)
+
+    def get_loop(self) -> Any:
+        """Returns the loop of the run."""
+        return scope.loop
+
+    def done(self) -> bool:
+        """Returns whether it has a result or an exception, or was cancelled."""
+        return self.state != PENDING
+
+    def cancelled(self) -> bool:
+        """Returns whether it was cancelled."""
+        return self.state == CANCELLED
+
+    def cancelled_error(self) -> BaseException:
+        """Returns the exception for those that wait for a cancelled future."""
+        return touch(self.error) or (CancelledError() if self.value is None else CancelledError(self.value))
+
+    def exception(self) -> BaseException | None:
+        """Returns its exception, if it has one."""
+        if self.state == PENDING:
+            raise InvalidStateError("Exception is not set.")
+        return throw(self.cancelled_error()) if self.state == CANCELLED else touch(self.error)
+
+    def result(self) -> Any:
+        """Returns its result, or raises its exception."""
+        if self.state == PENDING:
+            raise InvalidStateError("Result is not set.")
+        error = Future.exception(self)
+        return touch(self.value) if error is None else throw(error)
+
+    def settle(self, state: str, value: Any, error: BaseException | None) -> None:
+        """Ends it, and schedules its callbacks."""
+        if self.state != PENDING:
+            raise InvalidStateError("invalid state")
+        touch(self).state, self.value, self.error = state, value, error
+        scope.ready.extend((callback, (self,)) for callback in self.callbacks)
+        self.callbacks = ()
+
+    def set_result(self, result: Any) -> None:
+        """Ends it with a result."""
+        self.settle(FINISHED, result, None)
+
+    def set_exception(self, exception: Any) -> None:
+        """Ends it with an exception."""
+        self.settle(FINISHED, None, exception() if isinstance(exception, type) else exception)
+
+    def cancel(self, msg: Any = None) -> bool:
+        """Cancels it. Returns False if it is done."""
+        if was_pending := self.state == PENDING:
+            self.settle(CANCELLED, msg, None)
+        return was_pending
+
+    def add_done_callback(self, fn: Any, *, context: Any = None) -> None:
+        """Has a function called with the future once that is done."""
+        if self.state == PENDING:
+            touch(self).callbacks += (fn,)
+        else:
+            scope.ready.append((fn, (self,)))
+
+    def remove_done_callback(self, fn: Any) -> int:
+        """Removes a function from the callbacks, and returns how often it was there."""
+        before, touch(self).callbacks = self.callbacks, tuple(each for each in self.callbacks if each != fn)
+        return len(before) - len(self.callbacks)
+
+
+class Waiting(Resumable):
+    """Awaits a future."""
+
+    __slots__ = ("future",)
+
+    def __init__(self, future: Future) -> None:
+        self.future = future
+
+    def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
+        """As `Frame.resume`."""
+        if error is not None:
+            throw(error)
+        return ("return", self.future.result()) if self.future.done() else ("await", self.future)
+
+
+class Task(Future):
+    """A coroutine that runs by itself. It is a branch of the run, and has a thread once it has waited for the server.
+
+    `node` is where it has left its thread; empty if it has none.
+    """
+
+    __slots__ = ("branch", "cancels", "context", "coroutine", "must_cancel", "name", "node", "waiter")
+
+    def __init__(self, coro: Any, *, loop: Any = None, name: Any = None, context: Any = None) -> None:
+        if isinstance(coro, CoroutineType):
+            awaitable(coro)
+        if not isinstance(coro, abc.Coroutine):
+            raise TypeError(f"a coroutine was expected, got {coro!r}")
+        super().__init__()
+        self.branch = scope.loop.add_task(self)
+        self.coroutine: Any = coro
+        self.name = None if name is None else str(name)
+        self.context = context or (contextvars.copy_context() if scope.host.uses_context else None)
+        self.waiter: Future | None = None
+        self.must_cancel, self.cancels, self.node = False, 0, ""
+        scope.ready.append((self, ()))
+
+    def get_name(self) -> str:
+        """Returns its name."""
+        return f"Task-{self.branch}" if self.name is None else self.name
+
+    def set_name(self, value: Any) -> None:
+        """Changes its name."""
+        touch(self).name = str(value)
+
+    def get_coro(self) -> Any:
+        """Returns its coroutine, until it is done."""
+        return self.coroutine
+
+    def get_context(self) -> Any:
+        """Returns the context in which it runs."""
+        return touch(self.context)
+
+    def set_result(self, result: Any) -> None:
+        """Raises RuntimeError."""
+        raise RuntimeError("Task does not support set_result operation")
+
+    def set_exception(self, exception: Any) -> None:
+        """Raises RuntimeError."""
+        raise RuntimeError("Task does not support set_exception operation")
+
+    def cancel(self, msg: Any = None) -> bool:
+        """Has CancelledError raised at its current `await`. Returns False if it is done."""
+        if self.done():
+            return False
+        touch(self).cancels += 1
+        if self.waiter is None or not self.waiter.cancel(msg):
+            self.must_cancel, self.value = True, msg
+        return True
+
+    def cancelling(self) -> int:
+        """Returns the number of its pending cancellations."""
+        return self.cancels
+
+    def uncancel(self) -> int:
+        """Takes back one cancellation, and returns the number of the others."""
+        if self.cancels:
+            touch(self).cancels -= 1
+            self.must_cancel &= self.cancels > 0
+        return self.cancels
+
+    def __call__(self, _: Any = None) -> None:
+        """Runs it until it waits. The task itself is the callback, so that a wait stores no further object."""
+        if self.context is None:
+            self._step()
+        else:
+            touch(self.context).run(self._step)
+
+    def _step(self) -> None:
+        scope.task = touch(self)
+        scope.moved.pop(self.branch, None)
+        scope.moved[self.branch] = self
+        error = self.cancelled_error() if self.must_cancel else None
+        self.must_cancel, self.waiter = False, None
+        try:
+            coroutine = touch(self.coroutine)
+            waiter = coroutine.send(None) if error is None else coroutine.throw(error)
+        except StopIteration as stop:
+            self._end(*((CANCELLED, self.value) if self.must_cancel else (FINISHED, stop.value)), None)
+        except Fault:
+            raise
+        except BaseException as raised:
+            self._end(CANCELLED if isinstance(raised, CancelledError) else FINISHED, None, raised)
+        else:
+            self._wait(waiter)
+        scope.task = None
+
+    def _end(self, state: str, value: Any, error: BaseException | None) -> None:
+        self.coroutine = self.context = None
+        scope.loop.remove_task(self)
+        self.settle(state, value, error)
+
+    def _wait(self, waiter: Any) -> None:
+        if waiter is None:
+            scope.ready.append((self, ()))
+        elif not isinstance(waiter, Future) or waiter is self:
+            raise Fault(f"A workflow cannot wait for {waiter!r}")
+        else:
+            self.waiter = waiter
+            waiter.add_done_callback(self)
+            if self.must_cancel and waiter.cancel(self.value):
+                self.must_cancel = False

@@ -1,0 +1,241 @@
+"""Provides the event loop of a run, which is the root of its stored state."""
+
+from __future__ import annotations
+
+import logging
+import random
+from typing import Any
+
+from littlehorse.durable.machine import clock
+from littlehorse.durable.machine.frames import Frame, Resumable, throw
+from littlehorse.durable.machine.futures import Future, Task
+from littlehorse.durable.machine.operations import CHILD, DEADLINE, RECEIVE, SLEEP, TASK, Call, Operation
+from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.tracking import Tracked, touch
+
+YIELDS_MAX = 10_000
+"""Number of `sleep(0)` in one activation after which the next one waits for the server, so that polling ends."""
+
+_YIELD_SECONDS = 0.05
+
+_log = logging.getLogger("asyncio")
+
+
+class Loop(Tracked):
+    """The asyncio tasks and open operations of a run, which share one series of numbers."""
+
+    __slots__ = ("conditions", "count", "frame", "inputs", "main", "operations", "queued", "random", "tasks", "unread")
+
+    def __init__(self) -> None:
+        self.count = 0
+        self.main: Task | None = None
+        self.frame: Frame | None = None
+        """The call of the workflow function, whose variables people see."""
+        self.inputs: dict[str, Any] | None = {}
+        """The variables that have arrived before the workflow function is called."""
+        self.tasks: dict[int, Task] = {}
+        self.operations: dict[int, Operation] = {}
+        self.queued: list[Operation] = []
+        """Tasks that wait until fewer are open."""
+        self.conditions: tuple[tuple[Future, Any], ...] = ()
+        self.unread: tuple[tuple[str, str, Any], ...] = ()
+        """Events that the server has given to a cancelled `receive`, with their names and keys."""
+        self.random: random.Random | None = None
+
+    def _changed(self, entries: dict[int, Any]) -> dict[int, Any]:
+        scope.changed.add(id(entries))
+        return entries
+
+    def add_task(self, task: Task) -> int:
+        """Registers a task, and returns its number."""
+        touch(self).count += 1
+        self._changed(self.tasks)[self.count] = task
+        return self.count
+
+    def remove_task(self, task: Task) -> None:
+        """Forgets a task that is done."""
+        del self._changed(self.tasks)[task.branch]
+
+    def add_operation(self, operation: Operation) -> int:
+        """Registers an operation, and returns its number."""
+        touch(self).count += 1
+        self._changed(self.operations)[self.count] = operation
+        return self.count
+
+    def remove_operation(self, operation: Operation) -> None:
+        """Forgets an operation that is done."""
+        del self._changed(self.operations)[operation.number]
+
+    def put_back(self, name: str, detail: Any, content: Any) -> None:
+        """Gives an event whose `receive` was cancelled to another one, now or later."""
+        key = detail[0]
+        for operation in self.operations.values():
+            if operation.kind == RECEIVE and operation.target == name and operation.detail[0] == key:
+                return operation.set_result(content)
+        touch(self).unread += ((name, key, content),)
+
+    def take_unread(self, name: str, key: str | None) -> list[Any]:
+        """Removes the oldest event that was put back, and returns a list with its content; empty if there is none."""
+        for index, (*address, content) in enumerate(self.unread):
+            if address == [name, key]:
+                touch(self).unread = self.unread[:index] + self.unread[index + 1 :]
+                return [content]
+        return []
+
+    def wait_until(self, condition: Any) -> Future:
+        """Returns a future that is done when a condition has been true."""
+        touch(self).conditions += ((waiter := Future(), condition),)
+        return waiter
+
+    def run(self) -> None:
+        """Executes callbacks until every task waits for the server."""
+        while True:
+            while scope.ready:
+                callback, arguments = scope.ready.popleft()
+                try:
+                    touch(callback)(*map(touch, arguments))
+                except Exception:
+                    _log.exception("Exception in callback %r", callback)
+                if scope.fault is not None:
+                    raise scope.fault
+            self._test_conditions()
+            if not scope.ready:
+                return
+
+    def _test_conditions(self) -> None:
+        for waiter, condition in self.conditions:
+            try:
+                if not waiter.done() and touch(condition)():
+                    waiter.set_result(None)
+            except Exception as error:
+                waiter.set_exception(error)
+        if any(waiter.done() for waiter, _ in self.conditions):
+            touch(self).conditions = tuple(each for each in self.conditions if not each[0].done())
+
+    def wind_down(self, spares_work: bool) -> None:
+        """Cancels the tasks that remain after the workflow function, each once, and waits for their cleanup.
+
+        With `spares_work`, a task that waits for a worker or a child run continues until it waits for something else.
+        """
+        while True:
+            remaining = [task for task in self.tasks.values() if not task.cancels]
+            is_spared = [spares_work and getattr(task.waiter, "kind", None) in (TASK, CHILD) for task in remaining]
+            waiting = [task for task, spared in zip(remaining, is_spared, strict=True) if not spared]
+            if any(is_spared):  # the others may wait for those
+                waiting = [task for task in waiting if isinstance(task.waiter, Operation)]
+            if not waiting:
+                break
+            for task in waiting:
+                task.cancel()
+            self.run()
+        for operation in list(self.operations.values()) if not self.tasks else ():
+            Future.cancel(operation)
+        self.run()
+
+    # The part of asyncio's interface that workflows use.
+
+    def time(self) -> float:
+        """Returns the server's time, in seconds since the epoch."""
+        return clock.time()
+
+    def create_future(self) -> Future:
+        """Returns a new future."""
+        return Future()
+
+    def create_task(self, coro: Any, *, name: Any = None, context: Any = None) -> Task:
+        """Starts a coroutine."""
+        return Task(coro, name=name, context=context)
+
+    def call_soon(self, callback: Any, *args: Any, context: Any = None) -> Handle:
+        """Has a function called after those that are ready."""
+        scope.ready.append((handle := Handle(callback, args), ()))
+        return handle
+
+    def call_later(self, delay: float, callback: Any, *args: Any, context: Any = None) -> Handle:
+        """Has a function called after some seconds."""
+        return self.call_at(due_time(delay), callback, *args)
+
+    def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> Handle:
+        """Has a function called at a time."""
+        return Handle(callback, args).at(when, None)
+
+    def is_running(self) -> bool:
+        """Returns True."""
+        return True
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_") or name in self.__slots__:
+            raise AttributeError(name)
+        raise Fault(f"The event loop of a workflow has no {name}: do this in a task")
+
+
+class Handle:
+    """A call that the loop will make."""
+
+    def __init__(self, callback: Any, arguments: tuple[Any, ...]) -> None:
+        self.callback, self.arguments = callback, arguments
+        self.timer: Operation | None = None
+
+    def at(self, when: float, place: int | None) -> Handle:
+        """Starts the timer, and returns the handle."""
+        call = Call(DEADLINE, None, (when,))
+        call.place = place
+        self.timer = Operation(call)
+        self.timer.add_done_callback(self)
+        return self
+
+    def __call__(self, _: Any = None) -> None:
+        """Makes the call unless it was cancelled."""
+        if self.callback is not None:
+            self.callback(*self.arguments)
+
+    def cancel(self) -> None:
+        """Prevents the call."""
+        self.callback = None
+        if self.timer is not None:
+            self.timer.cancel()
+
+    def cancelled(self) -> bool:
+        """Returns whether it was cancelled."""
+        return self.callback is None
+
+
+class Yield(Resumable):
+    """`sleep(0)`: lets the other tasks run."""
+
+    __slots__ = ("has_yielded",)
+
+    def __init__(self) -> None:
+        self.has_yielded = False
+
+    def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
+        """As `Frame.resume`."""
+        if error is not None:
+            throw(error)
+        had_yielded, touch(self).has_yielded = self.has_yielded, True
+        return "return" if had_yielded else "await", None
+
+
+def due_time(delay: float) -> float:
+    """Returns the time after some seconds."""
+    return clock.time() + delay
+
+
+def pause(delay: float, place: int | None) -> Resumable:
+    """Returns an awaitable that ends after some seconds."""
+    if delay <= 0:
+        scope.yields += 1
+        if scope.yields <= YIELDS_MAX:
+            return Yield()
+    call = Call(SLEEP, None, (due_time(delay if delay > 0 else _YIELD_SECONDS),))
+    call.place = place
+    return call
+
+
+def cancel_for_deadline(task: Task) -> None:
+    """Cancels a task because its time is up."""
+    scope.is_deadline = True
+    try:
+        task.cancel()
+    finally:
+        scope.is_deadline = False

@@ -1,0 +1,149 @@
+"""Represents what the server executes for a workflow: tasks, child runs, timers, events and user tasks."""
+
+from __future__ import annotations
+
+from asyncio import CancelledError
+from typing import Any
+
+from littlehorse.durable.machine.frames import Resumable, throw
+from littlehorse.durable.machine.futures import CANCELLED, Future
+from littlehorse.durable.machine.scope import Request, scope
+from littlehorse.durable.machine.tracking import Tracked, touch
+
+TASK, CHILD, SLEEP, DEADLINE = "task", "child", "sleep", "deadline"
+RECEIVE, HANDLE, ASK, EMIT = "receive", "handle", "ask", "emit"
+
+
+class Definition(Tracked):
+    """What frozen code has in place of a task or a child workflow: its name and its signature.
+
+    `parameters` has the name, the kind, the name of the input and the annotation of each one, and then its default.
+    """
+
+    __slots__ = ("__name__", "is_interruptible", "kind", "name", "parameters", "result")
+
+    def __init__(self, kind: str, names: tuple[str, str], signature: tuple[Any, Any], is_interruptible: bool) -> None:
+        self.kind, self.is_interruptible = kind, is_interruptible
+        self.name, self.__name__ = names
+        self.parameters, self.result = signature
+
+    def __repr__(self) -> str:
+        return f"<{'Task' if self.kind == TASK else 'Workflow'}Definition {self.name}>"
+
+    def __getattr__(self, name: str) -> Any:
+        if name == "__qualname__":
+            return self.__name__
+        raise AttributeError(f"In a workflow, {self.__name__} has no attribute {name!r}")
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Call:
+        """Returns a call that starts when it is awaited."""
+        return Call(self.kind, self, args, kwargs or None)
+
+
+class Call(Resumable):
+    """An operation that starts when it is awaited, like a coroutine.
+
+    `target` is a Definition, the name of an event, or a form. `place` numbers the call in the frozen code, if known.
+    """
+
+    __slots__ = ("args", "kind", "kwargs", "operation", "place", "target")
+
+    def __init__(self, kind: str, target: Any, args: tuple[Any, ...], kwargs: dict[str, Any] | None = None) -> None:
+        self.kind, self.target, self.kwargs = kind, target, kwargs
+        self.args: tuple[Any, ...] | None = args
+        self.place: int | None = None
+        self.operation: Operation | None = None
+
+    def __repr__(self) -> str:
+        return f"<coroutine object {getattr(self.target, '__name__', self.kind)} at {id(self):#x}>"
+
+    def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
+        """As `Frame.resume`."""
+        operation, touch(self).operation = self.operation, None
+        if operation is not None and operation.done():
+            return "return", operation.result_for_task(self, error)
+        if error is not None:
+            self.args = None
+            throw(error)
+        if operation is not None or self.args is None:
+            self.operation = operation
+            raise RuntimeError(
+                "coroutine is being awaited already" if operation else "cannot reuse already awaited coroutine"
+            )
+        assert scope.task is not None
+        self.operation = Operation(self, scope.task.branch)
+        self.args = self.kwargs = None
+        return "await", self.operation
+
+
+def placed(call: Any, place: int) -> Any:
+    """Returns a call with the number of the expression that has made it."""
+    if isinstance(call, Call):
+        call.place = place
+    return call
+
+
+class Operation(Future):
+    """An operation that has begun. `arguments` are set until the server has them, and `detail` depends on the kind.
+
+    It is the time of a timer, and the key and the annotation of an event.
+    """
+
+    __slots__ = ("arguments", "branch", "detail", "is_late", "is_stopping", "kind", "node", "number", "target")
+
+    def __init__(self, call: Call, branch: int | None = None, request: Request | None = None) -> None:
+        """Starts a call. Without a branch, the operation is one of its own. With a request, the server has begun it."""
+        super().__init__()
+        self.node, arguments = request or scope.host.request(call)
+        self.arguments: bytes | None = None if request else arguments
+        self.kind, self.target = call.kind, call.target
+        self.detail = call.args if call.kind in (SLEEP, DEADLINE, RECEIVE, HANDLE) else None
+        self.is_stopping = self.is_late = False
+        self.number = scope.loop.add_operation(self)
+        self.branch = self.number if branch is None else branch
+        if branch is None:
+            scope.moved[self.branch] = self
+
+    def settle(self, state: str, value: Any, error: BaseException | None) -> None:
+        """Ends it, and schedules its callbacks."""
+        super().settle(state, value, error)
+        scope.loop.remove_operation(self)
+        if self.branch == self.number:
+            scope.moved[self.branch] = self
+
+    def cancel(self, msg: Any = None) -> bool:
+        """Cancels it. A task or a child run that has begun is done only when the server reports its end.
+
+        A timeout does not wait for a function that its worker cannot interrupt.
+        """
+        if self.done():
+            return False
+        is_left = self.kind == TASK and scope.is_deadline and not self.target.is_interruptible
+        if self.kind not in (TASK, CHILD) or self.arguments is not None or is_left:
+            return super().cancel(msg)
+        if not self.is_stopping:
+            scope.cancelled.append(self)
+        touch(self).is_stopping, self.value = True, msg
+        self.is_late |= scope.is_deadline
+        return True
+
+    def end_cancelled(self) -> None:
+        """Ends it after the server has stopped it."""
+        self.settle(CANCELLED, self.value, None)
+
+    def result_for_task(self, call: Call, error: BaseException | None) -> Any:
+        """Returns the result for the current asyncio task, which may have been cancelled with `error` meanwhile.
+
+        Work that was done counts, so that the workflow can undo it, and the next `await` is cancelled instead. Only a
+        timeout discards a result. An event that nothing takes is kept for the next `receive`.
+        """
+        if self.cancelled() or self.error is not None:
+            return self.result() if error is None or self.kind in (TASK, CHILD) else throw(error)
+        if self.kind in (TASK, CHILD) and not self.is_late and (self.is_stopping or isinstance(error, CancelledError)):
+            assert scope.task is not None
+            scope.task.must_cancel = True
+        elif self.is_late or error is not None:
+            if self.kind == RECEIVE:
+                scope.loop.put_back(self.target, self.detail, self.value)
+            throw(error or CancelledError())
+        return self.result()

@@ -1,0 +1,70 @@
+"""Lists the names by which frozen code and stored rows refer to the machine. Frozen code sees this module as `_rt_`.
+
+A name keeps its meaning for as long as a stored version may use it, so this list only grows.
+"""
+
+from builtins import BaseException, aiter, next
+from sys import exc_info, exception
+
+from littlehorse.durable.machine.async_generators import Advance, AsyncGenerator
+from littlehorse.durable.machine.clock import generator, now, time, time_ns, today, utcnow
+from littlehorse.durable.machine.cursors import END, Cursor, Enumerated, KeyCursor, Zipped, iterate
+from littlehorse.durable.machine.frames import Awaiting, Coroutine, Generator, awaitable
+from littlehorse.durable.machine.futures import Future, Task, Waiting
+from littlehorse.durable.machine.loop import Handle, Loop, Yield, cancel_for_deadline, due_time, pause
+from littlehorse.durable.machine.operations import Call, Definition, Operation, placed
+from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.statements import Star, exit_method, is_caught
+from littlehorse.durable.machine.tracking import holder, inspected, receiver, touch, view
+
+VERSION = 1
+"""Increases when this list or a stored form is extended. A worker hands back a version that needs a higher one."""
+
+__all__ = [
+    "END",
+    "Advance",
+    "AsyncGenerator",
+    "Awaiting",
+    "BaseException",
+    "Call",
+    "Coroutine",
+    "Cursor",
+    "Definition",
+    "Enumerated",
+    "Fault",
+    "Future",
+    "Generator",
+    "Handle",
+    "KeyCursor",
+    "Loop",
+    "Operation",
+    "Star",
+    "Task",
+    "Waiting",
+    "Yield",
+    "Zipped",
+    "aiter",
+    "awaitable",
+    "cancel_for_deadline",
+    "due_time",
+    "exc_info",
+    "exception",
+    "exit_method",
+    "generator",
+    "holder",
+    "inspected",
+    "is_caught",
+    "iterate",
+    "next",
+    "now",
+    "pause",
+    "placed",
+    "receiver",
+    "scope",
+    "time",
+    "time_ns",
+    "today",
+    "touch",
+    "utcnow",
+    "view",
+]

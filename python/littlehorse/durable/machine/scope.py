@@ -1,0 +1,94 @@
+"""Holds what the activation in the current thread knows. None of it is stored."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+if TYPE_CHECKING:
+    from types import CodeType, TracebackType
+
+    from littlehorse.durable.machine.futures import Task
+    from littlehorse.durable.machine.loop import Loop
+    from littlehorse.durable.machine.operations import Call, Operation
+
+
+class Fault(BaseException):
+    """A run cannot do what CPython would do. No `except` or `finally` sees it, and the activation is discarded."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(text)
+        scope.fault = scope.fault or self
+
+
+class Request(NamedTuple):
+    """The node of an operation, and its serialized arguments."""
+
+    node: str
+    arguments: bytes
+
+
+class Host(Protocol):
+    """What the machine needs from the version of the workflow that it executes."""
+
+    uses_context: bool
+    """Whether the code reads context variables, so that each asyncio task needs a context."""
+
+    def request(self, call: Call) -> Request:
+        """Converts the arguments of a call. Raises what the call raises for wrong ones, and Fault."""
+
+    def read_content(self, content: Any, annotation: Any, what: str) -> Any:
+        """Returns the JSON data of an event or a form as a value of a type. Raises SerdeException."""
+
+    def parameter_annotations(self, function: Any) -> tuple[Any, ...]:
+        """Returns the annotations of the parameters of a function; Any for one without."""
+
+    def is_coroutine_function(self, function: Any) -> bool:
+        """Returns whether a function was written with `async def`."""
+
+    def is_tracked(self, code: CodeType) -> bool:
+        """Returns whether a function reports by itself which objects it reads."""
+
+    def traceback(self, code: CodeType, pc: int, inner: TracebackType | None) -> TracebackType | None:
+        """Returns a traceback with an entry for the place at which a lowered function waits."""
+
+
+class Scope(threading.local):
+    """The state of one activation."""
+
+    host: Host
+    loop: Loop
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Forgets the previous activation."""
+        vars(self).clear()
+        self.fault: Fault | None = None
+        self.task: Task | None = None
+        self.ready: deque[tuple[Any, tuple[Any, ...]]] = deque()
+        """Callbacks with their arguments."""
+        self.moved: dict[int, Task | Operation] = {}
+        """The branches whose threads may need a step."""
+        self.cancelled: list[Operation] = []
+        """Operations that the server must stop."""
+        self.is_deadline = False
+        """Whether a timeout causes the current cancellation."""
+        self.yields = 0
+        self.pinned: dict[str, Any] = {}
+        """Corrected variables, which replace the first value that the repeated activation assigns."""
+        self.touched: set[int] = set()
+        """Ids of objects from which the workflow may have reached and changed any other."""
+        self.changed: set[int] = set()
+        """Ids of objects that may have changed themselves."""
+        self.grown: set[int] = set()
+        """Ids of lists and dicts that may have further items at their end."""
+        self.now = 0.0
+        """The server's time at the start of the activation, in seconds since the epoch."""
+        self.began = 0.0
+        """The value of `time.monotonic()` at that time."""
+
+
+scope = Scope()

@@ -1,0 +1,76 @@
+"""Provides what lowered `with` and `except*` statements call."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+from littlehorse.durable.machine.frames import throw
+
+
+def exit_method(manager: Any, prefix: str) -> Any:
+    """Returns the `__exit__` of a context manager, or its `__aexit__` for the prefix "a". Raises TypeError."""
+    cls = type(manager)
+    protocol = f"does not support the {'asynchronous ' * len(prefix)}context manager protocol"
+    if not hasattr(cls, f"__{prefix}enter__"):
+        raise TypeError(f"'{cls.__name__}' object {protocol}")
+    if not hasattr(cls, f"__{prefix}exit__"):
+        raise TypeError(f"'{cls.__name__}' object {protocol} (missed __{prefix}exit__ method)")
+    return getattr(manager, f"__{prefix}exit__")
+
+
+def is_caught(classes: Any) -> bool:
+    """Returns whether an `except` clause catches the current exception."""
+    listed = classes if isinstance(classes, tuple) else (classes,)
+    if not all(isinstance(cls, type) and issubclass(cls, BaseException) for cls in listed):
+        raise TypeError("catching classes that do not inherit from BaseException is not allowed")
+    return any(cls in listed for cls in type(sys.exception()).__mro__)
+
+
+class Star:
+    """Distributes the current exception over `except*` clauses."""
+
+    def __init__(self) -> None:
+        self.whole: Any = sys.exception()
+        self.rest: Any = self.whole
+        self.part: Any = None
+        self.new: list[BaseException] = []
+        self.again: list[BaseException] = []
+
+    def match(self, classes: Any) -> bool:
+        """Returns whether a clause gets a part of the exception."""
+        self.part = None
+        if isinstance(self.rest, BaseExceptionGroup):
+            self.part, self.rest = self.rest.split(classes)
+        elif isinstance(self.rest, classes):
+            self.part, self.rest = BaseExceptionGroup("", [self.rest]), None
+        return self.part is not None
+
+    def raise_part(self) -> None:
+        """Makes the part the current exception."""
+        context = self.part.__context__
+        try:
+            raise self.part
+        finally:
+            self.part.__context__ = context
+
+    def add_raised(self) -> None:
+        """Records the exception with which a clause has ended."""
+        raised: Any = sys.exception()
+        (self.again if raised is self.part else self.new).append(raised)
+
+    def finish(self) -> None:
+        """Raises what no clause has handled."""
+        kept = [each for each in (*self.again, self.rest) if each is not None]
+        if kept and isinstance(self.whole, BaseExceptionGroup):
+            ids = {id(leaf) for each in kept for leaf in leaves(each)}
+            kept = [self.whole.subgroup(lambda error: id(error) in ids)]
+        if errors := self.new + kept:
+            throw(errors[0] if len(errors) == 1 else BaseExceptionGroup("", errors))
+
+
+def leaves(error: BaseException) -> list[BaseException]:
+    """Returns the members of a group at any depth, or the exception itself."""
+    if not isinstance(error, BaseExceptionGroup):
+        return [error]
+    return [leaf for member in error.exceptions for leaf in leaves(member)]

@@ -1,0 +1,101 @@
+"""Records which stored objects an activation may have changed, so that its cost follows the change and not the state.
+
+Lowered code passes every value that it reads from a variable through `touch`, after which anything that the value leads
+to counts as possibly changed. The other functions are for uses that reach only a part, such as `items.append(x)`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict, deque
+from types import FunctionType
+from typing import Any, TypeVar
+
+from littlehorse.durable.machine.scope import scope
+
+T = TypeVar("T")
+
+_CONTAINERS = frozenset((list, dict, set, tuple, deque, defaultdict, Counter))
+VIEWED_LENGTH_MIN = 16
+"""Length below which checking all items of a container costs less than finding out which ones were used."""
+
+
+class Tracked:
+    """An object of the machine. It touches itself when it changes, and each value that it hands out."""
+
+    __slots__ = ()
+
+
+def touch(value: T) -> T:
+    """Returns a value that the workflow may use in any way."""
+    scope.touched.add(id(value))
+    return value
+
+
+def inspected(value: T) -> T:
+    """Returns a value whose length, truth or members are about to be tested."""
+    return value if type(value) in _CONTAINERS else touch(value)
+
+
+def holder(value: T, name: str, is_updated: bool = False) -> T:
+    """Returns an object whose attribute is about to be used. The caller touches that, unless it `is_updated` in place."""
+    cls: Any = type(value)
+    is_plain = cls.__getattribute__ is object.__getattribute__ and cls.__dictoffset__
+    if is_plain and name in value.__dict__ and not hasattr(getattr(cls, name, None), "__set__"):
+        (scope.changed if cls.__setattr__ is object.__setattr__ else scope.touched).add(id(value))
+        touch(value.__dict__[name] if is_updated else None)
+        return value
+    return touch(value)
+
+
+def receiver(value: Any, name: str) -> Any:
+    """Returns an object, or a stand-in for it, whose method is about to be called."""
+    if type(value) in _CONTAINERS:
+        return view(value)
+    method = getattr(type(value), name, None)
+    if type(method) is FunctionType and name not in getattr(value, "__dict__", ()):
+        host = getattr(scope, "host", None)  # there is none while a class statement is executed
+        if host is not None and host.is_tracked(method.__code__):
+            touch(method)
+            return value
+    return touch(value)
+
+
+def view(value: Any) -> Any:
+    """Returns an object, or a stand-in for it, of which one item is about to be used."""
+    return _View(value) if type(value) in _CONTAINERS and len(value) >= VIEWED_LENGTH_MIN else touch(value)
+
+
+class _View:
+    """A large container for the duration of one expression."""
+
+    __slots__ = ("_items",)
+
+    def __init__(self, items: Any) -> None:
+        self._items = items
+
+    def __getitem__(self, key: Any) -> Any:
+        if type(key) is slice:
+            return touch(self._items)[key]
+        if type(self._items) is defaultdict and key not in self._items:
+            scope.grown.add(id(self._items))
+            touch(self._items.default_factory)
+        return touch(self._items[key])
+
+    def __setitem__(self, key: Any, value: Any) -> None:
+        is_new = isinstance(self._items, dict) and key not in self._items
+        (scope.grown if is_new else scope.changed).add(id(self._items))
+        self._items[key] = value
+
+    def __delitem__(self, key: Any) -> None:
+        scope.changed.add(id(self._items))
+        del self._items[key]
+
+    def __getattr__(self, name: str) -> Any:
+        method = getattr(self._items, name)
+        if name in ("append", "extend", "setdefault") and type(self._items) is not deque:
+            scope.grown.add(id(self._items))
+        elif name in ("append", "appendleft", "add", "discard", "pop", "popleft"):
+            scope.changed.add(id(self._items))
+        elif name != "get":
+            touch(self._items)
+        return lambda *args, **kwargs: touch(method(*args, **kwargs))

@@ -1,0 +1,231 @@
+"""Keeps the objects of a run with their row numbers, and writes the rows that have changed.
+
+A row is `[tag, *parts]`, or `["~", start, stop, *parts]` to replace some parts of the row before. A part is a JSON
+scalar, `[number]` for another row, `["@", name]` for an entry of the table, or `[tag, *parts]` for a small immutable
+value. An object has one row, so sharing and cycles need no analysis.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import enum
+import itertools
+import operator
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from types import CellType, FunctionType
+from typing import Any
+
+from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.tracking import Tracked
+from littlehorse.durable.state.shapes import LEAVES, NotStorable, Shape
+from littlehorse.durable.state.table import Table
+
+Rows = dict[int, list[Any]]
+
+LOST, PATCH = "lost", "~"
+
+CHECKED_ROWS_MAX = 200
+"""Number of rows up to which all are compared after an activation, whatever it has touched."""
+
+_INLINE_TEXT_MAX = 256
+_INLINE_ITEMS_MAX = 16
+_SCALARS = frozenset((type(None), bool, float))
+_ATOMS = _SCALARS | {int, str}
+
+
+class Lost:
+    """Stands for an object that could not be stored, and that the workflow was not expected to read again."""
+
+    def __init__(self, description: str) -> None:
+        self.description = description
+
+    def __getattr__(self, name: str = "", *_: Any) -> Any:
+        raise Fault(f"A run cannot keep {self.description} across an await")
+
+    __bool__ = __call__ = __iter__ = __next__ = __getitem__ = __str__ = __len__ = __getattr__
+
+
+class Entry:
+    """An object with its row, and its parts as they were last stored."""
+
+    __slots__ = ("number", "parts", "shape", "value")
+
+    def __init__(self, number: int, value: Any, shape: Shape) -> None:
+        self.number, self.value, self.shape = number, value, shape
+        self.parts: list[Any] = []
+
+
+LOST_SHAPE = Shape(LOST, lambda it: [it.description], Lost)
+
+
+def _is_inline(value: Any, depth: int = 3) -> bool:
+    cls = type(value)
+    if cls is str or cls is bytes:
+        return len(value) <= _INLINE_TEXT_MAX
+    if cls is tuple:
+        return len(value) <= _INLINE_ITEMS_MAX and depth > 0 and all(_is_inline(it, depth - 1) for it in value)
+    if cls is dt.datetime or cls is dt.time:
+        return value.tzinfo is None or _is_inline(value.tzinfo) or type(value.tzinfo).__name__ == "TzInfo"
+    return cls in _ATOMS or cls in LEAVES or isinstance(value, enum.Enum)
+
+
+def _common_length(old: Iterable[Any], new: Iterable[Any], limit: int) -> int:
+    return min(next(itertools.compress(itertools.count(), map(operator.is_not, old, new)), limit), limit)
+
+
+def _is_same(old: Any, new: Any) -> bool:
+    """Returns whether two parts have the same stored form. Some are computed anew each time."""
+    cls = type(old)
+    if old is new or cls is not type(new):
+        return old is new
+    if cls is tuple:
+        return len(old) == len(new) and all(map(_is_same, old, new))
+    return cls in (int, str, bytes) and bool(old == new)
+
+
+class Heap:
+    """The stored objects of one run."""
+
+    def __init__(self, table: Table) -> None:
+        self.table = table
+        self.by_id: dict[int, Entry] = {}
+        self.by_number: dict[int, Entry] = {}
+        self.count = 0
+        """The highest row number so far. The root has number 1."""
+        self.lost: dict[int, str] = {}
+        """The ids and descriptions of the objects that the latest write could not store."""
+        self._new: list[Entry] = []
+
+    def add(self, entry: Entry) -> None:
+        """Registers an object that was loaded."""
+        self.by_id[id(entry.value)] = self.by_number[entry.number] = entry
+
+    def write_all(self, root: Any) -> Rows:
+        """Returns the rows of everything that an object leads to, under new numbers."""
+        self.by_id, self.by_number, self.count, self.lost = {}, {}, 0, {}
+        self._register(root)
+        return self._write_new({})
+
+    def write_changes(self) -> Rows:
+        """Returns the rows that the current activation has changed or added."""
+        self.lost, rows = {}, Rows()
+        grown = scope.grown
+        for entry in list(self.by_number.values()) if len(self.by_number) <= CHECKED_ROWS_MAX else self._candidates():
+            grown.discard(id(entry.value))
+            if entry.shape.tag != LOST and (row := self._changed_row(entry)):
+                rows[entry.number] = row
+        for entry in filter(None, map(self.by_id.get, sorted(grown))):
+            if row := self._grown_row(entry):
+                rows[entry.number] = row
+        return self._write_new(rows)
+
+    def _candidates(self) -> list[Entry]:
+        """Returns what the workflow may have changed: all that it could reach from what it has touched."""
+        found = {entry.number: entry for entry in self.reached(scope.touched, self._exposed_parts)}
+        cells = [cell for it in found.values() if type(it.value) is FunctionType for cell in it.value.__closure__ or ()]
+        others = map(self.by_id.get, itertools.chain(scope.changed, map(id, cells)))
+        found.update((entry.number, entry) for entry in others if entry is not None)
+        return list(found.values())
+
+    def _exposed_parts(self, entry: Entry) -> list[Any]:
+        if type(entry.value) is FunctionType and scope.host.is_tracked(entry.value.__code__):
+            return entry.parts[2:]
+        return [] if isinstance(entry.value, Tracked) else entry.parts
+
+    def reached(self, ids: Iterable[int], parts_of: Callable[[Entry], list[Any]]) -> Iterator[Entry]:
+        """Yields the entries of some objects, and of all that they led to when they were last stored."""
+        by_id = self.by_id
+        seen = by_id.keys() & ids
+        pending = list(seen)
+        while pending:
+            yield (entry := by_id[pending.pop()])
+            for key in map(id, parts_of(entry)):
+                if key in by_id and key not in seen:
+                    seen.add(key)
+                    pending.append(key)
+
+    def _changed_row(self, entry: Entry) -> list[Any] | None:
+        old, new = entry.parts, entry.shape.parts(entry.value)
+        if len(old) == len(new) and (all(map(operator.is_, old, new)) or all(map(_is_same, old, new))):
+            return None
+        shorter = min(len(old), len(new))
+        start = _common_length(old, new, shorter)
+        end = _common_length(reversed(old), reversed(new), shorter - start)
+        entry.parts = new
+        return self._row([PATCH, start, len(old) - end], new[start : len(new) - end])
+
+    def _grown_row(self, entry: Entry) -> list[Any] | None:
+        value, length = entry.value, len(entry.parts)
+        if type(value) is list:
+            added = value[length:]
+        elif type(value) in (dict, defaultdict):
+            count = len(value) - length // 2 + (type(value) is defaultdict)
+            newest = list(itertools.islice(reversed(value.items()), count))
+            added = list(itertools.chain.from_iterable(reversed(newest)))
+        else:
+            return self._changed_row(entry)
+        entry.parts += added
+        return self._row([PATCH, length, length], added) if added else None
+
+    def _row(self, start: list[Any], parts: list[Any]) -> list[Any]:
+        return start + [part if type(part) in _SCALARS else self.encode(part) for part in parts]
+
+    def _write_new(self, rows: Rows) -> Rows:
+        while self._new:
+            entry = self._new.pop()
+            try:
+                rows[entry.number] = self._new_row(entry)
+            except NotStorable as error:
+                entry.shape, entry.parts = LOST_SHAPE, []
+                rows[entry.number] = [LOST, self.lost.setdefault(id(entry.value), str(error))]
+        return rows
+
+    def _new_row(self, entry: Entry) -> list[Any]:
+        value = entry.value
+        if type(value) is str:
+            return ["str", value]
+        if type(value) is Lost:
+            return [LOST, value.description]
+        self.table.name_of(value)  # raises for a class that rows cannot name
+        entry.shape = shape = self.table.shape_of(type(value))
+        entry.parts = shape.parts(value)
+        if entry.parts and entry.parts[0] is type(value):
+            self.table.name_of(type(value))
+        return self._row([shape.tag], entry.parts)
+
+    def _register(self, value: Any) -> Entry:
+        self.count += 1
+        self.add(entry := Entry(self.count, value, LOST_SHAPE))
+        self._new.append(entry)
+        return entry
+
+    def encode(self, value: Any) -> Any:
+        """Returns the part that stands for a value."""
+        cls = type(value)
+        if (
+            (cls is str and len(value) <= _INLINE_TEXT_MAX)
+            or (cls is int and value.bit_length() < 64)
+            or cls in _SCALARS
+        ):
+            return value
+        if (entry := self.by_id.get(id(value))) is not None:
+            return [entry.number]
+        try:
+            if _is_inline(value):
+                shape = self.table.shape_of(cls)
+                return [shape.tag, *map(self._encode_inline, shape.parts(value))]
+            if cls is not CellType and (name := self.table.name_of(value)) is not None:
+                return ["@", name]
+        except NotStorable:
+            pass  # its row says so
+        return [self._register(value).number]
+
+    def _encode_inline(self, part: Any) -> Any:
+        if type(part) is str:
+            return part
+        if isinstance(part, type):
+            return ["@", self.table.name_of(part)]
+        if type(part).__name__ == "TzInfo":
+            return ["timezone", self.encode(part.utcoffset(None))]
+        return self.encode(part)

@@ -1,0 +1,208 @@
+"""Describes how exceptions and instances of other classes are stored: by their attributes, without calling their code."""
+
+from __future__ import annotations
+
+import builtins
+import enum
+import functools
+import json
+import sys
+import types
+from typing import Any
+
+from google.protobuf import descriptor_pool, message_factory
+from google.protobuf.message import Message
+
+from littlehorse.durable.state import tracebacks
+from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
+
+_HEAP_TYPE, _IMMUTABLE_TYPE = 1 << 9, 1 << 8
+
+_SPECIAL_FIELDS: dict[type, tuple[str, ...]] = {
+    OSError: ("errno", "strerror", "filename", "filename2"),
+    StopIteration: ("value",),
+    SystemExit: ("code",),
+    ImportError: ("msg", "name", "path"),
+    NameError: ("name",),
+    AttributeError: ("name",),
+    SyntaxError: ("msg", "filename", "lineno", "offset", "text"),
+    **dict.fromkeys((UnicodeEncodeError, UnicodeDecodeError), ("encoding", "object", "start", "end", "reason")),
+}
+"""Attributes that built-in exceptions keep outside their `__dict__`."""
+
+
+def _is_written_in_python(cls: type) -> bool:
+    return bool(cls.__flags__ & _HEAP_TYPE and not cls.__flags__ & _IMMUTABLE_TYPE)
+
+
+@functools.lru_cache(maxsize=4096)
+def _native_base(cls: type) -> type:
+    """Returns the class of the interpreter or of an extension that determines the layout of the instances."""
+    base: Any = cls
+    while _is_written_in_python(base) and not isinstance(vars(base).get("__new__"), types.BuiltinFunctionType):
+        base = base.__base__
+    found: type = base
+    return found
+
+
+@functools.lru_cache(maxsize=4096)
+def _slots(cls: type) -> dict[str, Any]:
+    members = (item for base in reversed(cls.__mro__) if _is_written_in_python(base) for item in vars(base).items())
+    return {
+        name: member for name, member in sorted(dict(members).items()) if type(member) is types.MemberDescriptorType
+    }
+
+
+def _attributes(value: Any) -> list[Any]:
+    cls = type(value)
+    parts = flat(object.__getattribute__(value, "__dict__")) if cls.__dictoffset__ else []
+    for name, slot in _slots(cls).items():
+        try:
+            parts += name, slot.__get__(value)
+        except AttributeError:  # it has no value
+            continue
+    return parts
+
+
+def _set_attributes(value: Any, parts: list[Any], start: int) -> None:
+    cls = type(value)
+    attributes = dict(pairs(parts, start))
+    for name, slot in _slots(cls).items():
+        slot.__set__(value, attributes.get(name))
+        if attributes.pop(name, slot) is slot:
+            slot.__delete__(value)
+    if attributes or cls.__dictoffset__:
+        own = object.__getattribute__(value, "__dict__")
+        own.clear()
+        own.update((sys.intern(name), each) for name, each in attributes.items())
+
+
+def _blank(cls: type) -> Any:
+    if issubclass(cls, enum.Enum):
+        raise ValueError(f"{cls.__name__} has only its members")
+    return object.__new__(cls)
+
+
+def _container_parts(value: Any) -> list[Any]:
+    items = BY_CLASS[_native_base(type(value))].parts(value)
+    return [type(value), len(items), *items, *_attributes(value)]
+
+
+def _fill_container(value: Any, parts: list[Any]) -> None:
+    fill = BY_CLASS[_native_base(type(value))].fill
+    assert fill is not None
+    fill(value, parts[2 : 2 + parts[1]])
+    _set_attributes(value, parts, 2 + parts[1])
+
+
+def _native_new(cls: type, *arguments: Any) -> Any:
+    return _native_base(cls).__new__(cls, *arguments)  # type: ignore[call-overload]
+
+
+def _immutable_parts(value: Any) -> list[Any]:
+    base: Any = _native_base(type(value))
+    plain = base(base.__iter__(value)) if base in (tuple, frozenset) else base.__getnewargs__(value)[0]
+    return [type(value), plain, *_attributes(value)]
+
+
+def _exception_parts(error: BaseException) -> list[Any]:
+    group = (error.message, error.exceptions) if isinstance(error, BaseExceptionGroup) else None
+    special = [
+        (name, getattr(error, name))
+        for cls, names in _SPECIAL_FIELDS.items()
+        if isinstance(error, cls)
+        for name in names
+    ]
+    links = error.__cause__, error.__context__, error.__suppress_context__
+    entries = json.dumps(tracebacks.entries_of(error.__traceback__))
+    known = tuple(each for each in special if each[1] is not None)
+    return [type(error), group, error.args, *links, entries, known, *_attributes(error)]
+
+
+def new_exception(cls: Any, group: Any = None) -> Any:
+    """Creates an exception without calling its constructor. `group` has the message and the members of a group."""
+    if not issubclass(cls, BaseException):
+        raise ValueError(f"{cls.__name__} is no exception")
+    base: Any = _native_base(cls)
+    base = next(each for each in base.__mro__ if vars(builtins).get(each.__name__) is each)
+    return base.__new__(cls, *group or ())
+
+
+def _fill_exception(error: BaseException, parts: list[Any]) -> None:
+    error.args = parts[2]
+    for name, link in zip(("__cause__", "__context__", "__suppress_context__"), parts[3:6], strict=True):
+        object.__setattr__(error, name, link)
+    BaseException.with_traceback(error, tracebacks.built(map(tuple, json.loads(parts[6]))))
+    for name, value in parts[7]:
+        if any(isinstance(error, cls) and name in names for cls, names in _SPECIAL_FIELDS.items()):
+            object.__setattr__(error, name, value)
+    _set_attributes(error, parts, 8)
+
+
+def _member(cls: Any, key: Any) -> Any:
+    if not issubclass(cls, enum.Enum):
+        raise ValueError(f"{cls.__name__} is no enumeration")
+    return cls.__members__[key] if isinstance(key, str) else cls(key)
+
+
+def _validation_error_parts(error: Any) -> list[Any]:
+    found = [(it["type"], it["msg"], it["loc"], it["input"], it.get("ctx")) for it in error.errors()]
+    return [error.title, *found]
+
+
+def _validation_error(title: str, *found: tuple[Any, ...]) -> Any:
+    core = sys.modules["pydantic_core"]
+    known = set(core.core_schema.ErrorType.__args__)
+    errors = [
+        {
+            "type": kind if kind in known else core.PydanticCustomError(kind, text),
+            "loc": place,
+            "input": given,
+            "ctx": context or {},
+        }
+        for kind, text, place, given, context in found
+    ]
+    return core.ValidationError.from_exception_data(title, errors)
+
+
+def _message(name: str, serialized: bytes) -> Any:
+    descriptor = descriptor_pool.Default().FindMessageTypeByName(name)
+    return message_factory.GetMessageClass(descriptor).FromString(serialized)
+
+
+INSTANCE = Shape(
+    "instance", lambda it: [type(it), *_attributes(it)], _blank, lambda it, parts: _set_attributes(it, parts, 1), 1
+)
+CONTAINER = Shape("container", _container_parts, _native_new, _fill_container, 1, True)
+IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, lambda it, parts: _set_attributes(it, parts, 2), 2)
+EXCEPTION = Shape("exception", _exception_parts, new_exception, _fill_exception, 2)
+MEMBER = Shape("member", lambda it: [type(it), it.value if isinstance(it, enum.Flag) else it.name], _member)
+MESSAGE = Shape("message", lambda it: [it.DESCRIPTOR.full_name, it.SerializeToString(deterministic=True)], _message)
+_PYDANTIC = {
+    "ValidationError": Shape("validation-error", _validation_error_parts, _validation_error),
+    "TzInfo": Shape("timezone", lambda it: [it.utcoffset(None)], BY_TAG["timezone"].make),
+    "Url": Shape("url", lambda it: [str(it)], lambda text: sys.modules["pydantic_core"].Url(text)),
+}
+BY_TAG.update((it.tag, it) for it in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION, MEMBER, MESSAGE, *_PYDANTIC.values()))
+
+
+def shape_of_class(cls: type) -> Shape:
+    """Returns the form of a class that `BY_CLASS` lacks. Raises NotStorable."""
+    base = _native_base(cls)
+    if cls.__module__.startswith("pydantic_core") and cls.__name__ in _PYDANTIC:
+        return _PYDANTIC[cls.__name__]
+    for owner, shape in ((enum.Enum, MEMBER), (Message, MESSAGE), (BaseException, EXCEPTION)):
+        if issubclass(cls, owner):
+            return shape
+    if base is object:
+        return INSTANCE
+    if base is not cls and base in (tuple, frozenset, str, bytes, int, float):
+        return IMMUTABLE
+    if base is not cls and base in BY_CLASS and BY_CLASS[base].fill:
+        return CONTAINER
+    raise NotStorable(described(cls))
+
+
+def described(cls: type) -> str:
+    """Returns "a module.Class"."""
+    return f"a {cls.__qualname__}" if cls.__module__ == "builtins" else f"a {cls.__module__}.{cls.__qualname__}"

@@ -1,0 +1,172 @@
+"""Names the classes, functions and constants to which rows may refer. Rows can name nothing else.
+
+| Name | Meaning |
+|---|---|
+| `rt:Task` | an object of `machine/runtime.py` |
+| `class:module:Name` | a class that holds data or is an exception, of the standard library or of a package that is used |
+| any other | an entry of the version's own table, which was fixed at its deployment |
+"""
+
+from __future__ import annotations
+
+import collections
+import contextvars
+import decimal
+import functools
+import importlib
+import sys
+import types
+from collections.abc import Collection
+from typing import Any
+
+from littlehorse.durable.machine import runtime
+from littlehorse.durable.state.instances import described, shape_of_class
+from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
+
+_DATA_MODULES = frozenset((
+    "collections", "dataclasses", "datetime", "decimal", "enum", "fractions", "http", "ipaddress", "numbers", "pathlib",
+    "statistics", "string", "textwrap", "typing", "urllib.parse", "uuid", "zoneinfo", "collections.abc", "annotated_types",
+))  # fmt: skip
+_DATA_PACKAGES = ("pydantic", "pydantic_core")
+_BUILT_IN = (
+    bool,
+    bytes,
+    bytearray,
+    complex,
+    dict,
+    float,
+    frozenset,
+    int,
+    list,
+    object,
+    range,
+    set,
+    str,
+    tuple,
+    type(None),
+)
+_RUNTIME = {f"rt:{name}": getattr(runtime, name) for name in runtime.__all__ if name != "scope"}
+_RUNTIME["rt:NoneType"] = type(None)
+
+
+def _decimal_variable() -> Any:
+    context = contextvars.Context()
+    context.run(decimal.getcontext)
+    return next(iter(context))
+
+
+_RUNTIME["rt:decimal"] = _decimal_variable()
+_RUNTIME_NAMES = {id(value): name for name, value in _RUNTIME.items()}
+
+
+def runtime_name(value: Any) -> str | None:
+    """Returns the name of an object of the machine."""
+    return "rt:scope" if value is runtime.scope else _RUNTIME_NAMES.get(id(value))
+
+
+class Table:
+    """The names of one version. `packages` are the installed ones that its code uses."""
+
+    def __init__(self, packages: Collection[str] = ()) -> None:
+        self.packages = {*packages, *_DATA_PACKAGES}
+        self._shapes: dict[type, Shape] = dict(BY_CLASS)
+        self._shapes[types.FunctionType] = Shape("function", self._function_parts, self._function, _fill_function, 2)
+        self._shapes[contextvars.Context] = Shape("context", self._context_parts, _context)
+        self._tags = BY_TAG | {shape.tag: shape for shape in self._shapes.values()}
+
+    def own_name(self, value: Any) -> str | None:
+        """Returns the name of an entry of the version's table."""
+        return None
+
+    def own_entry(self, name: str) -> Any:
+        """Returns an entry of the version's table. Raises LookupError."""
+        raise LookupError(name)
+
+    def code_number(self, code: types.CodeType) -> int | None:
+        """Returns the number of a function of the frozen code."""
+        return None
+
+    def code(self, number: int) -> tuple[types.CodeType, dict[str, Any]]:
+        """Returns a function of the frozen code with its globals. Raises LookupError."""
+        raise LookupError(number)
+
+    def name_of(self, value: Any) -> str | None:
+        """Returns the name of an object that is not stored by value. Raises NotStorable for other classes."""
+        name = _RUNTIME_NAMES.get(id(value)) or self.own_name(value)
+        if name is not None or not isinstance(value, type):
+            return name
+        name = f"class:{value.__module__}:{value.__qualname__}"
+        try:
+            if self.entry(name) is value:
+                return name
+        except LookupError:
+            pass
+        is_local = "<locals>" in value.__qualname__
+        raise NotStorable(f"the local class {value.__name__}" if is_local else described(value))
+
+    def entry(self, name: str) -> Any:
+        """Returns the object with a name. Raises LookupError."""
+        if name.startswith("rt:"):
+            return _RUNTIME[name]
+        if not name.startswith("class:"):
+            return self.own_entry(name)
+        _, module, path = name.split(":")
+        is_data = module in _DATA_MODULES or module.partition(".")[0] in self.packages
+        if module in _DATA_MODULES or (module.partition(".")[0] in sys.stdlib_module_names and path.endswith("Error")):
+            _import_library(module)
+        found = functools.reduce(
+            lambda owner, part: getattr(owner, part, None), path.split("."), sys.modules.get(module)
+        )
+        if isinstance(found, type) and (is_data or found in _BUILT_IN or issubclass(found, BaseException)):
+            return found
+        raise LookupError(f"this worker has no class {module}.{path} that a run may store")
+
+    def shape_of(self, cls: type) -> Shape:
+        """Returns the stored form of a class. Raises NotStorable."""
+        shape = self._shapes.get(cls)
+        if shape is None:
+            shape = self._shapes[cls] = shape_of_class(cls)
+        return shape
+
+    def shape_with(self, tag: str) -> Shape:
+        """Returns the stored form with a tag. Raises LookupError."""
+        return self._tags[tag]
+
+    def _function_parts(self, function: types.FunctionType) -> list[Any]:
+        number = self.code_number(function.__code__)
+        if number is None:
+            raise NotStorable(f"the function {function.__qualname__} of {function.__module__}")
+        names = function.__name__, function.__qualname__
+        is_plain = names == (function.__code__.co_name, function.__code__.co_qualname)
+        extras = function.__defaults__, function.__kwdefaults__, None if is_plain else names
+        return [number, function.__closure__ or (), *extras, *flat(vars(function))]
+
+    def _function(self, number: int, cells: tuple[types.CellType, ...]) -> types.FunctionType:
+        code, namespace = self.code(number)
+        return types.FunctionType(code, namespace, closure=cells)
+
+    def _context_parts(self, context: contextvars.Context) -> list[Any]:
+        """Returns the variables that the workflow names. Others belong to the worker's libraries."""
+        return flat(collections.OrderedDict(item for item in context.items() if self.name_of(item[0])))
+
+
+def _import_library(module: str) -> None:
+    if module not in ("antigravity", "this") and "__main__" not in module:
+        try:
+            importlib.import_module(module)
+        except ImportError as error:
+            raise LookupError(f"this worker has no module {module}") from error
+
+
+def _fill_function(function: types.FunctionType, parts: list[Any]) -> None:
+    function.__defaults__, function.__kwdefaults__ = parts[2:4]
+    if parts[4] is not None:
+        function.__name__, function.__qualname__ = parts[4]
+    function.__dict__ = dict(pairs(parts, 5))
+
+
+def _context(*parts: Any) -> contextvars.Context:
+    context = contextvars.Context()
+    for variable, value in pairs(list(parts)):
+        context.run(contextvars.ContextVar.set, variable, value)
+    return context

@@ -1,0 +1,52 @@
+"""Builds tracebacks from files, lines and names."""
+
+from __future__ import annotations
+
+import functools
+import sys
+from collections.abc import Iterable
+from types import FrameType, FunctionType, TracebackType
+
+Entry = tuple[str, int, str]
+
+ENTRIES_MAX = 50
+"""Number of the innermost entries that a stored exception keeps."""
+
+
+def _own_frame() -> FrameType:
+    frame = (sys._getframe() for _ in "-")  # that of a generator does not keep its callers alive
+    return next(frame)
+
+
+@functools.lru_cache(maxsize=4096)
+def _frame(file: str, name: str) -> FrameType:
+    generator = next(each for each in _own_frame.__code__.co_consts if hasattr(each, "co_code"))
+    code = generator.replace(co_filename=file, co_name=name, co_qualname=name)
+    frame: FrameType = next(FunctionType(code, {"sys": sys})(iter("-")))
+    return frame
+
+
+def extended(entry: Entry, inner: TracebackType | None) -> TracebackType:
+    """Returns a traceback with a further caller."""
+    file, line, name = entry
+    return TracebackType(inner, _frame(file, name), -1, line)
+
+
+def entries_of(traceback: TracebackType | None) -> list[Entry]:
+    """Returns the entries of a traceback, outermost first, without those of this package."""
+    entries = []
+    while traceback is not None:
+        code = traceback.tb_frame.f_code
+        is_own = str(traceback.tb_frame.f_globals.get("__name__")).startswith("littlehorse.durable.")
+        if not (is_own or code.co_filename.startswith("<littlehorse")):
+            entries.append((code.co_filename, traceback.tb_lineno or 0, code.co_name))
+        traceback = traceback.tb_next
+    return entries[-ENTRIES_MAX:]
+
+
+def built(entries: Iterable[Entry]) -> TracebackType | None:
+    """Returns a traceback with these entries."""
+    traceback = None
+    for entry in reversed(list(entries)):
+        traceback = extended(entry, traceback)
+    return traceback
