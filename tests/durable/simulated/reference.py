@@ -1,0 +1,125 @@
+"""Runs a workflow in CPython with the real asyncio, and gives it the outcomes in the order of a simulated run."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import copy
+import itertools
+import math
+from collections.abc import Callable
+from typing import Any
+from unittest import mock
+
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from tests.durable.simulated.runs import completed
+from tests.durable.simulated.schedule import Open, Schedule, Stuck
+
+_call_task = TaskDefinition.__call__
+
+
+class _Work(asyncio.Future[Any]):
+    """A task or a child run. One that has begun takes time to stop."""
+
+    operation: Open
+    has_begun = False
+    message: Any = None
+
+    def cancel(self, msg: Any = None) -> bool:
+        if self.done() or not self.has_begun:
+            return super().cancel(msg)
+        self.operation.is_stopping, self.message = True, msg
+        return True
+
+    def end(self, outcome: tuple[Any, BaseException | None] | None) -> None:
+        if outcome is None:
+            super().cancel(self.message)
+        elif outcome[1] is None:
+            self.set_result(outcome[0])
+        else:
+            self.set_exception(outcome[1])
+
+
+class _Loop(asyncio.BaseEventLoop):
+    """An event loop whose timers and tasks end when a Schedule says so."""
+
+    def __init__(self, seed: int | None) -> None:
+        super().__init__()
+        self.seed, self.schedule, self._numbers = seed, Schedule(seed), itertools.count(1)
+        self._waiting: dict[int, _Work | asyncio.TimerHandle] = {}
+        self._selector = mock.Mock(select=lambda timeout: ())
+        self.set_exception_handler(lambda loop, context: None)
+
+    def _process_events(self, events: Any) -> None: ...
+
+    def time(self) -> float:
+        return self.schedule.now_ms / 1000
+
+    def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> asyncio.TimerHandle:  # type: ignore[override]
+        number = next(self._numbers)
+        self._waiting[number] = handle = asyncio.TimerHandle(when, callback, args, self, context)
+        self.schedule.open[number] = Open(number, due_ms=math.ceil(when * 1000))
+        return handle
+
+    def start(self, execute: Callable[[], Any]) -> _Work:
+        number = next(self._numbers)
+        self._waiting[number] = work = _Work(loop=self)
+        self.schedule.open[number] = work.operation = Open(number, execute)
+        return work
+
+    def run_until_idle(self) -> None:
+        while vars(self)["_ready"]:
+            self.stop()
+            self.run_forever()
+
+    def advance(self, after_each: Callable[[], bool]) -> None:
+        """Delivers the next outcomes one by one, until `after_each` returns True."""
+        for number, each in list(self._waiting.items()):
+            if each.cancelled():
+                del self._waiting[number], self.schedule.open[number]
+            elif isinstance(each, _Work):
+                each.has_begun = True
+        for number, outcome in [(it.number, _outcome(it)) for it in self.schedule.next_batch()]:
+            if isinstance(each := self._waiting.pop(number), _Work):
+                each.end(outcome)
+            else:
+                vars(self)["_ready"].append(each)
+            self.run_until_idle()
+            if after_each():
+                return
+
+
+def _outcome(operation: Open) -> tuple[Any, BaseException | None] | None:
+    if operation.is_stopping or operation.execute is None:
+        return None
+    try:
+        return operation.execute(), None
+    except Stuck:
+        raise
+    except Exception as error:
+        return None, error
+
+
+async def _operation(definition: Any, /, *args: Any, **kwargs: Any) -> Any:
+    loop: Any = asyncio.get_running_loop()
+    args, kwargs = copy.deepcopy((args, kwargs))
+    if isinstance(definition, TaskDefinition):
+        return await loop.start(lambda: completed(_call_task(definition, *args, **kwargs)))
+    return await loop.start(lambda: in_cpython(definition, *args, seed=loop.seed, **kwargs))
+
+
+def in_cpython(definition: WorkflowDefinition[..., Any], /, *args: Any, seed: int | None = None, **kwargs: Any) -> Any:
+    """Returns the result of a workflow that leaves no asyncio task behind, or raises its exception or Stuck."""
+    loop = _Loop(seed)
+    with (
+        mock.patch.object(TaskDefinition, "__call__", _operation),
+        mock.patch.object(WorkflowDefinition, "__call__", _operation),
+    ):
+        main = loop.create_task(definition.function(*args, **kwargs), context=contextvars.Context())
+        try:
+            loop.run_until_idle()
+            while not main.done():
+                loop.advance(main.done)
+            return main.result()
+        finally:
+            loop.close()
