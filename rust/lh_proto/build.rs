@@ -6,14 +6,15 @@ use protox::prost_reflect::prost_types::{
     field_descriptor_proto::{Label, Type},
 };
 
-/// Text fields that we add to messages of the contract. Published workers and servers ignore them. A task carries the
-/// W3C trace context of its attempt (`python/littlehorse/connection/trace_context.py`), and a worker of built-in steps
-/// names its workflow (`python/littlehorse/worker/step_workers.py`).
-const ADDED_FIELDS: [(&str, &str, i32); 4] = [
-    ("ScheduledTask", "traceparent", 1000),
-    ("ScheduledTask", "tracestate", 1001),
-    ("PollTaskRequest", "workflow", 1000),
-    ("RegisterTaskWorkerRequest", "workflow", 1000),
+/// Fields that we add to messages of the contract. Published workers and servers ignore them. A task carries the W3C
+/// trace context of its attempt (`python/littlehorse/connection/trace_context.py`), a worker of built-in steps names
+/// its workflow (`python/littlehorse/worker/step_workers.py`), and reads give a NodeRun an `lhadmin.StepContext`.
+const ADDED_FIELDS: [(&str, &str, i32, Type); 5] = [
+    ("ScheduledTask", "traceparent", 1000, Type::String),
+    ("ScheduledTask", "tracestate", 1001, Type::String),
+    ("PollTaskRequest", "workflow", 1000, Type::String),
+    ("RegisterTaskWorkerRequest", "workflow", 1000, Type::String),
+    ("NodeRun", "step_context", 1000, Type::Bytes),
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -57,16 +58,18 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 /// Adds [`ADDED_FIELDS`]. The files of the contract must not change, and prost keeps no unknown fields.
 fn add_fields(descriptors: &mut FileDescriptorSet) -> Result<(), &'static str> {
-    let file = descriptors.file.iter_mut().find(|file| file.name() == "service.proto").ok_or("no service.proto")?;
-    // prost would look for the comments of the new fields.
-    file.source_code_info = None;
-    for (message, name, number) in ADDED_FIELDS {
+    for (message, name, number, r#type) in ADDED_FIELDS {
+        let mut files = descriptors.file.iter_mut().filter(|file| file.package() == "littlehorse");
+        let file = files.find(|file| file.message_type.iter().any(|it| it.name() == message));
+        let file = file.ok_or("the contract lacks a message of ADDED_FIELDS")?;
+        // prost would look for the comments of the new fields.
+        file.source_code_info = None;
         let message = file.message_type.iter_mut().find(|it| it.name() == message);
         message.ok_or("the contract lacks a message of ADDED_FIELDS")?.field.push(FieldDescriptorProto {
             name: Some(name.to_owned()),
             number: Some(number),
             label: Some(Label::Optional.into()),
-            r#type: Some(Type::String.into()),
+            r#type: Some(r#type.into()),
             ..Default::default()
         });
     }

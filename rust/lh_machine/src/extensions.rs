@@ -32,6 +32,9 @@ pub const ACTIVATION_NODE: &str = "@activation";
 /// Name of the EXIT node at which the branches of a resumable WfSpec end.
 pub const END_NODE: &str = "@end";
 
+/// Key among the fields of a failure: the file, the line and the function of each frame in the workflow (03/E-1141).
+pub const WORKFLOW_FRAMES: &str = "_@workflow-frames";
+
 /// Marks a node at which no other thread takes a step (03/E-1009).
 pub const EXCLUSIVE: &str = "@exclusive";
 

@@ -8,11 +8,12 @@ use super::{
 };
 use crate::{
     State, admin,
+    extensions::WORKFLOW_FRAMES,
     internal::{CorrectedTask, FailureCause, RunHistory, ThreadState, VariableChange},
     key, pb,
     run::{encoding::record, timestamp},
     trace,
-    value::mask,
+    value::{self, mask},
 };
 
 /// Returns the history of a run, as an `admin.WfRunHistory`.
@@ -93,8 +94,15 @@ fn public_history<'a>(
 
 fn public_exception(cause: FailureCause) -> admin::ExceptionDetails {
     let FailureCause { classes, text, fields, is_masked } = cause;
-    let (text, fields) = if is_masked { (mask::MASK.to_owned(), String::new()) } else { (text, fields) };
+    let (text, fields) = if is_masked { (mask::MASK.to_owned(), frames_only(&fields)) } else { (text, fields) };
     admin::ExceptionDetails { classes, text, fields }
+}
+
+/// Returns of the fields of a masked exception those that have no value: the lines of the workflow (03/E-1141).
+fn frames_only(fields: &str) -> String {
+    let fields = value::json::parse_any(fields).unwrap_or_default();
+    let frames = fields.get(WORKFLOW_FRAMES);
+    frames.map(|frames| serde_json::json!({ WORKFLOW_FRAMES: frames }).to_string()).unwrap_or_default()
 }
 
 fn public_task(task: CorrectedTask) -> admin::CorrectedTask {

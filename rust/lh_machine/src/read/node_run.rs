@@ -5,9 +5,11 @@
 //! continue or be halted. The stored entries are therefore those on which the node's result was based,
 //! and the current state is added here.
 
+use prost::Message;
+
 use super::view::ReadView;
 use crate::{
-    internal,
+    admin, extensions, internal,
     pb::{
         self, LhStatus,
         node_run::NodeType,
@@ -19,6 +21,8 @@ use crate::{
 
 pub(super) fn public_node_run(view: &ReadView<'_>, record: internal::NodeRecord) -> pb::NodeRun {
     let mut node_run = record.node_run.unwrap_or_default();
+    let call_path = record.step.map(|step| step.call_path).unwrap_or_default();
+    node_run.step_context = admin::StepContext { call_path, origin: origin(view, &node_run) }.encode_to_vec();
     let is_over = is_terminal(node_run.status());
     let errors = node_run.failures.iter_mut().map(|failure| &mut failure.message).chain(&mut node_run.error_message);
     errors.for_each(|error| view.mask_error(error));
@@ -36,6 +40,16 @@ pub(super) fn public_node_run(view: &ReadView<'_>, record: internal::NodeRecord)
         _ => {}
     }
     node_run
+}
+
+/// Returns where the failure began with which a run of a resumable WfSpec has ended at this NodeRun (03/E-1140).
+fn origin(view: &ReadView<'_>, node_run: &pb::NodeRun) -> Option<admin::ThreadPlace> {
+    let origin = view.origin.filter(|_| node_run.node_name == extensions::RAISE)?;
+    (node_run.id.as_ref()?.position == view.thread(0)?.current_node_position).then(|| admin::ThreadPlace {
+        thread_run_number: origin.thread_run_number.unwrap_or_default(),
+        position: origin.position,
+        node_name: origin.node_name.clone(),
+    })
 }
 
 fn update_thread_entry(view: &ReadView<'_>, entry: &mut WaitForThread, is_over: bool) {

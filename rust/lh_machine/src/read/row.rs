@@ -53,7 +53,11 @@ pub fn row(stored: &[u8]) -> Result<Option<RunRow>, CorruptRecord> {
     let has_failed = matches!(view.wf_run.status(), LhStatus::Error | LhStatus::Exception);
     let current: BTreeMap<_, _> = open.map(|thread| (thread.number, NodeRunRef::current(thread))).collect();
     let failed = record.threads.iter().filter(|thread| has_failed && current.contains_key(&thread.number));
-    let origins = failed.filter_map(|thread| Some(NodeRunRef::new(thread.number, thread.origin.as_ref()?.position)));
+    let origins = failed.filter_map(|thread| {
+        let origin = thread.origin.as_ref()?;
+        Some(NodeRunRef::new(origin.thread_run_number.unwrap_or(thread.number), origin.position))
+    });
+    let origins = origins.filter(|origin| current.get(&origin.thread) != Some(origin));
     let places = origins.chain(current.values().copied());
     let nodes: Vec<_> = places.filter_map(|place| view.nodes.get(&place).copied()).collect();
     let mut wf_run = view.wf_run.clone();

@@ -28,6 +28,8 @@ pub(super) struct ReadView<'a> {
     /// Numbers of the ThreadRuns whose output is masked, ascending.
     masked_outputs: Vec<i32>,
     pub(super) is_cancelled: bool,
+    /// The NodeRun at which the failure of thread 0 began.
+    pub(super) origin: Option<&'a internal::FailureOrigin>,
     /// ThreadRuns by number, created at the first use: nodes can wait for thousands.
     threads: OnceCell<BTreeMap<i32, &'a pb::ThreadRun>>,
 }
@@ -56,6 +58,7 @@ impl<'a> ReadView<'a> {
             limits,
             masked_outputs,
             is_cancelled,
+            origin: record.threads.iter().find(|thread| thread.number == 0).and_then(|thread| thread.origin.as_deref()),
             threads,
         })
     }
@@ -150,6 +153,7 @@ pub(super) fn with_any_run<T>(
             limits,
             masked_outputs: masked_outputs(run.threads.values()),
             is_cancelled: run.is_cancelled(),
+            origin: run.threads.get(&0).and_then(|thread| thread.origin.as_deref()),
             threads,
         });
     }

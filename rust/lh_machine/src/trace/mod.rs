@@ -19,6 +19,7 @@ use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
 
 use crate::{
     MachineVersion, Stamp,
+    extensions::ACTIVATION_NODE,
     internal::{RunTrace, SpanLink, SpanPart, TraceContext, TracedStep},
     pb::{self, node::Node},
     run::{NodeRunRef, Run},
@@ -79,11 +80,11 @@ pub(crate) fn of_rerun(
     MachineVersion::from_stamp(stamp).traces_runs().then(|| new_trace(context, link, stamp.now_ms))
 }
 
-/// Opens the span of a NodeRun, unless its node only connects others.
+/// Opens the span of a NodeRun, unless its node only connects others or is an activation (03/E-1143).
 pub(crate) fn begin_step(run: &mut Run, node_ref: NodeRunRef, now_ms: i64) {
     let is_connection = |node: &pb::Node| matches!(node.node, Some(Node::Entrypoint(_) | Node::Exit(_) | Node::Nop(_)));
-    let is_step =
-        |node_run: &pb::NodeRun| node_run.end_time.is_none() && !node_run.node_name.ends_with(INTERNAL_SUFFIX);
+    let is_internal = |name: &str| name.ends_with(INTERNAL_SUFFIX) || name == ACTIVATION_NODE;
+    let is_step = |node_run: &pb::NodeRun| node_run.end_time.is_none() && !is_internal(&node_run.node_name);
     if run.node_of(node_ref).is_none_or(is_connection) || !run.node_run(node_ref).is_some_and(is_step) {
         return;
     }

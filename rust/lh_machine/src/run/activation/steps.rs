@@ -25,13 +25,15 @@ pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) 
         }
         return;
     }
-    if step.node_name == END_NODE
-        && step.branch != MAIN_BRANCH
-        && activations_mut(run).threads.remove(&step.branch).is_none()
-    {
+    let is_end = step.node_name == END_NODE && step.branch != MAIN_BRANCH;
+    // A branch that has never waited gets a thread only to show its exception (03/E-1142).
+    if is_end && known.is_none() && step.arguments.is_empty() {
         return;
     }
     let thread = known.unwrap_or_else(|| thread_of(run, step.branch, context));
+    if is_end {
+        activations_mut(run).threads.remove(&step.branch);
+    }
     leave(run, thread, context);
     let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name);
     if !matches!(node.and_then(|node| node.node.as_ref()), Some(Node::Exit(_) | Node::WaitForCondition(_))) {
