@@ -66,7 +66,9 @@ class Graph:
 
     def _add_named(self, label: str, node: Node, *marks: str) -> str:
         title = re.sub(r"[^A-Za-z0-9]+", "-", label).strip("-") or "step"
-        return self._add(f"{len(self.thread.nodes)}-{title}-{str(node.WhichOneof('node')).upper()}", node, *marks)
+        # The start of a child run that is awaited at another node is no step of its own.
+        kind = "internal" if node.HasField("run_child_wf") and names.AWAITED not in marks else node.WhichOneof("node")
+        return self._add(f"{len(self.thread.nodes)}-{title}-{str(kind).upper()}", node, *marks)
 
     def _add_step(self, place: Place, target: Any) -> None:
         label, node = self._node(place, target)

@@ -7,12 +7,14 @@ import contextlib
 from pathlib import Path
 from typing import Any
 
-from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse.connection.admin.admin_pb2 import SourceNode, WfSpecSource
 from littlehorse.durable.compiler.freezing import Unit
 from littlehorse.durable.compiler.graph import ENTRYPOINT, START, Graph
-from littlehorse.durable.compiler.places import Place
+from littlehorse.durable.compiler.places import WAIT, Place
 from littlehorse.durable.compiler.sources import first_line
-from littlehorse.durable.machine.operations import CHILD
+from littlehorse.durable.machine.operations import CHILD, DEADLINE, HANDLE
+
+_ROLES = {WAIT: SourceNode.JOIN, HANDLE: SourceNode.HANDLER, DEADLINE: SourceNode.DEADLINE}
 
 
 def shown_path(file: str) -> str:
@@ -59,6 +61,8 @@ def source_map(main: Unit, graph: Graph, places: list[Place], variables: dict[st
             entry = thread.nodes[name]
             entry.is_hidden = step.place.kind == CHILD and name == step.name
             entry.label = "" if entry.is_hidden else step.label
+            role = SourceNode.CONDITION if step.label == "until" and step.place.kind == WAIT else None
+            entry.role = SourceNode.UNKNOWN if entry.is_hidden else role or _ROLES.get(step.place.kind, entry.OPERATION)
             entry.frames.extend([message.places[step.place.number]] if step.place.unit else [])
     for stored, name in variables.items():
         message.variables[stored].name = name
