@@ -10,7 +10,6 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from littlehorse.client.errors import RunFailed
 from littlehorse.client.values import read
 from littlehorse.connection.admin.admin_pb2 import ExceptionDetails
-from littlehorse.definitions.spec_extensions import TASK_FRAMES
 from littlehorse.runs.story import Story, wait_reasons
 from littlehorse.runs.story.final_failure import final_failure
 from littlehorse.text.run_ids import run_name
@@ -41,8 +40,8 @@ def failure_of(story: Story, exception: ExceptionDetails | None = None, tracebac
         error = RunFailed(text, story.status, found.name, None if found.content is None else read(found.content))
     if exception is not None:
         error.classes, error.text = tuple(exception.classes), exception.text
-        error.fields = json.loads(exception.fields) if exception.fields.startswith("{") else {}
-        error.fields.pop(TASK_FRAMES, None)
+        fields = json.loads(exception.fields) if exception.fields.startswith("{") else {}
+        error.fields = {name: value for name, value in fields.items() if not name.startswith("_@")}
     if traceback:
         error.traceback = traceback
         error.add_note(traceback)

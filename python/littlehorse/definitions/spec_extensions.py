@@ -64,6 +64,9 @@ END_NODE = "@end"
 RETURN_NODE = "@return"
 """Name of the EXIT node at which an activation completes a run. One that fails it has the name `RAISE`."""
 
+EXCEPTION_DATA = "_@data"
+"""Field of an exception with its arguments, its causes and the attributes that are no JSON (03/E-1135)."""
+
 WORKFLOW_FRAMES = "_@workflow-frames"
 """Key among the `fields` of a failure: the file, the line and the function of each frame in the workflow."""
 

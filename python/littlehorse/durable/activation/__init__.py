@@ -7,7 +7,7 @@
 | `run_state.py` | the heap of one run, and the bytes in which the server stores its changes |
 | `execution.py` | one activation: gives outcomes to the workflow, and returns what it does next |
 | `steps.py` | tells the threads of the branches where to go |
-| `borders.py`, `failures.py` | convert the values and exceptions that enter and leave a run |
+| `borders.py`, `failures.py`, `exceptions.py` | convert the values and exceptions that enter and leave a run |
 | `variables.py` | shows the locals of the workflow function as Variables, and applies corrections |
 | `masks.py` | decides which values clients must not see |
 """

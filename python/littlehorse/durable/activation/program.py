@@ -307,31 +307,33 @@ class Program(Table):
         number = self.code_number(code)
         return None if number is None else self.bundle.lines["sites"][number].get(str(pc))
 
-    def stand_in_class(self, name: str, bases: tuple[type, ...], has_own_text: bool) -> type:
+    def stand_in_class(self, name: str, bases: tuple[type, ...], replaced: list[str]) -> type:
         """Returns the class for an exception of a task: its own one if the code knows that, else one of the same name.
 
-        Without `has_own_text`, `str()` gives the attribute `_lh_text`.
+        The instances have the `replaced` members themselves; the result of `__str__` as `_lh___str__`.
         """
-        if has_own_text and class_name(bases[0]) == name:
+        if not replaced and class_name(bases[0]) == name:
             return bases[0]
-        entry = "error:" + json.dumps([name, [self.name_of(base) for base in bases], has_own_text])
+        entry = "error:" + json.dumps([name, [self.name_of(base) for base in bases], replaced])
         return self._entries.get(entry) or self._error_class(entry)
 
     def _error_class(self, entry: str) -> type:
-        name, base_names, has_own_text = json.loads(entry.removeprefix("error:"))
+        name, base_names, replaced = json.loads(entry.removeprefix("error:"))
         bases = tuple(map(self.entry, base_names))
         if not all(issubclass(base, BaseException) for base in bases):
             raise LookupError(f"{name} is no exception")
         members: dict[str, Any] = {"__module__": name.rpartition(".")[0] or "builtins"}
-        members |= {} if has_own_text else {"__str__": lambda error: error._lh_text}
+        members |= {it: None for it in replaced if not it.startswith("_")}
+        members |= {it: lambda error, it=it: vars(error)[f"_lh_{it}"] for it in {"__str__", "__repr__"} & {*replaced}}
         cls = self._entries.setdefault(entry, type(name.rpartition(".")[2], bases, members))
         self._names[id(cls)] = entry
         return cls  # type: ignore[no-any-return]
 
     @functools.cached_property
-    def exception_classes(self) -> list[type]:
-        """The classes of exceptions that the code names."""
-        return [it for it in self._entries.values() if isinstance(it, type) and issubclass(it, BaseException)]
+    def classes(self) -> dict[str, type]:
+        """The classes that the code names, by their names in failures."""
+        named = (it for entry, it in self._entries.items() if not entry.startswith("error:"))
+        return {class_name(it): it for it in named if isinstance(it, type)}
 
 
 def _caches(cls: type) -> bool:

@@ -8,6 +8,7 @@ from sys import exc_info, exception
 
 from littlehorse.durable.machine.async_generators import Advance, AsyncGenerator
 from littlehorse.durable.machine.clock import generator, now, time, time_ns, today, utcnow
+from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.cursors import END, Cursor, Enumerated, KeyCursor, Zipped, iterate
 from littlehorse.durable.machine.frames import Awaiting, Coroutine, Generator, awaitable
 from littlehorse.durable.machine.futures import Future, Task, Waiting
@@ -27,6 +28,7 @@ __all__ = [
     "Awaiting",
     "BaseException",
     "Call",
+    "Copy",
     "Coroutine",
     "Cursor",
     "Definition",

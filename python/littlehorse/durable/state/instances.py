@@ -158,7 +158,7 @@ def _validation_error(title: str, *found: tuple[Any, ...]) -> Any:
             "type": kind if kind in known else core.PydanticCustomError(kind, text),
             "loc": place,
             "input": given,
-            "ctx": context or {},
+            **({} if context is None else {"ctx": context}),
         }
         for kind, text, place, given, context in found
     ]
@@ -189,7 +189,7 @@ BY_TAG.update((it.tag, it) for it in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION,
 def shape_of_class(cls: type) -> Shape:
     """Returns the form of a class that `BY_CLASS` lacks. Raises NotStorable."""
     base = _native_base(cls)
-    if cls.__module__.startswith("pydantic_core") and cls.__name__ in _PYDANTIC:
+    if cls.__name__ in _PYDANTIC and getattr(sys.modules.get("pydantic_core"), cls.__name__, None) is cls:
         return _PYDANTIC[cls.__name__]
     for owner, shape in ((enum.Enum, MEMBER), (Message, MESSAGE), (BaseException, EXCEPTION)):
         if issubclass(cls, owner):

@@ -2,6 +2,7 @@
 
 * `task_function.py` selects the event loop, a thread or a process.
 * `hooks.py` runs the application's hooks around a function.
+* `exception_details.py` and `exception_data.py` describe an exception, so that a workflow can catch it.
 * `processes.py` is the pool of processes, and `pool_process.py` runs in each of them.
 * `forks.py` separates the processes that a function forks from the worker.
 """

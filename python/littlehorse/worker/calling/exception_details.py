@@ -8,13 +8,17 @@ from pathlib import Path
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import ExceptionDetails, ReportExtension
-from littlehorse.definitions.spec_extensions import TASK_FRAMES, class_names, new_failure
+from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, TASK_FRAMES, new_failure
 from littlehorse.exceptions import LHTaskException
 from littlehorse.utils import sendable
+from littlehorse.worker.calling.exception_data import classes_of, exception_data, text_of
 from littlehorse.worker.reports import truncate_text
 
-_PART_BYTES_MAX = 8 * 1024
-"""Maximum size of the text, and of all attributes together. The server accepts 32 KiB for the whole."""
+_DETAILS_BYTES_MAX = 31 * 1024
+"""Maximum size of a description. The server accepts 32 KiB."""
+
+_PUBLIC_BYTES_MAX = 8 * 1024
+"""Maximum size of the public attributes, which any client can read."""
 
 _FRAMES_BYTES_MAX = 4 * 1024
 """Maximum size of the frames of a business exception. As JSON, they take up to three times as much."""
@@ -24,23 +28,21 @@ _WORKER_FOLDER = str(Path(__file__).parents[1])
 
 def describe(error: BaseException) -> bytes:
     """Returns the serialized fields that a report of this exception gets in addition."""
-    fields = public_attributes(error)
-    if isinstance(error, LHTaskException):  # its report has no traceback
-        fields[TASK_FRAMES] = _frames(error)
-    details = ExceptionDetails(
-        classes=map(sendable, class_names(type(error))),
-        text=_text(error),
-        fields=json.dumps(fields),
-    )
+    frames = {TASK_FRAMES: _frames(error)} if isinstance(error, LHTaskException) else {}  # its report has no traceback
+    details = ExceptionDetails(classes=classes_of(error), text=text_of(error))
+    details.fields = json.dumps(fields_of(error, frames, details.ByteSize()))
     return ReportExtension(exception=details).SerializeToString()
 
 
-def _text(error: BaseException) -> str:
-    try:
-        text = str(error)
-    except Exception:  # `__str__` is code of the task's author; tracebacks have the same text then
-        text = "<exception str() failed>"
-    return truncate_text(sendable(text), _PART_BYTES_MAX)
+def fields_of(error: BaseException, others: dict[str, Any], used_bytes: int = 0) -> dict[str, Any]:
+    """Returns the public attributes of an exception, `others`, and the rest of it in the bytes that remain."""
+    fields = public_attributes(error) | others
+    # JSON has no enums, and the members of a group have data of their own.
+    own = vars(error)
+    sent = {name for name in fields.keys() & own.keys() if repr(json.loads(json.dumps(own[name]))) == repr(own[name])}
+    sent |= {"content"} if isinstance(error, LHTaskException) else set()
+    data = exception_data(error, sent, _DETAILS_BYTES_MAX - used_bytes - len(json.dumps(fields)))
+    return fields | {EXCEPTION_DATA: data} if data else fields
 
 
 def _frames(error: BaseException) -> str:
@@ -54,7 +56,8 @@ def _frames(error: BaseException) -> str:
 
 def _member(error: BaseException) -> dict[str, Any]:
     """Returns a member of a group as the failure that a workflow stores."""
-    failure = new_failure(type(error), _text(error)) | {"fields": public_attributes(error)}
+    failure = new_failure(type(error), text_of(error))
+    failure |= {"classes": classes_of(error), "fields": public_attributes(error)}
     if isinstance(error, LHTaskException):
         failure |= {"name": sendable(str(error.exception_name)), "message": sendable(str(error.message))}
     return failure
@@ -66,7 +69,7 @@ def public_attributes(error: BaseException) -> dict[str, Any]:
     if type(error) is ExceptionGroup:  # a subclass decides itself how it is split
         attributes = {"message": error.message, "exceptions": list(map(_member, error.exceptions))} | attributes
     kept: dict[str, Any] = {}
-    remaining = _PART_BYTES_MAX
+    remaining = _PUBLIC_BYTES_MAX
     for name, value in attributes.items():
         if name.startswith("_"):
             continue

@@ -1,0 +1,155 @@
+"""Rebuilds the exception of a task or a child run from its data, with the classes of a version alone (03/E-1135)."""
+
+from __future__ import annotations
+
+import builtins
+import contextlib
+import enum
+import json
+import types
+from asyncio import CancelledError
+from typing import Any
+
+from google.protobuf.json_format import ParseDict
+
+from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name
+from littlehorse.durable.activation.borders import json_value
+from littlehorse.durable.activation.program import Program
+from littlehorse.durable.machine.copies import Copy
+from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.state.instances import INSTANCE, new_exception
+from littlehorse.durable.state.shapes import flat, pairs
+from littlehorse.exceptions import LHTaskException
+from littlehorse.model import VariableValue
+from littlehorse.worker.calling.exception_data import (
+    CONTAINERS,
+    MISSING,
+    RECEIVED,
+    TEXT_FORMS,
+    is_installed,
+    is_record,
+)
+
+_ALWAYS_KNOWN = {
+    class_name(it): it for it in (*vars(builtins).values(), LHTaskException, CancelledError) if isinstance(it, type)
+}
+_VALIDATION_ERROR = "pydantic_core._pydantic_core.ValidationError"
+
+
+def _copy(part: Any, what: str, **attributes: Any) -> Copy:
+    copy = Copy()
+    vars(copy).update(attributes, _lh_what=what, **{RECEIVED: json.dumps(part)})
+    return copy
+
+
+def _has_text(error: BaseException, text: str) -> bool:
+    fault = scope.fault
+    try:
+        return str(error) == text
+    except (Exception, Fault):  # it needs an attribute that has not arrived
+        scope.fault = fault
+        return False
+
+
+def _set(error: BaseException, name: str, value: Any) -> None:
+    """Sets an attribute without running a property."""
+    slot = getattr(type(error), name, None)
+    if name in ("__cause__", "__context__") and isinstance(value, Copy):
+        value = Exception("This exception did not fit into the report of the failure")
+    if name == "args" or name in ("__cause__", "__context__") or type(slot) is types.MemberDescriptorType:
+        with contextlib.suppress(AttributeError, TypeError):  # a group has its members, and a number may be masked
+            object.__setattr__(error, name, (value,) if name == "args" and type(value) is not tuple else value)
+    else:
+        vars(error)[name] = value
+
+
+class ExceptionReader:
+    """Reads the forms of `exception_data.py`. No constructor runs."""
+
+    def __init__(self, program: Program) -> None:
+        self._program, self._classes = program, _ALWAYS_KNOWN | program.classes
+
+    def read(self, failure: dict[str, Any]) -> BaseException:
+        """Returns the exception of a failure (03/E-1001)."""
+        fields = {name: value for name, value in failure["fields"].items() if name.isidentifier()}
+        if "ExceptionGroup" in failure["classes"] and "exceptions" in fields:  # all that earlier releases send
+            fields["exceptions"] = tuple(map(self.read, fields["exceptions"]))
+        if class_name(LHTaskException) in failure["classes"]:
+            given = {"exception_name": failure["name"], "message": failure["text"]}
+            fields = given | fields | {"content": json_value(failure.get("content"))}
+        return self._error(failure["classes"], failure["text"], failure["fields"].get(EXCEPTION_DATA, {}), fields)
+
+    def _error(self, names: list[str], text: str, data: dict[str, Any], fields: dict[str, Any]) -> BaseException:
+        title = names[0].rpartition(".")[2]
+        attributes = self._fields(data.get("attributes", {}), title)
+        if isinstance(attributes.get("exceptions"), Copy) and "exceptions" in fields:
+            del attributes["exceptions"]
+        attributes = {"args": (text,) * bool(text)} | fields | attributes
+        if names[0] == _VALIDATION_ERROR in self._classes and type(attributes.get("_errors")) is tuple:
+            built: BaseException = self._program.shape_with("validation-error").make(*attributes["_errors"])
+            return built
+        known = [self._classes[it] for it in names if it in self._classes and it != _VALIDATION_ERROR]
+        known = [cls for cls in known if issubclass(cls, BaseException)] or [Exception]
+        bases = tuple(cls for cls in known if not any(other is not cls and issubclass(other, cls) for other in known))
+        group = self._group(attributes, title) if BaseExceptionGroup in known else None
+        members = data.get("members", {})
+        for owner in members.keys() - self._classes.keys():
+            found = self._fields(members[owner], title)
+            attributes |= {f"_lh_{name}" if name.startswith("_") else name: it for name, it in found.items()}
+        replaced = sorted(name for owner in members.keys() - self._classes.keys() for name in members[owner])
+        for own_text in ([], ["__str__"]):
+            cls = self._program.stand_in_class(names[0], bases, replaced + own_text)
+            error: BaseException = new_exception(cls, group)
+            for name, value in attributes.items():
+                _set(error, name, value)
+            if cls not in known:
+                vars(error).update({RECEIVED: json.dumps([names, members]), "_lh___str__": text})
+            if _has_text(error, text):
+                break
+        error.__context__ = error.__context__ or error.__cause__
+        return error
+
+    def _group(self, attributes: dict[str, Any], title: str) -> tuple[str, list[BaseException]]:
+        """Returns the message and the members of a group. One whose members have not arrived cannot be split."""
+        message, members = attributes.pop("message", ""), attributes.pop("exceptions", None)
+        if type(members) is not tuple or not all(isinstance(each, BaseException) for each in members):
+            attributes["split"] = attributes["subgroup"] = _copy(MISSING, f"{title}.exceptions")
+            members = (Exception("The members of this group did not fit into the report of the failure"),)
+        attributes["args"] = (message if isinstance(message, str) else "", list(members))
+        return attributes["args"]  # type: ignore[no-any-return]
+
+    def _fields(self, parts: dict[str, Any], what: str) -> dict[str, Any]:
+        return {name: self._value(part, f"{what}.{name}") for name, part in parts.items()}
+
+    def _value(self, part: Any, what: str) -> Any:
+        """Returns the value of a part. One that cannot be read, such as a masked date, is missing."""
+        if not isinstance(part, list):
+            return part
+        with contextlib.suppress(Exception):  # the constructors of the standard library raise many kinds
+            match part:
+                case [tag, text] if tag in TEXT_FORMS:
+                    return TEXT_FORMS[tag][2](text)
+                case [tag, *parts] if tag in CONTAINERS:
+                    items = [self._value(each, f"{what}[...]") for each in parts]
+                    return CONTAINERS[tag](pairs(items) if tag == "dict" else items)
+                case ["content", message]:
+                    return ParseDict(message, VariableValue())
+                case ["error", names, text, data]:
+                    return self._error(names, text, data, {})
+                case ["enum", owner, name, value, text]:
+                    cls, value = self._classes.get(owner), self._value(value, f"{what}.value")
+                    if isinstance(cls, enum.EnumType):
+                        return cls(value)
+                    return _copy(part, what, name=name, value=value, _lh_text=text)
+                case ["object", owner, parts]:
+                    return self._object(self._classes.get(owner), self._fields(parts, what), part, what)
+        return _copy(MISSING, what)
+
+    def _object(self, cls: Any, attributes: dict[str, Any], part: Any, what: str) -> Any:
+        if cls is not None and issubclass(cls, tuple) and is_record(cls):
+            return tuple.__new__(cls, map(attributes.__getitem__, cls._fields))  # type: ignore[attr-defined]
+        if cls is None or (is_installed(cls) and not is_record(cls)) or self._program.shape_of(cls) is not INSTANCE:
+            return _copy(part, what, **{name: it for name, it in attributes.items() if not name.startswith("_")})
+        assert INSTANCE.fill is not None
+        INSTANCE.fill(value := INSTANCE.make(cls), [cls, *flat(attributes)])
+        return value

@@ -1,0 +1,44 @@
+"""Stands for an object in the exception of a task, if the workflow lacks its class or the task could not send it."""
+
+from __future__ import annotations
+
+from typing import Any, NoReturn
+
+from littlehorse.durable.machine.scope import Fault
+
+
+class Copy:
+    """Has the attributes that have arrived. Any other use ends the run, so that no default replaces a value.
+
+    `_lh_what` names the object. A member of an enumeration also has its `_lh_text`.
+    """
+
+    _lh_what: str
+    _lh_text: str | None = None
+
+    def _refuse(self, *_: Any, name: str = "") -> NoReturn:
+        advice = "let the task put what the workflow needs into a text, a number or a dataclass that the workflow names"
+        raise Fault(f"{self._lh_what}{name} has not come with the exception: {advice}")
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_"):  # libraries ask for these
+            raise AttributeError(name)
+        self._refuse(name=f".{name}")
+
+    def __repr__(self) -> str:
+        return f"<{self._lh_text or self._lh_what}>"
+
+    def __str__(self) -> str:
+        return self._refuse() if self._lh_text is None else self._lh_text
+
+    def __eq__(self, other: object) -> bool:
+        if other is self or other is None:
+            return other is self
+        if self._lh_text is None:
+            self._refuse()
+        return bool(self.value == (other.value if isinstance(other, Copy) else other))
+
+    def __hash__(self) -> int:
+        return id(self) if self._lh_text is None else hash(vars(self).get("value"))
+
+    __bool__ = __call__ = __iter__ = __len__ = __getitem__ = __contains__ = __int__ = __float__ = __lt__ = _refuse

@@ -1,0 +1,250 @@
+"""Writes what JSON attributes cannot say of an exception, as data from which a workflow rebuilds it (03/E-1135).
+
+A *part* is a JSON scalar or a list that begins with a tag:
+
+| Part | Value |
+|---|---|
+| `[tag, text]` | a value of `TEXT_FORMS` |
+| `[tag, *parts]` | a container of `CONTAINERS`; a dict has keys and values in turn |
+| `["enum", class, name, value, text]` | a member of an enumeration |
+| `["object", class, attributes]` | a record or any other object |
+| `["content", message]` | a `VariableValue` |
+| `["error", classes, text, data]` | an exception; see `_Writer.data` |
+| `["missing"]` | something that is no data, or does not fit |
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime as dt
+import enum
+import itertools
+import json
+import math
+import pathlib
+import sys
+import types
+from collections.abc import Callable, Collection, Iterable
+from decimal import Decimal
+from fractions import Fraction
+from typing import Any
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+from google.protobuf.json_format import MessageToDict
+
+from littlehorse.definitions.spec_extensions import class_name, class_names
+from littlehorse.model import VariableValue
+from littlehorse.utils import sendable
+from littlehorse.worker.reports import truncate_text
+
+RECEIVED = "_lh_received"
+"""Attribute of what a run has rebuilt without its class: the JSON text of what it passes on about it."""
+
+MISSING = ["missing"]
+
+TEXT_BYTES_MAX = 8 * 1024
+"""Maximum size of the text of an exception."""
+
+_DEPTH_MAX = 12
+"""Number of values within each other. An exception takes three of the server's 64 levels of JSON."""
+
+
+def _time_text(value: dt.datetime) -> str:
+    return f"{value.isoformat()} {getattr(value.tzinfo, 'key', None) or ''}"
+
+
+def _time(text: str) -> dt.datetime:
+    moment, zone = text.split(" ")
+    value = dt.datetime.fromisoformat(moment)
+    return value.astimezone(ZoneInfo(zone)) if zone else value
+
+
+# Bytes stay readable, so that the server finds the masked texts in them (01/MSK-5).
+TEXT_FORMS: dict[str, tuple[type, Callable[[Any], str], Callable[[str], Any]]] = {
+    "int": (int, str, int),
+    "float": (float, repr, float),
+    "str": (str, lambda it: json.dumps(it), lambda text: str(json.loads(text))),
+    "bytes": (bytes, lambda it: it.decode("latin-1"), lambda text: text.encode("latin-1")),
+    "decimal": (Decimal, str, Decimal),
+    "fraction": (Fraction, str, lambda text: Fraction(*map(int, text.split("/")))),
+    "datetime": (dt.datetime, _time_text, _time),
+    "date": (dt.date, str, dt.date.fromisoformat),
+    "time": (dt.time, str, dt.time.fromisoformat),
+    "timedelta": (dt.timedelta, lambda it: str(it // it.resolution), lambda text: int(text) * dt.timedelta.resolution),
+    "uuid": (UUID, str, UUID),
+    "path": (pathlib.PurePath, str, pathlib.Path),
+}
+CONTAINERS: dict[str, type] = {cls.__name__: cls for cls in (list, tuple, set, frozenset, dict)}
+
+
+class _TooLarge(Exception):
+    """The data has used up its bytes."""
+
+
+def text_of(error: BaseException, show: Callable[[Any], str] = str) -> str:
+    """Returns the text of an exception, as far as it can be sent."""
+    try:
+        text = show(error)
+    except Exception:  # `__str__` is code of the task's author; tracebacks have the same text then
+        text = "<exception str() failed>"
+    return truncate_text(sendable(text), TEXT_BYTES_MAX)
+
+
+def classes_of(error: BaseException) -> list[str]:
+    """Returns the names of the classes that an exception had when it was first raised."""
+    received = vars(error).get(RECEIVED)
+    return json.loads(received)[0] if received else list(map(sendable, class_names(type(error))))
+
+
+def is_record(cls: type) -> bool:
+    """Returns whether the instances of a class are nothing but their fields."""
+    return dataclasses.is_dataclass(cls) or any(hasattr(cls, it) for it in ("_fields", "__pydantic_fields_set__"))
+
+
+def is_installed(cls: type) -> bool:
+    """Returns whether a class belongs to Python or to a library, rather than to the project."""
+    file = getattr(sys.modules.get(cls.__module__), "__file__", None) or ""
+    return cls.__module__.partition(".")[0] in sys.stdlib_module_names or "-packages" in file
+
+
+def _attributes(value: Any) -> dict[str, Any]:
+    """Returns the attributes in the `__dict__` and the slots of an object."""
+    found = dict(vars(value)) if type(value).__dictoffset__ else {}
+    for cls in type(value).__mro__:
+        for name, slot in vars(cls).items():
+            if type(slot) is types.MemberDescriptorType and hasattr(value, name):
+                each = slot.__get__(value)
+                is_unset = cls.__module__ == "builtins" and (each is None or each is False)
+                found |= {} if is_unset else {name: each}
+    return {name: each for name, each in found.items() if isinstance(name, str) and name.isidentifier()}
+
+
+def _member(error: BaseException, cls: type, name: str) -> Any:
+    """Returns a constant or a property of the project's exception; a function for anything else."""
+    member = vars(cls)[name]
+    if not hasattr(member, "__get__"):
+        return member
+    try:
+        return getattr(error, name) if isinstance(member, property) and not is_installed(cls) else _member
+    except Exception:  # reading it fails in the workflow too
+        return _member
+
+
+class _Writer:
+    """Writes one exception in about `bytes_max` bytes of JSON."""
+
+    def __init__(self, bytes_max: int) -> None:
+        self._remaining = bytes_max
+        self._around: list[int] = []
+
+    def data(self, error: BaseException, sent: Collection[str] = ()) -> dict[str, Any]:
+        """Returns the parts of an exception, apart from the attributes that are `sent` otherwise.
+
+        `attributes` are those of the instance, with its cause and context, and its `args` unless they are its text.
+        `members` are those of each class, for a workflow that lacks it.
+        """
+        own, received = _attributes(error), vars(error).get(RECEIVED)
+        skipped = {*sent, *(vars(type(error)) if received else ())}
+        is_text = list(map(type, error.args)) == [str] and error.args[0] == text_of(error)
+        attributes: dict[str, Any] = {} if is_text else {"args": error.args}
+        if isinstance(error, BaseExceptionGroup):
+            attributes, skipped = {"message": error.message}, skipped | {"split", "subgroup"}
+            own["exceptions"] = None if "split" in own else error.exceptions
+        if isinstance(error, AttributeError):
+            own.pop("obj", None)
+        attributes |= {name: it for name, it in own.items() if name not in skipped and not name.startswith("_lh_")}
+        if type(error).__module__.startswith("pydantic_core") and not received and hasattr(error, "errors"):
+            found = [(it["type"], it["msg"], it["loc"], it["input"], it.get("ctx")) for it in error.errors()]
+            attributes = {"_errors": (getattr(error, "title", ""), *found)}
+        context = None if error.__context__ is error.__cause__ else error.__context__
+        links = {"__cause__": error.__cause__, "__context__": context}
+        attributes |= {name: link for name, link in links.items() if link is not None}
+        members = self._spend(json.loads(received)[1]) if received else self._members(error, own.keys())
+        parts = self._spend(dict.fromkeys(("members", "attributes")))
+        parts |= {"members": members, "attributes": self._fields(attributes)}
+        return {key: part for key, part in parts.items() if part}
+
+    def _members(self, error: BaseException, hidden: Collection[str]) -> dict[str, Any]:
+        found: dict[str, Any] = {}
+        seen = set(hidden)
+        for cls in (each for each in type(error).__mro__ if each.__module__ != "builtins"):
+            names = [it for it in vars(cls) if it not in seen and (it == "__repr__" or not it.startswith("_"))]
+            seen.update(names)
+            values = {it: text_of(error, repr) if it == "__repr__" else _member(error, cls, it) for it in names}
+            found |= {self._spend(class_name(cls)): self._fields(values)} if values else {}
+        return found
+
+    def _spend(self, data: Any) -> Any:
+        self._remaining -= len(json.dumps(data)) + 4
+        if self._remaining < 0:
+            raise _TooLarge
+        return data
+
+    def _fields(self, values: dict[str, Any]) -> dict[str, Any]:
+        """Returns the parts of attributes. One that does not fit is missing, and leaves its bytes to the others."""
+        found = self._spend(dict.fromkeys(values, MISSING))
+        for name, value in values.items():
+            before = self._remaining
+            try:
+                found[name] = self._part(value)
+            except Exception:  # it is too large, or its class computes what is read here
+                self._remaining = before
+        return dict(found)
+
+    def _part(self, value: Any) -> Any:
+        cls = type(value)
+        is_number = (cls is int and value.bit_length() < 64) or (cls is float and math.isfinite(value))
+        if value is None or cls is bool or is_number or (cls is str and sendable(value) == value):
+            return self._spend(value)
+        if id(value) in self._around or len(self._around) >= _DEPTH_MAX:
+            return self._spend(MISSING)
+        self._around.append(id(value))
+        try:
+            return self._tagged(value)
+        finally:
+            self._around.pop()
+
+    def _tagged(self, value: Any) -> Any:
+        cls = type(value)
+        if isinstance(value, BaseException):
+            return [*self._spend(["error", classes_of(value), text_of(value)]), self.data(value)]
+        if cls.__dictoffset__ and RECEIVED in vars(value):
+            return self._spend(json.loads(vars(value)[RECEIVED]))
+        if isinstance(value, enum.Enum):
+            head = self._spend(["enum", class_name(cls), value.name])
+            return [*head, self._part(value.value), self._spend(str(value))]
+        if cls is VariableValue:
+            return self._spend(["content", MessageToDict(value)])
+        for tag, (base, write, _) in TEXT_FORMS.items():
+            if isinstance(value, base):
+                return self._spend([tag, write(value)])
+        for tag, base in () if is_record(cls) else CONTAINERS.items():
+            if isinstance(value, base):
+                items: Iterable[Any] = itertools.chain.from_iterable(value.items()) if tag == "dict" else value
+                return [self._spend(tag), *map(self._part, items)]
+        if callable(value) or isinstance(value, types.ModuleType):
+            return self._spend(MISSING)
+        return [*self._spend(["object", class_name(cls)]), self._fields(_sent_attributes(value))]
+
+
+def _sent_attributes(value: Any) -> dict[str, Any]:
+    """Returns the attributes of an object, with a function in place of those that stay in the task.
+
+    An object of a library may hold credentials, as a request does, so it gives only its numbers, flags and enums.
+    """
+    cls = type(value)
+    if is_record(cls):
+        return dict(zip(cls._fields, value, strict=True)) if isinstance(value, tuple) else _attributes(value)
+    if not is_installed(cls):
+        return {name: _member if name.startswith("_") else each for name, each in _attributes(value).items()}
+    simple = (int, float, enum.Enum, type(None))
+    return {name: it for name, it in _attributes(value).items() if not name.startswith("_") and isinstance(it, simple)}
+
+
+def exception_data(error: BaseException, sent: Collection[str], bytes_max: int) -> dict[str, Any]:
+    """Returns the data of an exception; nothing if not even the names of its attributes fit."""
+    try:
+        return _Writer(bytes_max).data(error, sent)
+    except _TooLarge:
+        return {}
