@@ -4,6 +4,7 @@
 |---|---|
 | `freezing.py`, `references.py`, `constants.py`, `origins.py` | decide what is frozen, and what stays the worker's own |
 | `places.py` | finds the calls and awaits that become nodes |
+| `flow.py` | finds which of them can follow which, for the diagram |
 | `lowering/` | rewrites coroutines and generators into blocks |
 | `graph.py`, `interfaces.py`, `source_map.py` | build the WfSpec, its variables, events and forms, and its source |
 | `bundling.py` | writes the frozen code |
@@ -23,6 +24,7 @@ from littlehorse.durable.activation.program import OwnCode
 from littlehorse.durable.activation.worker import step_functions
 from littlehorse.durable.compiler.bundling import Bundling, shared_classes
 from littlehorse.durable.compiler.constants import ConstantTable, stand_in
+from littlehorse.durable.compiler.flow import Flow
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.graph import Graph
 from littlehorse.durable.compiler.interfaces import Interfaces, local_annotations, local_of
@@ -73,10 +75,12 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
         for target in (it for it in place.targets if isinstance(it, (TaskDefinition, WorkflowDefinition))):
             interfaces.require_signature(target, Location(place.unit.file, place.line) if place.unit else location)
     freezer.refusals.check()
+    flow = Flow(places, main.tree)
     sites = _lower(freezer, places, None if is_wrapped else main)
     graph = Graph(definition, places.all, interfaces)
     _declare_variables(definition, graph, interfaces, facts["variables"], annotations, location)
     freezer.refusals.check()
+    graph.draw(flow)
     source = source_map(main, graph, places.all, facts["variables"])
     inputs = {input_name(each): each.annotation for each in definition.signature.parameters.values()}
     source.signature = signature_text(inputs, definition.signature.return_annotation)

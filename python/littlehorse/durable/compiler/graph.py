@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import re
 from dataclasses import dataclass
@@ -9,6 +10,7 @@ from typing import Any
 
 from littlehorse.definitions import spec_extensions as names
 from littlehorse.durable.compat import task_of_workflow
+from littlehorse.durable.compiler.flow import ENTRY, Flow
 from littlehorse.durable.compiler.interfaces import Interfaces
 from littlehorse.durable.compiler.places import WAIT, Place
 from littlehorse.durable.definitions import WorkflowDefinition
@@ -19,7 +21,7 @@ from littlehorse.model import PutWfSpecRequest, TaskNode, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.worker.task_definition import input_name
 
-ENTRYPOINT, START = "entrypoint", "0-entrypoint-ENTRYPOINT"
+ENTRYPOINT, START = "entrypoint", ENTRY
 
 _HAND_BACKS_MAX = 20
 """Number of retries of an activation after which the next one gets a NodeRun of its own."""
@@ -106,11 +108,24 @@ class Graph:
         assert place.kind == WAIT
         return place.label or "wait", Node(wait_for_condition={"condition": call("bool", UNSET)})
 
-    def draw(self, source: str, sink: str) -> None:
+    def draw(self, flow: Flow) -> None:
+        """Adds the edges of the diagram. They follow the shortcuts of their nodes."""
+        steps: dict[Any, list[Step]] = {}
+        for step in self.steps:
+            steps.setdefault(step.place, []).append(step)
+            if site := step.place.site:  # of the awaits of a `with` statement, the last is its regular end
+                steps[site.operand] = steps[site.statement] = [step]
+
+        def nodes(stop: Any, attribute: str) -> list[str]:
+            return [stop] if isinstance(stop, str) else [getattr(step, attribute) for step in steps.get(stop, ())]
+
+        pairs = {pair for a, b in flow.edges for pair in itertools.product(nodes(a, "awaited"), nodes(b, "name"))}
+        for source, sink in sorted(pairs):
+            self._draw(source, sink)
+
+    def _draw(self, source: str, sink: str) -> None:
         """Adds an edge that only an activation can take."""
-        edges = self.thread.nodes[source].outgoing_edges
-        if all(edge.sink_node_name != sink for edge in edges):
-            edges.add(sink_node_name=sink, condition=literal(VariableValue(bool=False)))
+        self.thread.nodes[source].outgoing_edges.add(sink_node_name=sink, condition=literal(VariableValue(bool=False)))
 
     def finish(self, code: str, data: str) -> None:
         """Adds the node of the activations, which names the digests of the frozen code and of its computed constants."""
@@ -122,9 +137,16 @@ class Graph:
             exponential_backoff=_HAND_BACK_DELAY.to_message(),
         )
         self._add(names.ACTIVATION_NODE, Node(task=task))
-        reached = {edge.sink_node_name for node in self.thread.nodes.values() for edge in node.outgoing_edges}
-        for name, node in sorted(self.thread.nodes.items()):
-            if name not in reached and name not in (START, names.ACTIVATION_NODE):
-                self.draw(names.ACTIVATION_NODE, name)
-            if name == START or not (node.outgoing_edges or node.HasField("exit") or name == names.ACTIVATION_NODE):
-                self.draw(name, names.ACTIVATION_NODE)
+        self._draw(START, names.ACTIVATION_NODE)
+        reached: set[str] = set()
+        for name in (START, *(step.name for step in self.steps), *sorted(self.thread.nodes)):
+            if name not in reached and name != START:
+                self._draw(names.ACTIVATION_NODE, name)
+            pending = [name]
+            while pending:
+                if (each := pending.pop()) not in reached:
+                    reached.add(each)
+                    pending += (edge.sink_node_name for edge in self.thread.nodes[each].outgoing_edges)
+        for name, node in self.thread.nodes.items():
+            if not (node.outgoing_edges or node.HasField("exit")):
+                self._draw(name, names.ACTIVATION_NODE)

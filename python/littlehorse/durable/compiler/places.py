@@ -49,6 +49,7 @@ class Place:
     targets: list[Any] = field(default_factory=list)
     call: ast.Call | None = None
     label: str = ""
+    site: Site | None = None
 
 
 class Places:
@@ -57,9 +58,9 @@ class Places:
     def __init__(self, freezer: Freezer) -> None:
         self.all: list[Place] = []
         self._freezer = freezer
-        self._units = [unit for unit in freezer.units if unit.tree is not None and not unit.is_library]
+        self.units = [unit for unit in freezer.units if unit.tree is not None and not unit.is_library]
         called = set[ast.AST]()
-        for unit in self._units:
+        for unit in self.units:
             for node, function, statement in _walk(unit.tree, None, None):
                 if isinstance(node, ast.Call) and (kind := _kind_of(static_value(node.func))):
                     called.add(node.func)
@@ -129,7 +130,7 @@ class Places:
                 strict=False,
             )
         )
-        for call, caller, _ in (each for unit in self._units for each in _walk(unit.tree, None, None)):
+        for call, caller, _ in (each for unit in self.units for each in _walk(unit.tree, None, None)):
             if (
                 isinstance(call, ast.Call)
                 and getattr(call.func, "attr", getattr(call.func, "id", "").rpartition("__")[2]) == function.name
@@ -144,7 +145,7 @@ class Places:
 
     def _add_unplaced(self, called: set[ast.AST]) -> None:
         """Adds places without a line, for calls whose callee only the run knows."""
-        used = [static_value(node) for unit in self._units for node in ast.walk(unit.tree) if node not in called]
+        used = [static_value(node) for unit in self.units for node in ast.walk(unit.tree) if node not in called]
         in_constants = {entry for unit in self._freezer.units if unit.tree is None for entry in unit.uses}
         for entry, definition in self._freezer.definitions.items():
             if entry in in_constants or any(each is definition for each in used):
@@ -160,7 +161,8 @@ class Places:
         has_node = _kind_of(callee) not in ("", DEADLINE) or is_own or not site.is_await
         label = getattr(callee, "__name__", None) or getattr(getattr(operand, "func", None), "attr", "wait").strip("_")
         label = "wait" if label in ("aenter", "aexit", "Awaiting") else label
-        return self.add(unit, function.node, site.statement, kind="" if has_node else WAIT, targets=[None], label=label)
+        kind = "" if has_node else WAIT
+        return self.add(unit, function.node, site.statement, kind=kind, targets=[None], label=label, site=site)
 
 
 class Numbering(ast.NodeTransformer):
