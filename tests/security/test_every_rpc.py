@@ -45,11 +45,11 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     "AwaitWfRun": ("ACL_WORKFLOW", "READ"),
     **dict.fromkeys(("GetInboxTask", "SearchInbox"), ("ACL_USER_TASK", "READ")),
     "ChangeInboxTask": ("ACL_USER_TASK", "RUN"),
-    "ListChildWorkflows": ("ACL_TASK", "RUN"),
+    **dict.fromkeys(("GetWfSpecCode", "ListChildWorkflows", "ReadRows", "StageRows"), ("ACL_TASK", "RUN")),
     "ListLimitUse": ("ACL_TASK", "READ"),
     **dict.fromkeys(("SetCopies", "TestNotificationChannel"), None),
     "GetWfSpecSource": ("ACL_WORKFLOW", "READ"),
-    "PutWfSpecSource": ("ACL_WORKFLOW", "WRITE_METADATA"),
+    **dict.fromkeys(("ListWfSpecCode", "PutWfSpecSource", "PutWfSpecWithCode"), ("ACL_WORKFLOW", "WRITE_METADATA")),
     **dict.fromkeys(("CancelWfRun", "RerunWfRun", "SetVariable"), ("ACL_WORKFLOW", "RUN")),
     **dict.fromkeys(("ReportProgress", "WatchTaskAttempt", "WorkerSession"), ("ACL_TASK", "RUN")),
 }

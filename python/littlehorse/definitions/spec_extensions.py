@@ -82,6 +82,9 @@ REPEATED = "@repeated"
 FROZEN_MODULE = "__frozen_module__"
 """Attribute of a module of frozen code: the name that its file had at the deployment."""
 
+CODE_RIGHT = "code/"
+"""Start of the name in an ACL that grants the right to deploy code; the name of the workflow follows (08/A-12)."""
+
 _STORE = "@store:"
 _CANCEL = "@cancel:"
 
@@ -108,6 +111,12 @@ def is_resumable(spec: WfSpec | PutWfSpecRequest) -> bool:
     """Returns whether activations decide what the runs of a WfSpec do."""
     threads, entrypoint = spec.thread_specs, spec.entrypoint_thread_name
     return PYTHON_RULES in threads and entrypoint in threads and ACTIVATION_NODE in threads[entrypoint].nodes
+
+
+def activation_header(spec: WfSpec | PutWfSpecRequest) -> str:
+    """Returns the first input of the activations of a resumable WfSpec, which has the digests of its code."""
+    inputs = spec.thread_specs[spec.entrypoint_thread_name].nodes[ACTIVATION_NODE].task.variables
+    return inputs[0].literal_value.str if inputs else ""
 
 
 def store_in(variable: str) -> str:

@@ -56,11 +56,12 @@ class Kind(IntEnum):
     SLOT_TABLE = 20
     ARCHIVE = 22
     WF_SPEC_SOURCE = 23
+    WF_SPEC_CODE = 24
 
     @property
     def version_numbers(self) -> int:
         """Number of version numbers that follow the name."""
-        if self in (Kind.WF_SPEC, Kind.WF_SPEC_SOURCE):
+        if self in (Kind.WF_SPEC, Kind.WF_SPEC_SOURCE, Kind.WF_SPEC_CODE):
             return 2
         return {Kind.STRUCT_DEF: 1, Kind.USER_TASK_DEF: 1, Kind.REPAIR_RESULTS: 1}.get(self, 0)
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from google.protobuf.message import Message
 
-from littlehorse.model import ACL_ALL_RESOURCES, ALL_ACTIONS, Principal
+from littlehorse.definitions.spec_extensions import CODE_RIGHT
+from littlehorse.model import ACL_ALL_RESOURCES, ACL_WORKFLOW, ALL_ACTIONS, WRITE_METADATA, Principal, ServerACL
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, StoredDefinition
 from littlehorse.server.errors import Code, RpcError
@@ -16,10 +17,28 @@ GROUP_PREFIX = "group:"
 
 def is_admin(principal: Principal) -> bool:
     """Returns whether a principal has all rights (P-4). ACLs for certain names do not count (A-5)."""
-    return any(
-        ACL_ALL_RESOURCES in acl.resources and ALL_ACTIONS in acl.allowed_actions and not (acl.name or acl.prefix)
-        for acl in principal.global_acls.acls
-    )
+    return any(map(_grants_everything, principal.global_acls.acls))
+
+
+def _grants_everything(acl: ServerACL) -> bool:
+    return ACL_ALL_RESOURCES in acl.resources and ALL_ACTIONS in acl.allowed_actions and not (acl.name or acl.prefix)
+
+
+def may_deploy_code(services: DataServices, call: Call, workflow: str) -> bool:
+    """Returns whether the caller has the right `code` for a workflow (A-12)."""
+
+    def grants(acl: ServerACL) -> bool:
+        name = CODE_RIGHT + workflow
+        is_named = acl.name == name or (acl.prefix.startswith(CODE_RIGHT) and name.startswith(acl.prefix))
+        return is_named and ACL_WORKFLOW in acl.resources and WRITE_METADATA in acl.allowed_actions
+
+    for stored in principals_of(services, call):
+        principal = Principal.FromString(stored.value)
+        acls = principal.per_tenant_acls.get(call.tenant, principal.global_acls).acls
+        has_right = is_admin(principal) or any(_grants_everything(acl) or grants(acl) for acl in acls)
+        if has_right and ANONYMOUS not in (stored.name, call.principal):
+            return True
+    return False
 
 
 def principals_of(services: DataServices, call: Call) -> list[StoredDefinition]:

@@ -145,7 +145,7 @@ impl SlotMover<'_> {
             .collect();
         self.await_delivery(source).await?;
         let keys = records.iter().map(|record| record.key.clone()).collect();
-        let import = ImportTrees { r#move: number, until: until.clone(), records, feeds: Vec::new(), last_stamp_ms };
+        let import = ImportTrees { r#move: number, until: until.clone(), records, last_stamp_ms, ..Default::default() };
         self.propose(target, Kind::ImportTrees(import)).await?;
         self.propose(source, Kind::ReleaseTrees(ReleaseTrees { r#move: number, until, keys })).await?;
         Some(false)

@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from littlehorse.definitions.spec_extensions import CODE_RIGHT
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
     ACL_USER_TASK,
+    ACL_WORKFLOW,
     ALL_ACTIONS,
     READ,
     RUN,
@@ -50,6 +52,13 @@ def inbox_acl(group: str) -> ServerACL:
     return ServerACL(resources=[ACL_USER_TASK], allowed_actions=[RUN], name=INBOX_NAME + group)
 
 
+def code_acl(workflows: str) -> ServerACL:
+    """Returns the right to deploy the code of one workflow, or of all whose names begin with the text before `*`."""
+    acl = ServerACL(resources=[ACL_WORKFLOW], allowed_actions=[WRITE_METADATA])
+    setattr(acl, "prefix" if workflows.endswith("*") else "name", CODE_RIGHT + workflows.removesuffix("*"))
+    return acl
+
+
 def missing_right(refusal: str) -> str | None:
     """Returns the missing right that an error message of the server names, e.g. `workflow:run`."""
     found = _NEEDED.search(refusal)
@@ -65,6 +74,8 @@ def _in_words(acl: ServerACL) -> str:
         return f"work in the inbox of {f'the group {group}' if group else 'their own groups'}"
     filter = acl.WhichOneof("resource_filter")
     text = getattr(acl, filter) if filter else ""
+    if acl == code_acl(workflows := text.removeprefix(CODE_RIGHT) + "*" * (filter == "prefix")):
+        return "deploy the code of workflows" + (f" named {workflows}" if workflows != "*" else "")
     if not text and ACL_ALL_RESOURCES in acl.resources and ALL_ACTIONS in acl.allowed_actions:
         return EVERYTHING
     actions = " and ".join(_ACTION_WORDS[action] for action in acl.allowed_actions)

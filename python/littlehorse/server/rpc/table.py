@@ -17,6 +17,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from littlehorse import model
 from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse.connection.admin import workflow_code_pb2 as code
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
 from littlehorse.server.cluster.membership.server_calls import ServerCalls
 from littlehorse.server.data_services import Call
@@ -43,6 +44,7 @@ from littlehorse.server.rpc.definitions import (
     task_def,
     user_task_def,
     wf_spec,
+    wf_spec_code,
     wf_spec_source,
     workflow_event_def,
 )
@@ -160,6 +162,7 @@ ADMIN_TABLE = {
     "GetInboxTask": RpcEntry(model.UserTaskRunId, inbox.get),
     "GetLimit": RpcEntry(admin.GetLimitRequest, limit.get),
     "GetRepair": RpcEntry(admin.GetRepairRequest, repair.get),
+    "GetWfSpecCode": RpcEntry(model.WfSpecId, wf_spec_code.get),
     "GetWfSpecSource": RpcEntry(admin.GetWfSpecSourceRequest, wf_spec_source.get),
     "Join": RpcEntry(admin.JoinRequest, cluster.join),
     "ListBackups": RpcEntry(admin.ListBackupsRequest, backup.list_all),
@@ -173,12 +176,14 @@ ADMIN_TABLE = {
     "ListSchedules": RpcEntry(admin.ListSchedulesRequest, scheduled_wf_run.rows, is_strict=True),
     "ListWebhooks": RpcEntry(admin.ListWebhooksRequest, changes.list_webhooks),
     "ListWfRuns": RpcEntry(model.SearchWfRunRequest, wf_run.rows),
+    "ListWfSpecCode": RpcEntry(code.ListWfSpecCodeRequest, wf_spec_code.list_all),
     "PieceOfCopy": RpcEntry(admin.PieceOfCopyRequest, cluster.piece_of_copy),
     "PutLimit": RpcEntry(admin.Limit, limit.put, is_strict=True),
     "PutNotificationChannel": RpcEntry(admin.PutNotificationChannelRequest, notification_channel.put, is_strict=True),
     "PutSavedView": RpcEntry(admin.PutSavedViewRequest, saved_view.put, is_strict=True),
     "PutWebhook": RpcEntry(admin.PutWebhookRequest, changes.put_webhook, is_strict=True),
     "PutWfSpecSource": RpcEntry(admin.PutWfSpecSourceRequest, wf_spec_source.put),
+    "PutWfSpecWithCode": RpcEntry(code.PutWfSpecWithCodeRequest, wf_spec_code.put),
     "ReadChanges": RpcEntry(admin.ReadChangesRequest, changes.read, is_strict=True),
     "RemoveServer": RpcEntry(admin.RemoveServerRequest, cluster.remove_server),
     "SearchInbox": RpcEntry(admin.SearchInboxRequest, inbox.search, is_strict=True),

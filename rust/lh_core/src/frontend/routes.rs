@@ -53,6 +53,7 @@ pub enum HotRpc {
     PutCorrelatedEvent,
     PutExternalEvent,
     PutUserTaskRunComment,
+    ReadRows,
     RegisterTaskWorker,
     ReportProgress,
     ReportTask,
@@ -63,6 +64,7 @@ pub enum HotRpc {
     SaveUserTaskRunProgress,
     ScheduleWf,
     SetVariable,
+    StageRows,
     StopWfRun,
     WatchTaskAttempt,
     Whoami,
@@ -131,7 +133,7 @@ impl Route {
     /// Returns whether the RPC reports about a task that a worker has received. Such calls are accepted during shutdown
     /// and above a quota: otherwise finished work would be executed again.
     pub fn is_task_report(&self) -> bool {
-        matches!(self.handler, Hot(HotRpc::ReportTask | HotRpc::PutCheckpoint))
+        matches!(self.handler, Hot(HotRpc::ReportTask | HotRpc::PutCheckpoint | HotRpc::StageRows))
     }
 
     /// Returns whether requests contain the id of a TaskRun instead of the name of its TaskDef.
@@ -139,7 +141,7 @@ impl Route {
         self.is_task_report()
             || matches!(
                 self.handler,
-                Hot(RunRead(RunReadRpc::GetCheckpoint) | ReportProgress | WatchTaskAttempt) | Session
+                Hot(RunRead(RunReadRpc::GetCheckpoint) | ReadRows | ReportProgress | WatchTaskAttempt) | Session
             )
     }
 
@@ -303,7 +305,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 60] = [
+pub const ADMIN_ROUTES: [Route; 65] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -331,6 +333,7 @@ pub const ADMIN_ROUTES: [Route; 60] = [
     row("GetRepair", READ, Cold, grant(AclWorkflow, Read)),
     row("GetWfRunHistory", READ, Hot(GetWfRunHistory), grant(AclWorkflow, Read)),
     row("GetWfRunMoment", READ, Hot(GetWfRunMoment), grant(AclWorkflow, Read)),
+    row("GetWfSpecCode", READ, Cold, grant(AclTask, Run)),
     row("GetWfSpecSource", READ, Cold, grant(AclWorkflow, Read)),
     row("Join", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("ListBackups", READ, Cold, grant(AclAllResources, AclAction::AllActions)),
@@ -345,13 +348,16 @@ pub const ADMIN_ROUTES: [Route; 60] = [
     row("ListSchedules", READ, Cold, grant(AclWorkflow, Read)),
     row("ListWebhooks", READ, Cold, grant(AclAllResources, Read)),
     row("ListWfRuns", READ, Cold, grant(AclWorkflow, Read)),
+    row("ListWfSpecCode", READ, Cold, grant(AclWorkflow, WriteMetadata)),
     row("PieceOfCopy", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("PutLimit", ADMIN_WRITE, Cold, NO_GRANT),
     row("PutNotificationChannel", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("PutSavedView", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("PutWebhook", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("PutWfSpecSource", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),
+    row("PutWfSpecWithCode", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),
     row("ReadChanges", READ, Cold, grant(AclAllResources, Read)),
+    row("ReadRows", READ, Hot(ReadRows), grant(AclTask, Run)),
     row("RemoveServer", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     // Progress is not stored, so it is no write.
     row("ReportProgress", READ, Hot(ReportProgress), grant(AclTask, Run)),
@@ -361,6 +367,7 @@ pub const ADMIN_ROUTES: [Route; 60] = [
     row("SetCopies", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("SetVariable", ADMIN_WRITE, Hot(SetVariable), grant(AclWorkflow, Run)),
     row("SplitShard", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
+    row("StageRows", DATA_WRITE, Hot(StageRows), grant(AclTask, Run)),
     row("SumTaskMetrics", READ, Cold, grant(AclWorkflow, Read)),
     row("TestNotificationChannel", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("TransferShard", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -372,9 +379,12 @@ pub const ADMIN_ROUTES: [Route; 60] = [
 /// RPCs in Python that no released program calls at [`STRUCT_ADMIN_PATH`].
 const TYPED_ONLY: &[&str] = &[
     "GetInboxTask",
+    "GetWfSpecCode",
     "GetWfSpecSource",
     "ListChildWorkflows",
+    "ListWfSpecCode",
     "PutWfSpecSource",
+    "PutWfSpecWithCode",
     "SearchInbox",
     "SetCopies",
     "TestNotificationChannel",
@@ -508,8 +518,10 @@ mod tests {
             "PutSavedView",
             "PutWebhook",
             "PutWfSpecSource",
+            "PutWfSpecWithCode",
             "RerunWfRun",
             "SetVariable",
+            "StageRows",
         ];
         assert!(ADMIN_ROUTES.iter().all(|route| route.is_quota_limited() == of_tenants.contains(&route.name)));
     }

@@ -54,8 +54,10 @@ impl CommandBehavior for internal::MetaWrite {
                 }
             }
         }
-        let is_source =
-            |write: &&internal::meta_write::Write| write.key.first() == Some(&(MetaKind::WfSpecSource as u8));
+        let is_source = |write: &&internal::meta_write::Write| {
+            let kind = write.key.first().copied().and_then(MetaKind::from_byte);
+            matches!(kind, Some(MetaKind::WfSpecSource | MetaKind::WfSpecCode))
+        };
         let writes: Vec<_> = self.writes.iter().filter(|write| !is_source(write)).cloned().collect();
         for target_shard in 0..state.slots.shards() {
             let arrived = internal::ApplyDefinitions { sequence, writes: writes.clone() };

@@ -78,6 +78,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::DeleteWfRun(command) => command,
         Kind::PutExternalEvent(command) => command,
         Kind::PutCheckpoint(command) => command,
+        Kind::StageRows(command) => command,
         Kind::UserTask(command) => command,
         Kind::Inbox(command) => command,
         Kind::PutCorrelatedEvent(command) => command,

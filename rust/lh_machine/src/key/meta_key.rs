@@ -52,6 +52,8 @@ pub enum MetaKind {
     Archive = 22,
     /// The program of a WfSpec: the same key as that one. Run shards do not get it.
     WfSpecSource = 23,
+    /// The frozen code of a WfSpec, with the same key. Run shards do not get it either.
+    WfSpecCode = 24,
 }
 
 impl MetaKind {
@@ -62,7 +64,7 @@ impl MetaKind {
         let kinds = [
             TaskDef, WfSpec, StructDef, ExternalEventDef, WorkflowEventDef, UserTaskDef, Tenant, Principal, Quota, Server,
             BulkJob, MigrationPlan, Repair, Webhook, Acknowledgement, RepairResults, Placement, Limit,
-            NotificationChannel, SlotTable, SavedView, Archive, WfSpecSource,
+            NotificationChannel, SlotTable, SavedView, Archive, WfSpecSource, WfSpecCode,
         ];
         kinds.into_iter().find(|kind| *kind as u8 == byte)
     }

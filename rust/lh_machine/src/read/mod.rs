@@ -1,5 +1,6 @@
 //! Reads run data in its public form, with masks applied. No other code serializes run data for clients.
 
+mod activation_rows;
 pub mod events;
 mod get;
 mod history;
@@ -18,7 +19,7 @@ pub(crate) use get::public_variable;
 use prost::Message;
 pub(crate) use view::public_wf_run;
 
-use crate::{Rejection, State, internal, key, pb, run::timestamp, state::worker_groups::WORKER_EXPIRES_MS};
+use crate::{Rejection, State, admin, internal, key, pb, run::timestamp, state::worker_groups::WORKER_EXPIRES_MS};
 
 /// A read of run data in one tenant.
 #[derive(Clone, Debug, PartialEq)]
@@ -67,6 +68,8 @@ pub enum Read {
     TaskWorkerGroup(pb::TaskDefId),
     /// An `internal.TaskAttemptState`.
     TaskAttempt(internal::TaskAttemptId),
+    /// ReadRows.
+    Rows(admin::ReadRowsRequest),
     /// What waits for limits, and how their permits are used.
     Limits(internal::LimitRead),
     /// An `admin.WfRunHistory`.
@@ -97,6 +100,7 @@ impl Read {
             Self::UserTaskRun(id) => id.wf_run_id.as_ref(),
             Self::UserTaskRuns(request) => request.wf_run_id.as_ref(),
             Self::TaskAttempt(id) => id.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref()),
+            Self::Rows(request) => request.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref()),
             Self::CorrelatedEvent(_)
             | Self::ScheduledWfRun(_)
             | Self::RefusedStart(_)
@@ -161,6 +165,7 @@ pub fn read(state: &State, tenant: &str, read: &Read, fetched: &FetchedRecords, 
         Read::CountTaskRun(request) => count_task_run(state, tenant, request),
         Read::TaskWorkerGroup(id) => task_worker_group(state, tenant, id, now_ms),
         Read::TaskAttempt(id) => task_attempt::task_attempt(state, tenant, id, fetched, now_ms),
+        Read::Rows(request) => activation_rows::rows(state, tenant, request, fetched),
         Read::Limits(read) => permits::read(state, tenant, read, fetched),
         Read::History(id) => history::history(state, tenant, id, fetched),
         Read::Moment(id) => moment::moment(state, tenant, id, fetched),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from google.protobuf.empty_pb2 import Empty
 
@@ -36,9 +36,14 @@ ACTIVATIONS_SINCE = 12
 """First machine version that executes resumable WfSpecs (`knows_activations` in version.rs)."""
 
 
-def put(services: Services, call: Call, request: PutWfSpecRequest) -> WfSpec:
+def put(
+    services: Services,
+    call: Call,
+    request: PutWfSpecRequest,
+    extend: Callable[[MetadataChange[WfSpec]], None] = lambda _: None,
+) -> WfSpec:
     """Stores a new version by the rules of 02 sections 10 and 11, or returns the latest one if nothing changed
-    (02/V-2) or if it belongs to a newer release (02/V-8)."""
+    (02/V-2) or if it belongs to a newer release (02/V-8). `extend` may add to the change."""
     release = release_of(request)
     if has_extensions(request):
         since = ACTIVATIONS_SINCE if is_resumable(request) else EXTENSIONS_SINCE
@@ -71,7 +76,11 @@ def put(services: Services, call: Call, request: PutWfSpecRequest) -> WfSpec:
                 change.expects.setdefault(entry.key, entry.version)
         return change
 
-    stored = deploy(services, evaluate)
+    def extended() -> MetadataChange[WfSpec]:
+        extend(change := evaluate())
+        return change
+
+    stored = deploy(services, extended)
     services.child_workflows.expire(call.tenant, request.name)
     return stored
 
@@ -112,6 +121,10 @@ def list_children(services: Services, call: Call, request: ListChildWorkflowsReq
             response.children[workflow].names.extend(sorted(children))
             pending += children - seen
             seen |= children
+    for child in sorted(seen.difference(request.workflows)):
+        latest = services.definitions.latest(Kind.WF_SPEC, call.tenant, child)
+        if latest is not None and is_resumable(WfSpec.FromString(latest.value)):
+            response.resumable.append(child)
     return response
 
 
@@ -126,11 +139,11 @@ def delete(services: Services, call: Call, request: DeleteWfSpecRequest) -> Empt
             raise not_found(f"Couldn't find provided WfSpec {text}.")
         change = MetadataChange(Empty())
         change.delete(stored)
-        source = services.definitions.get(Kind.WF_SPEC_SOURCE, call.tenant, stored.name, *stored.numbers)
-        if source is not None:
-            change.delete(source)
-        else:
-            change.expects[services.definitions.key(Kind.WF_SPEC_SOURCE, call.tenant, stored.name, *stored.numbers)] = 0
+        for kind in (Kind.WF_SPEC_SOURCE, Kind.WF_SPEC_CODE):
+            if (part := services.definitions.get(kind, call.tenant, stored.name, *stored.numbers)) is not None:
+                change.delete(part)
+            else:
+                change.expects[services.definitions.key(kind, call.tenant, stored.name, *stored.numbers)] = 0
         return change
 
     deploy(services, evaluate)

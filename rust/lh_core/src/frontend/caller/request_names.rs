@@ -120,6 +120,15 @@ fn search_extractor(rpc: &str) -> Option<NameExtractor> {
             let request: lh_machine::admin::GetWfSpecSourceRequest = nesting::decode(request)?;
             Ok(RequestedName::Exact(request.wf_spec_id.unwrap_or_default().name))
         },
+        "ListWfSpecCode" | "PutWfSpecWithCode" => |request| {
+            // Both requests begin with the name.
+            Ok(RequestedName::Exact(nesting::decode::<lh_machine::admin::ListWfSpecCodeRequest>(request)?.name))
+        },
+        // Workers have the right to run the TaskDef of the workflow's activations (03/E-1124).
+        "GetWfSpecCode" => |request| {
+            let workflow = nesting::decode::<pb::WfSpecId>(request)?.name;
+            Ok(RequestedName::Exact(format!("{workflow}-{}", lh_machine::extensions::COMPUTING_TASK)))
+        },
         // It tells workers which queues of this TaskDef to poll (04/TW-82).
         "ListChildWorkflows" => |_| Ok(RequestedName::Exact(lh_machine::extensions::COMPUTING_TASK.to_owned())),
         "SearchUserTaskRun" => |request| {

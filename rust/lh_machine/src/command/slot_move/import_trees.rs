@@ -27,8 +27,10 @@ struct ImportedRun {
     run: Option<Box<Run>>,
     key: Vec<u8>,
     children: Children,
-    /// Its other records, and all index entries.
+    /// Its archived parts, and the index entries of its own record and of these.
     writes: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Its other records, and their index entries.
+    separate_writes: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 impl CommandBehavior for ImportTrees {
@@ -52,6 +54,10 @@ impl CommandBehavior for ImportTrees {
         let is_permit = |record: &StoredRecord| record.key.first() == Some(&key::TABLE_PERMIT);
         let (permits, records): (Vec<_>, Vec<_>) = self.records.iter().cloned().partition(is_permit);
         let mut runs = read_runs(state, &records).map_err(damaged)?;
+        if self.is_partial {
+            runs.into_iter().for_each(|run| write(state, run.separate_writes));
+            return Ok(Reply::Done);
+        }
         permit_pools::import(state, stamp, &permits, effects).map_err(damaged)?;
         queue_tasks(state, &mut runs);
         runs.into_iter().for_each(|run| add(state, stamp, run, effects));
@@ -103,25 +109,25 @@ impl ImportedRun {
         let (record, archived) = record::decode_with_parts(joined)?;
         if record.wf_run.is_none() {
             let children = related_runs::by_id(record.children);
-            return Ok(Self { run: None, key: key.to_vec(), children, writes: parts });
+            return Ok(Self { run: None, key: key.to_vec(), children, writes: parts, separate_writes: Vec::new() });
         }
         let mut run = Box::new(state.bind(key, record, bytes)?);
         // Before its parts are set, the run has the index entries of all its data.
         let writes = parts.into_iter().chain(index::of_run(&run)).collect();
         run.set_archived_parts(archived);
-        Ok(Self { run: Some(run), key: key.to_vec(), children: Children::new(), writes })
+        Ok(Self { run: Some(run), key: key.to_vec(), children: Children::new(), writes, separate_writes: Vec::new() })
     }
 
     /// Adds another record of the run. `whole` is the same with its large values.
     fn add_record(&mut self, key: &[u8], value: &[u8], whole: &[u8]) -> Result<(), CorruptRecord> {
         if let Some(run) = &self.run {
             if key::is_node(key) {
-                self.writes.extend(index::of_node(run, &record::decode_node(whole)?));
+                self.separate_writes.extend(index::of_node(run, &record::decode_node(whole)?));
             } else if key::is_workflow_event(key) {
-                self.writes.extend(index::of_workflow_event(run, &record::decode_workflow_event(whole)?));
+                self.separate_writes.extend(index::of_workflow_event(run, &record::decode_workflow_event(whole)?));
             }
         }
-        self.writes.push((key.to_vec(), value.to_vec()));
+        self.separate_writes.push((key.to_vec(), value.to_vec()));
         Ok(())
     }
 }
@@ -153,13 +159,18 @@ fn queue_tasks(state: &mut State, imported: &mut [ImportedRun]) {
     }
 }
 
-fn add(state: &mut State, stamp: &Stamp, imported: ImportedRun, effects: &mut Effects) {
-    let ImportedRun { run, key, children, writes } = imported;
+fn write(state: &mut State, writes: Vec<(Vec<u8>, Vec<u8>)>) {
     state.add_pending_bytes(writes.iter().map(|(_, value)| value.len()).sum());
     for (key, value) in writes {
         state.forget_fetched(&key);
         state.pending_writes.insert(key, Some(value));
     }
+}
+
+fn add(state: &mut State, stamp: &Stamp, imported: ImportedRun, effects: &mut Effects) {
+    let ImportedRun { run, key, children, writes, separate_writes } = imported;
+    write(state, writes);
+    write(state, separate_writes);
     // Until the store has the run, it must be in memory.
     let Some(mut run) = run else { return state.mark_deleted(&key, children) };
     state.count_changes.change(None, run.stored.counted.as_ref());

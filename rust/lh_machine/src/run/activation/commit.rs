@@ -33,6 +33,7 @@ pub fn accept(run: &mut Run, node_ref: NodeRunRef, output: pb::VariableValue) ->
         _ => None,
     };
     let mut result = decoded.ok_or("The worker is of an earlier release, and cannot execute this version.")?;
+    add_staged_fields(run, node_ref, &mut result).ok_or("The staged result of the activation is invalid.")?;
     check(run, node_ref, &result).map_err(|reason| format!("The result of the activation is invalid: {reason}."))?;
     let rows = result.change.as_mut().map(|change| std::mem::take(&mut change.rows));
     if let Some(record) = run.nodes.get_mut(&node_ref).and_then(|record| record.activation.as_deref_mut()) {
@@ -40,6 +41,13 @@ pub fn accept(run: &mut Run, node_ref: NodeRunRef, output: pb::VariableValue) ->
         record.result = Some(result.encode_to_vec());
     }
     Ok(())
+}
+
+/// Moves the fields that did not fit into the report from the last staged parts to the result (03/E-1121).
+fn add_staged_fields(run: &mut Run, node_ref: NodeRunRef, result: &mut ActivationResult) -> Option<()> {
+    let parts = &mut run.nodes.get_mut(&node_ref)?.activation.as_deref_mut()?.parts;
+    let staged = parts.split_off(parts.len().checked_sub(result.staged_result_parts as usize)?);
+    result.merge(staged.iter().map(request::rows_of).collect::<Vec<_>>().concat().as_slice()).ok()
 }
 
 fn check(run: &Run, node_ref: NodeRunRef, result: &ActivationResult) -> Result<(), String> {

@@ -5,7 +5,8 @@
 //! gives the outcomes to a worker, and whose result has the changed rows of state and the next steps.
 //!
 //! `outcomes` fills the inbox · `request` builds the task · `commit` applies its result · `steps` moves threads ·
-//! `arguments` combines a step with its node · `control` cancels and corrects · `rescue` returns to a savepoint.
+//! `arguments` combines a step with its node · `control` cancels and corrects · `rescue` returns to a savepoint ·
+//! `staging` takes large rows before the result.
 
 pub mod arguments;
 pub mod commit;
@@ -13,6 +14,7 @@ pub mod control;
 pub mod outcomes;
 pub mod request;
 pub mod rescue;
+pub mod staging;
 mod steps;
 
 use super::{NodeRunRef, Run, TaskRunRef, advance, is_terminal};

@@ -102,6 +102,7 @@ impl SlotMove {
             frozen.map(|(key, value)| StoredRecord { key: key.clone(), value: value.clone() }).collect();
         let keys = records.iter().map(|record| record.key.clone()).collect();
         let import = Kind::ImportTrees(internal::ImportTrees {
+            is_partial: false,
             r#move: number,
             until: until_key.clone(),
             records,

@@ -1,0 +1,102 @@
+"""PutWfSpecWithCode, GetWfSpecCode and ListWfSpecCode: the frozen code of Python workflows (03/E-1123, E-1124).
+
+The server does not read the code. It is metadata of its own, which no run shard stores.
+"""
+
+from __future__ import annotations
+
+from littlehorse.connection.admin.workflow_code_pb2 import (
+    ListWfSpecCodeRequest,
+    ListWfSpecCodeResponse,
+    PutWfSpecWithCodeRequest,
+    WfSpecCode,
+)
+from littlehorse.definitions.spec_extensions import activation_header, is_resumable
+from littlehorse.definitions.workflow_release import is_outdated, release_of
+from littlehorse.model import WfSpec, WfSpecId
+from littlehorse.server.data_services import Call
+from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
+from littlehorse.server.errors import invalid, not_found
+from littlehorse.server.permissions import may_deploy_code
+from littlehorse.server.rpc.definitions import wf_spec
+from littlehorse.server.services import Services
+
+BUNDLE_BYTES_MAX = 2 << 20
+"""Maximum size of the compressed code. Every server has that of all versions in memory."""
+
+SIGNATURES_MAX = 32
+"""Number of the latest signatures that a version keeps. Each key that deploys it adds one."""
+
+SIGNATURE_BYTES_MAX = 64
+
+
+def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> WfSpec:
+    """Stores a version like PutWfSpec, and its code in the same write."""
+    _check(request)
+    release = release_of(request.wf_spec)
+
+    def add_code(change: MetadataChange[WfSpec]) -> None:
+        if is_outdated(release, change.response):
+            return
+        id, is_new = change.response.id, bool(change.writes)
+        stored = _find(services, call, Kind.WF_SPEC_CODE, id)
+        if not is_new:
+            version = _find(services, call, Kind.WF_SPEC, id)
+            if version is None or WfSpec.FromString(version.value) != change.response:
+                change.is_stale = True
+                return
+            change.expects[version.key] = version.version
+        code = WfSpecCode.FromString(stored.value if stored and not is_new else b"")
+        _merge(code, request.code, call.principal if may_deploy_code(services, call, id.name) else "", is_new)
+        if (value := code.SerializeToString(deterministic=True)) != (stored and stored.value):
+            key = services.definitions.key(Kind.WF_SPEC_CODE, call.tenant, id.name, id.major_version, id.revision)
+            change.put(key, value, stored)
+
+    return wf_spec.put(services, call, request.wf_spec, add_code)
+
+
+def _check(request: PutWfSpecWithCodeRequest) -> None:
+    if request.name != request.wf_spec.name or not is_resumable(request.wf_spec):
+        raise invalid("wf_spec must be a resumable WfSpec with the name of the request.")
+    if not 0 < (size := len(request.code.bundle)) <= BUNDLE_BYTES_MAX:
+        raise invalid(
+            f"The code and the constants of WfSpec '{request.name}' take {size:,} bytes; they can take 1 to "
+            f"{BUNDLE_BYTES_MAX:,}. Let a task read large tables."
+        )
+    if len(request.code.signatures) > 1 or any(len(it.value) > SIGNATURE_BYTES_MAX for it in request.code.signatures):
+        raise invalid(f"The code can have one signature of at most {SIGNATURE_BYTES_MAX} bytes.")
+
+
+def _merge(code: WfSpecCode, given: WfSpecCode, deployer: str, is_new: bool) -> None:
+    """Updates the code of a version. Only a principal with the right to deploy code replaces what one has stored."""
+    if deployer or not code.deployer:
+        code.bundle, code.deployer = given.bundle, deployer
+    for signature in given.signatures:
+        if all(signature.value != known.value for known in code.signatures):
+            code.signatures.add(value=signature.value, is_late=not is_new)
+    del code.signatures[:-SIGNATURES_MAX]
+
+
+def get(services: Services, call: Call, request: WfSpecId) -> WfSpecCode:
+    """Returns the code of exactly this version, or NOT_FOUND."""
+    stored = _find(services, call, Kind.WF_SPEC_CODE, request)
+    if stored is None:
+        number = f"{request.major_version}.{request.revision}"
+        raise not_found(f"Couldn't find code of WfSpec '{request.name}' version {number}.")
+    return WfSpecCode.FromString(stored.value)
+
+
+def list_all(services: Services, call: Call, request: ListWfSpecCodeRequest) -> ListWfSpecCodeResponse:
+    """Returns the deployers and signatures of the resumable versions of a workflow."""
+    response = ListWfSpecCodeResponse()
+    for stored in services.definitions.versions(Kind.WF_SPEC, call.tenant, request.name):
+        if is_resumable(spec := WfSpec.FromString(stored.value)):
+            version = response.versions.add(id=spec.id, header=activation_header(spec))
+            if (code := _find(services, call, Kind.WF_SPEC_CODE, spec.id)) is not None:
+                version.code.ParseFromString(code.value)
+                version.code.ClearField("bundle")
+    return response
+
+
+def _find(services: Services, call: Call, kind: Kind, id: WfSpecId) -> StoredDefinition | None:
+    return services.definitions.get(kind, call.tenant, id.name, id.major_version, id.revision)
