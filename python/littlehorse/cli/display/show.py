@@ -35,6 +35,7 @@ from littlehorse.runs.display.terminal import truncate
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.function_steps import task_run_as_call
 from littlehorse.runs.story.generated_names import (
+    is_branch,
     is_generated,
     is_internal,
     is_node_name,
@@ -43,8 +44,8 @@ from littlehorse.runs.story.generated_names import (
     with_titles,
     without_edges,
 )
-from littlehorse.runs.story.program import Program, thread_title, variable_title
-from littlehorse.runs.story.python_values import readable
+from littlehorse.runs.story.program import Program, role_of, thread_title, variable_title
+from littlehorse.runs.story.python_values import raised_in, readable
 from littlehorse.runs.story.step_order import nodes_in_order
 from littlehorse.runs.story.tracebacks import reason_of
 from littlehorse.text.run_ids import run_name
@@ -59,14 +60,15 @@ def wf_run(run: WfRun, reason: str = "", program: Program | None = None) -> list
     """A WfRun and its threads; `reason` says what it waits for, or why it failed."""
     threads = Table(["THREAD", word("NAME", "SPEC"), "STATUS", "STARTED", "TOOK", "ERROR"])
     for thread in run.thread_runs:
+        raised = raised_in(thread.output) if is_branch(thread) else None
         threads.rows.append(
             [
                 str(thread.number),
-                thread_title(program, thread.thread_spec_name),
+                "branch" if is_branch(thread) else thread_title(program, thread.thread_spec_name),
                 LHStatus.Name(thread.status),
                 time_text(thread.start_time),
                 between(thread.start_time, thread.end_time) if thread.HasField("end_time") else "",
-                _error(thread.error_message, program),
+                raised.told if raised else _error(thread.error_message, program),
             ]
         )
     # A failed run keeps its end while its rescue waits for a limit.
@@ -105,7 +107,9 @@ def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
     )
     for run in runs:
         is_hidden = is_internal(run.node_name) or (is_generated(run.thread_spec_name) and not _is_branch_step(run))
-        if is_hidden and run.status == LHStatus.COMPLETED:
+        is_hidden |= bool(program and program.places) and run.HasField("entrypoint") and run.id.thread_run_number > 0
+        is_unused_timer = role_of(program, run.node_name) == "deadline" and run.status == LHStatus.EXCEPTION
+        if (is_hidden and run.status == LHStatus.COMPLETED) or is_unused_timer:
             continue
         table.rows.append(
             [

@@ -50,7 +50,7 @@ class _Activation:
         self._masks = Masks(state.program, state.notes)
         self._borders = Borders(state.program, self._masks)
         self._variables = Variables(state, self._masks)
-        self._steps = Steps(state.loop, state.program, self._borders)
+        self._steps = Steps(state.loop, state.program, self._borders, self._masks)
         self._idle = {request.branch} - {0}
         self._timers: list[Operation] | None = None
 

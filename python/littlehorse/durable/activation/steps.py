@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import json
+from asyncio import CancelledError
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import BranchStep
-from littlehorse.definitions.spec_extensions import END_NODE
+from littlehorse.definitions.spec_extensions import END_NODE, EXCEPTION_TAG, WORKFLOW_FRAMES
 from littlehorse.durable.activation.borders import Borders
+from littlehorse.durable.activation.failures import failure_data
+from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine.async_generators import Advance
 from littlehorse.durable.machine.frames import Awaiting, Frame
@@ -15,6 +19,8 @@ from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.operations import CHILD, TASK, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
+from littlehorse.durable.values.assignments import literal
+from littlehorse.model import Node, VariableValue
 
 MAIN_BRANCH = 1
 
@@ -30,6 +36,12 @@ WAITS_MAX = 10_000
 _ARGUMENTS_BYTES_MAX = 1 << 20
 """Size of the arguments of one activation from which further tasks and child runs begin later."""
 
+_NEW_THREADS_MAX = 20
+"""Number of branches of one activation that get a thread only to show their exceptions."""
+
+_SHOWN_TEXT_MAX = 1_000
+"""Number of the characters of such an exception that its thread keeps."""
+
 
 def frames_of(task: Task) -> list[Frame]:
     """Returns the calls in which a task waits, outermost first."""
@@ -43,8 +55,9 @@ def frames_of(task: Task) -> list[Frame]:
 class Steps:
     """Builds the steps of one activation."""
 
-    def __init__(self, loop: Loop, program: Program, borders: Borders) -> None:
-        self._loop, self._program, self._borders = loop, program, borders
+    def __init__(self, loop: Loop, program: Program, borders: Borders, masks: Masks) -> None:
+        self._loop, self._program, self._borders, self._masks = loop, program, borders, masks
+        self._new_threads = 0
         self._steps: list[BranchStep] = []
 
     def call_path(self, task: Task | None) -> list[int]:
@@ -77,8 +90,10 @@ class Steps:
     def _leave(self, branch: int, each: Task | Operation | None, is_idle: bool) -> None:
         """Ends the thread of a branch without an operation, or shows where it waits."""
         has_thread = each.node if isinstance(each, Task) else each is None or each.arguments is None
+        if branch != MAIN_BRANCH and isinstance(each, Task) and each.done() and (each.error or each.cancelled()):
+            return self._end_with_exception(branch, each)
         if branch != MAIN_BRANCH and not has_thread:
-            return
+            return None
         if branch != MAIN_BRANCH and (each is None or each.done()):
             return self._steps.append(BranchStep(branch=branch, node_name=END_NODE))
         assert isinstance(each, Task)
@@ -87,6 +102,23 @@ class Steps:
         if is_idle or node != each.node:
             touch(each).node = node
             self._steps.append(BranchStep(branch=branch, node_name=node, call_path=path))
+
+    def _end_with_exception(self, branch: int, task: Task) -> None:
+        """Ends a thread with the exception of its branch as its output, for people (03/E-1142)."""
+        self._new_threads += not (task.node or task.cancelled())
+        if task.node or (not task.cancelled() and self._new_threads <= _NEW_THREADS_MAX):
+            node = Node(exit={"return_content": literal(self._shown(task.error or CancelledError()))})
+            self._steps.append(BranchStep(branch=branch, node_name=END_NODE, arguments=node.SerializeToString()))
+
+    def _shown(self, error: BaseException) -> VariableValue:
+        failure = failure_data(error)[0]
+        shown = {
+            "name": failure["name"],
+            "classes": failure["classes"],
+            "text": "*****" if self._masks.hides_error(error) else failure["text"][:_SHOWN_TEXT_MAX],
+            "fields": {WORKFLOW_FRAMES: failure["fields"][WORKFLOW_FRAMES][:1]},
+        }
+        return VariableValue(json_obj=json.dumps({EXCEPTION_TAG: shown}))
 
     def _begin(self, new: list[Any], idle: set[int]) -> None:
         """Starts operations in their order, as far as the server may have them."""

@@ -27,6 +27,7 @@ async def _handle(handler: Any, name: str, annotations: tuple[Any, ...], content
             await result
     except Exception:
         logging.getLogger("littlehorse.workflow").exception("The handler of the event %s failed", name)
+        raise  # nothing awaits this branch, but its thread shows the exception
 
 
 def on(name: str, /, *, _place_: Any = None) -> Any:

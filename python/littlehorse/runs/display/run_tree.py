@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterator
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterator, Sequence
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse.runs.display.repetitions import folded
 from littlehorse.runs.display.spelling import word
 from littlehorse.runs.display.step_tree import draw_step, short_value
 from littlehorse.runs.display.terminal import faint, one_line, problem, status, visible
@@ -21,11 +22,13 @@ _ROLES = {"INTERRUPT": "interrupt handler ", "FAILURE_HANDLER": "failure handler
 class RunTree:
     """Draws a story. Times are relative to the start of the run."""
 
-    def __init__(self, story: Story, has_all_steps: bool) -> None:
+    def __init__(self, story: Story, has_all_steps: bool, folds_loops: bool = False) -> None:
         """`has_all_steps` False hides steps that do nothing themselves; `folded` is their number after drawing."""
         self.folded = 0
+        self._folds_loops = folds_loops
         self._story = story
         self._has_all_steps = has_all_steps
+        self._below: dict[int, list[Thread]] = {}
         self._started: dict[ThreadOrigin, list[Thread]] = defaultdict(list)
         for thread in story.threads:
             if thread.origin is not None:
@@ -73,18 +76,51 @@ class RunTree:
             branch.add(f"{one_line(variable.name)} = {short_value(variable.value)}")
         if thread.output is not None:
             branch.add(f"output: {short_value(thread.output)}")
+        yield from self._draw_parts(list(self._parts(thread)), branch)
+
+    def _parts(self, thread: Thread) -> Iterator[Step | Thread]:
+        """Yields the steps that are shown, and the threads that the hidden ones have started."""
         for step in thread.steps:
             started = self._started[ThreadOrigin(thread.number, step.position)]
-            if step.passes_on and (is_internal(step.node) or self._story.program):
-                yield from ((child, branch.add("")) for child in started)
-                continue
-            if step.passes_on and not started and not self._has_all_steps:
+            is_wanted = self._has_all_steps and step.role == "activation"
+            if step.passes_on and (is_internal(step.node) or self._story.program) and not is_wanted:
+                yield from started
+            elif step.passes_on and not started and not self._has_all_steps:
                 self.folded += 1
-                continue
-            below = branch.add(self._step_text(step))
-            draw_step(step, below, self.clock)
-            yield from ((child, below.add("")) for child in started)
-        yield from ((child, branch.add("")) for child in self._started[ThreadOrigin(thread.number, None)])
+            else:
+                self._below[id(step)] = started
+                yield step
+        yield from self._started[ThreadOrigin(thread.number, None)]
+
+    def _draw_parts(self, parts: Sequence[Step | Thread], branch: Branch) -> Iterator[tuple[Thread, Branch]]:
+        for part in folded([(self._key(it), it) for it in parts]) if self._folds_loops else parts:
+            if isinstance(part, list):
+                branch.add(faint(self._repetitions(part)))
+            elif isinstance(part, Thread):
+                yield part, branch.add("")
+            else:
+                below = branch.add(self._step_text(part))
+                draw_step(part, below, self.clock)
+                yield from self._draw_parts(self._below[id(part)], below)
+
+    def _key(self, part: Step | Thread) -> Hashable:
+        """Returns what the repetitions of a step or thread have in common, including the ways in which they failed."""
+        if isinstance(part, Thread):
+            ends = frozenset(it.status for it in part.steps if not it.passes_on)
+            return part.title, part.shown_status, ends
+        return part.node, part.frames, part.status, frozenset(map(self._key, self._below[id(part)]))
+
+    def _repetitions(self, parts: list[Step | Thread]) -> str:
+        """Returns the line that stands for repeated steps or threads."""
+        counts = Counter(
+            (it.place, it.status) if isinstance(it, Step) else (f"thread {it.title}", it.shown_status) for it in parts
+        )
+        named = "; ".join(
+            f"{count:,} × {one_line(name)}" + ("" if state == "COMPLETED" else f" ({status(state)})")
+            for (name, state), count in counts.items()
+        )
+        first = parts[0].arrived if isinstance(parts[0], Step) else parts[0].started
+        return f"… {named}  {self.clock(first, parts[-1].ended)}  (--all shows them)"
 
     def _step_text(self, step: Step) -> str:
         return (

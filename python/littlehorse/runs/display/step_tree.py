@@ -46,7 +46,7 @@ def short_value(value: VariableValue) -> str:
 def draw_step(step: Step, branch: Branch, clock: Clock) -> None:
     """Adds all details of a step below its branch."""
     draw = _DRAWERS.get(type(step.detail))
-    if draw is not None and not is_internal(step.node):
+    if draw is not None and (step.role == "activation" or not is_internal(step.node)):
         draw(step, step.detail, branch, clock)
     for failure in step.failures:
         _draw_failure(step, failure, branch)
@@ -54,9 +54,10 @@ def draw_step(step: Step, branch: Branch, clock: Clock) -> None:
         branch.add(problem(visible(f"error: {step.error.told}")))
 
 
-def _draw_task(_step: Step, task: Task, branch: Branch, clock: Clock) -> None:
+def _draw_task(step: Step, task: Task, branch: Branch, clock: Clock) -> None:
     withdrawn = "  (withdrawn)" if task.is_withdrawn else ""
-    below = branch.add(f"task {one_line(task.name)} {faint(one_line(task.guid))}  {status(task.status)}{withdrawn}")
+    head = "activation" if step.role == "activation" else f"task {one_line(task.name)}"
+    below = branch.add(f"{head} {faint(one_line(task.guid))}  {status(task.status)}{withdrawn}")
     for input in task.inputs:
         below.add(f"in {one_line(input.name)} = {short_value(input.value)}")
     for checkpoint in task.checkpoints:

@@ -6,8 +6,9 @@ import json
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import pairwise
 
-from littlehorse.definitions.spec_extensions import RAISED_AT
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, RAISE, RAISED_AT
 from littlehorse.model import (
     LHStatus,
     NodeRun,
@@ -18,10 +19,11 @@ from littlehorse.model import (
 )
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.function_steps import as_call
-from littlehorse.runs.story.generated_names import is_generated, is_internal, without_edges
+from littlehorse.runs.story.generated_names import is_branch, is_generated, is_internal, without_edges
 from littlehorse.runs.story.model import (
     AwaitedThreads,
     Failure,
+    FailureOrigin,
     NamedValue,
     Problem,
     Step,
@@ -31,8 +33,10 @@ from littlehorse.runs.story.model import (
     ThreadOrigin,
     UnclaimedEvent,
 )
-from littlehorse.runs.story.program import Program, thread_title, variable_title
-from littlehorse.runs.story.python_values import raised_in, readable
+from littlehorse.runs.story.program import Program, role_of, thread_title, variable_title
+from littlehorse.runs.story.python_values import raised_in, raising_function, readable
+from littlehorse.runs.story.resumable.branches import arranged, branch_title, without_repeated_waits
+from littlehorse.runs.story.resumable.step_context import context_of
 from littlehorse.runs.story.run_data import RunData
 from littlehorse.runs.story.step_details import StepDetails, optional, problem, turn_of
 from littlehorse.runs.story.stops import cancellation_of
@@ -58,6 +62,7 @@ def describe_run(data: RunData) -> Story:
         _thread(thread, nodes[thread.number], variables[thread.number], origins.get(thread.number), details, data)
         for thread in threads
     )
+    described = tuple(arranged(described))
     statuses = {thread.number: thread.shown_status for thread in described if thread.raised}
     return Story(
         id=run.id,
@@ -91,7 +96,7 @@ def _is_hidden(thread: ThreadRun, nodes: list[NodeRun]) -> bool:
 
 
 def _raised(thread: ThreadRun) -> Problem | None:
-    return raised_in(thread.output) if is_generated(thread.thread_spec_name) else None
+    return raised_in(thread.output) if is_generated(thread.thread_spec_name) or is_branch(thread) else None
 
 
 def _with_awaited(thread: Thread, statuses: dict[int, str]) -> Thread:
@@ -116,7 +121,7 @@ def _thread(
 ) -> Thread:
     program = data.program(thread.wf_spec_id)
     titles = ((variable_title(program, it.id.name), it.value) for it in variables)
-    steps = [_step(node, details, data.program(node.wf_spec_id)) for node in nodes]
+    steps = _steps(thread, nodes, details, data)
     # After a migration, the name of a node may belong to another line.
     if program and steps and not data.run.old_wf_spec_versions and (node := _raising_node(steps[-1], variables)):
         steps[-1] = replace(steps[-1], frames=program.frames_of(thread.thread_spec_name, node))
@@ -140,9 +145,25 @@ def _thread(
         steps=tuple(steps),
         origin=origin,
         is_stopped=details.stops.is_stopped(thread),
-        title=thread_title(program, thread.thread_spec_name),
+        title=branch_title(steps, raising_function(thread.output))
+        if is_branch(thread)
+        else thread_title(program, thread.thread_spec_name),
         raised=raised,
+        is_branch=is_branch(thread),
     )
+
+
+def _steps(thread: ThreadRun, nodes: list[NodeRun], details: StepDetails, data: RunData) -> list[Step]:
+    steps = [_step(node, details, data.program(node.wf_spec_id)) for node in nodes]
+    for at, (start, wait) in enumerate(pairwise(steps), 1):
+        # An activation chooses only the first of the two nodes of a child run.
+        if start.is_in_call and (start.kind, wait.kind) == ("run_child_wf", "wait_for_child_wf") and start.passes_on:
+            steps[at] = replace(wait, frames=start.frames, is_in_call=True)
+    program = data.program(thread.wf_spec_id)
+    if program and data.traceback and steps and steps[-1].node == RAISE:
+        frames = tuple(map(program.frame_at, data.traceback))
+        steps[-1] = replace(steps[-1], frames=frames, name=frames[-1].function)
+    return without_repeated_waits(steps)
 
 
 def _raising_node(step: Step, variables: list[Variable]) -> str | None:
@@ -167,10 +188,15 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
         Failure(problem(failure.failure_name, shown(failure.message), failure.content), failure.was_properly_handled)
         for failure in node.failures
     )
-    failure_messages = {failure.message for failure in node.failures}
+    error = "" if any(it.message == node.error_message for it in node.failures) else node.error_message
     status = LHStatus.Name(node.status)
     is_plain = (kind in _PASSING_KINDS and status == "COMPLETED") or (internal and status in ("COMPLETED", "HALTED"))
-    detail, title = details.of(node), node_title(node.node_name)
+    role, context = role_of(program, node.node_name), context_of(node)
+    # These waits end like this whenever the workflow no longer needs them.
+    if role in ("deadline", "handler") and [it.problem.name for it in failures] == ["cancelled"]:
+        status, failures, is_plain = "HALTED", (), True
+    detail = details.of(node)
+    title = node.wf_spec_id.name if node.node_name in (RAISE, ACTIVATION_NODE) else node_title(node.node_name)
     if isinstance(detail, Task):
         detail = as_call(detail, title)
     return Step(
@@ -182,12 +208,15 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
         ended=optional(node, "end_time"),
         detail=detail,
         failures=failures,
-        error=problem(status, shown(node.error_message))
-        if node.error_message and node.error_message not in failure_messages
-        else None,
-        passes_on=is_plain and not node.error_message and not failures,
+        error=problem(status, shown(error)) if error else None,
+        passes_on=is_plain and not error and not failures,
         name=title,
-        frames=() if program is None else program.frames_of(node.thread_spec_name, node.node_name),
+        frames=() if program is None else program.frames_of_step(node),
+        role=role,
+        is_in_call=bool(context.call_path),
+        origin=FailureOrigin(origin.thread_run_number, origin.position, node_title(origin.node_name))
+        if (origin := optional(context, "origin"))
+        else None,
     )
 
 

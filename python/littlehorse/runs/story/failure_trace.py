@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import json
-
 import grpc
 
-from littlehorse.definitions.spec_extensions import TASK_FRAMES
+from littlehorse.definitions.spec_extensions import RAISE, TASK_FRAMES
 from littlehorse.model import ERROR, EXCEPTION
 from littlehorse.runs.story.build import describe_run
 from littlehorse.runs.story.final_failure import FAILED, failure_path, problem_of
 from littlehorse.runs.story.model import ChildRun, Problem, Step, Story, Task
 from littlehorse.runs.story.program import Frame
-from littlehorse.runs.story.run_data import Call, fetch_failed_steps, find_run
+from littlehorse.runs.story.run_data import Call, fetch_exception_fields, fetch_failed_steps, find_run
 from littlehorse.runs.story.tracebacks import with_frames
 
 # Limit for failures that originate in child runs of child runs.
@@ -29,12 +27,7 @@ def failure_traceback(call: Call, story: Story) -> str:
         steps = list(failure_path(story))
         if not steps:
             break
-        own: list[Frame] = []
-        for _, step in steps:
-            # The steps of a branch have the frames of its start, too.
-            is_complete = own and step.frames and step.frames[0].function == own[0].function
-            own = [*step.frames] if is_complete else [*own, *step.frames]
-        frames += own
+        frames += _own_frames(story, [step for _, step in steps])
         thread, step = steps[-1]
         # Only the attempt has the traceback of a task.
         attempts = step.detail.attempts if isinstance(step.detail, Task) else ()
@@ -48,17 +41,22 @@ def failure_traceback(call: Call, story: Story) -> str:
     return with_frames(problem.name, problem.message, frames, _task_frames(call, story))
 
 
+def _own_frames(story: Story, path: list[Step]) -> list[Frame]:
+    """Returns the frames in one run."""
+    last = story.threads[0].steps[-1]
+    if last.node == RAISE and last.frames:
+        return list(last.frames)
+    frames: list[Frame] = []
+    for step in path:
+        # The steps of a compiled branch have the frames of its start, too.
+        is_complete = frames and step.frames and step.frames[0].function == frames[0].function
+        frames = [*step.frames] if is_complete else [*frames, *step.frames]
+    return frames
+
+
 def _task_frames(call: Call, story: Story) -> str:
     """Returns the frames of the task whose business exception has ended a run; empty if there are none to read."""
-    if story.status != "EXCEPTION":
-        return ""
-    try:
-        fields = call("GetWfRunHistory", story.id).exception.fields
-    except grpc.RpcError as error:
-        if error.code() not in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED):
-            raise
-        return ""
-    return str(json.loads(fields).get(TASK_FRAMES, "")) if fields.startswith("{") else ""
+    return str(fetch_exception_fields(call, story.id).get(TASK_FRAMES, "")) if story.status == "EXCEPTION" else ""
 
 
 def _failed_child(call: Call, step: Step) -> Story | None:

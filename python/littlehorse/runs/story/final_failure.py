@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from littlehorse.definitions.spec_extensions import RAISE
 from littlehorse.runs.story.model import AwaitedThreads, Problem, Step, Story, Thread, ThreadOrigin
 
 FAILED = ("ERROR", "EXCEPTION")
+_MASK = ": *****"
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,10 +50,50 @@ def failure_path(story: Story) -> Iterator[tuple[Thread, Step]]:
     """Yields the step at which the failure of a run arose in its first thread, then those in the threads below."""
     failure = final_failure(story)
     found = None if failure is None else (failure.thread, failure.step)
+    if found is not None and found[1].node == RAISE:
+        yield from _path_of_exception(story, *found)
+        return
     while found is not None:
         found = _first_raise(story, *found)
         yield found
         found = _failed_branch(story, *found)
+
+
+def origin_of(story: Story, step: Step) -> tuple[Thread, Step] | None:
+    """Returns the operation whose failure has led to that of this step, if the story has it."""
+    if (origin := step.origin) is None:
+        return None
+    threads = (it for it in story.threads if it.number == origin.thread)
+    return next(((thread, it) for thread in threads for it in thread.steps if it.position == origin.position), None)
+
+
+def _path_of_exception(story: Story, main: Thread, last: Step) -> Iterator[tuple[Thread, Step]]:
+    """Does the same for a resumable WfSpec. An exception that the workflow has raised itself arose at the last step."""
+    found = origin_of(story, last) if story.cancellation is None else _cancelled_step(story)
+    if found is not None and story.cancellation is None and not _is_same(problem_of(found[1]), problem_of(last)):
+        found = None
+    if found is None or found[0] is not main:
+        yield main, last
+    if found is not None:
+        yield found
+
+
+def _is_same(first: Problem | None, last: Problem | None) -> bool:
+    """Returns whether a failure is an earlier one. The workflow may have masked its message."""
+    if first is None or last is None or first.name != last.name:
+        return False
+    return first.message == last.message or last.message.endswith(_MASK)
+
+
+def _cancelled_step(story: Story) -> tuple[Thread, Step] | None:
+    """Returns the operation that was cancelled last."""
+    steps = (
+        (thread, step)
+        for thread in story.threads
+        for step in thread.steps
+        if step.node != RAISE and not step.role and any(it.problem.name == "cancelled" for it in step.failures)
+    )
+    return max(steps, key=lambda it: (it[1].ended or it[1].arrived).ToNanoseconds(), default=None)
 
 
 def problem_of(step: Step) -> Problem | None:

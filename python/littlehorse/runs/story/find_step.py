@@ -91,7 +91,7 @@ class _Steps:
 
     def _frames(self, node: NodeRun) -> tuple[Frame, ...]:
         program = self._data.program(node.wf_spec_id)
-        return () if program is None else program.frames_of(node.thread_spec_name, node.node_name)
+        return () if program is None else program.frames_of_step(node)
 
     def _latest(self, is_wanted: Callable[[NodeRun], bool]) -> NodeRun | None:
         found = filter(is_wanted, self._data.nodes)

@@ -21,6 +21,9 @@ def as_call(task: Task, title: str) -> Task:
     inputs = {input.name: input.value for input in task.inputs}
     if not is_computing(task.name, inputs):
         return task
+    if _is_activation(inputs["operation"]):
+        attempts = tuple(replace(it, output=None) for it in task.attempts)
+        return replace(task, name=title, task_def=task.name, inputs=(), attempts=attempts)
     attempts = tuple(it if it.output is None else replace(it, output=_result(it.output)) for it in task.attempts)
     return replace(task, name=title, task_def=task.name, inputs=_arguments(**inputs), attempts=attempts)
 
@@ -33,6 +36,10 @@ def task_run_as_call(run: TaskRun) -> TaskRun:
     shown = copy(run)
     shown.task_def_id.name = queue_title(run.task_def_id.name)
     del shown.input_variables[:]
+    if _is_activation(inputs["operation"]):
+        for attempt in shown.attempts:
+            attempt.ClearField("output")
+        return shown
     shown.input_variables.extend(VarNameAndVal(var_name=it.name, value=it.value) for it in _arguments(**inputs))
     for attempt in shown.attempts:
         if attempt.HasField("output"):
@@ -43,6 +50,11 @@ def task_run_as_call(run: TaskRun) -> TaskRun:
 def is_computing(task_def: str, inputs: Iterable[str]) -> bool:
     """Returns whether a TaskDef with inputs of these names computes for Python workflows."""
     return task_def.endswith(COMPUTING_TASK) and set(inputs) == {"operation", "values"}
+
+
+def _is_activation(operation: VariableValue) -> bool:
+    """Returns whether a computing task names the code of a resumable WfSpec, and no call."""
+    return '"keywords"' not in operation.str
 
 
 def _arguments(operation: VariableValue, values: VariableValue) -> tuple[NamedValue, ...]:

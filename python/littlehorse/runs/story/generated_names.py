@@ -1,14 +1,15 @@
 """Recognises the names that builders and the compiler of Python workflows generate. People never see them.
 
-Lists of runs, notifications and followers have no WfSpec, so the names themselves say what is generated.
+The source of a resumable WfSpec says what each node is (`program`). This module serves WfSpecs that say nothing: those
+of builders and of earlier releases, and all in lists, notifications and followers, which do not read the source.
 """
 
 from __future__ import annotations
 
 import re
 
-from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, cancel_by
-from littlehorse.model import Node, NodeRun, ThreadVarDef, WfSpec
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, COMPUTING_TASK, PYTHON_RULES, cancel_by
+from littlehorse.model import CHILD, Node, NodeRun, ThreadRun, ThreadVarDef, WfSpec
 
 _INTERNAL_SUFFIX = "-INTERNAL"
 _KINDS = "|".join(["INTERNAL", *(field.name.upper() for field in Node.DESCRIPTOR.oneofs_by_name["node"].fields)])
@@ -16,6 +17,8 @@ _NAME = rf"\d{{1,9}}-(?P<title>[\w.-]{{1,300}}?)-(?:{_KINDS})"
 _NODE = re.compile(rf"(?<![\w-]){_NAME}(?![\w-])")
 _HANDLER = re.compile(rf"(?:exn|error|failure)-handler-{_NAME}(?:-.*)?")
 _CAUGHT_ERROR = re.compile(r"_error-\d+")
+_JOIN = re.compile(r"\d{1,9}-(?:gather|each|wait|wait-for|shield|TaskGroup)-WAIT_FOR_CONDITION")
+_DEADLINE = re.compile(r"\d{1,9}-timeout-SLEEP")
 _RETRIES = re.compile(r"-\d+-retries$")
 _EDGE = re.compile(
     r"Failed evaluating edge with sink node \S{1,300}: (?:Mutating variable \S{1,300} with operation [A-Z_]{1,20}: )?"
@@ -23,8 +26,20 @@ _EDGE = re.compile(
 
 
 def is_internal(node_name: str) -> bool:
-    """Returns whether a node is no step of the source. Its title is the name of the enclosing function."""
-    return node_name.endswith(_INTERNAL_SUFFIX)
+    """Returns whether a node is no step of the source."""
+    return node_name.endswith(_INTERNAL_SUFFIX) or node_name.startswith("@")
+
+
+def role_by_name(node_name: str) -> str:
+    """Returns the role of a node (see `Step`), as far as its name shows it."""
+    if node_name == ACTIVATION_NODE:
+        return "activation"
+    return "join" if _JOIN.fullmatch(node_name) else "deadline" if _DEADLINE.fullmatch(node_name) else ""
+
+
+def is_branch(thread: ThreadRun) -> bool:
+    """Returns whether a thread is a branch of a resumable WfSpec, which has the ThreadSpec of thread 0."""
+    return thread.type == CHILD and thread.number > 0 and thread.thread_spec_name == "entrypoint"
 
 
 def is_node_name(name: str) -> bool:
@@ -84,8 +99,9 @@ def queue_title(task_def: str) -> str:
 
 
 def visible_kind(node: NodeRun) -> str:
-    """Returns the kind of a step. That of an internal one is `nop`."""
-    return "nop" if is_internal(node.node_name) else node.WhichOneof("node_type") or "nop"
+    """Returns the kind of a step. That of an internal one, and of the timer of a timeout, is `nop`."""
+    is_hidden = is_internal(node.node_name) or role_by_name(node.node_name) == "deadline"
+    return "nop" if is_hidden else node.WhichOneof("node_type") or "nop"
 
 
 def without_edges(error: str) -> str:

@@ -218,11 +218,24 @@ class Failure:
 
 
 @dataclass(frozen=True, slots=True)
+class FailureOrigin:
+    """The step whose failure has led to that of a run, and its name."""
+
+    thread: int
+    position: int
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
 class Step:
     """A NodeRun. `passes_on` is True if the step did nothing but let the thread continue.
 
     `name` is what people see: `node` without its number and kind. `frames` has its lines in the
     source of a Python workflow, the outermost call first.
+
+    A step of a resumable WfSpec has a `role` unless it is an operation. At an `activation`, a worker executes the
+    workflow's code. A `join` waits for other branches, a `condition` for `until`, and a `handler` for the events of
+    `@on`. A `deadline` is the timer of a timeout.
     """
 
     position: int
@@ -237,6 +250,11 @@ class Step:
     passes_on: bool
     name: str = ""
     frames: tuple[Frame, ...] = ()
+    role: str = ""
+    is_in_call: bool = False
+    """Whether its branch has reached it through a function of the workflow, and is not just this operation."""
+    origin: FailureOrigin | None = None
+    """Set for the step at which a resumable WfSpec has failed because an operation has."""
 
     @property
     def place(self) -> str:
@@ -275,12 +293,17 @@ class Thread:
     is_stopped: bool = False
     title: str = ""
     raised: Problem | None = None
+    is_branch: bool = False
+    """Whether it is an asyncio task or a timer of a resumable WfSpec. Such a thread never fails by itself."""
 
     @property
     def shown_status(self) -> str:
         """The status that people see. A branch that has raised an exception has failed."""
         if self.raised is None:
-            return self.status
+            # The run has failed before the branch could take the failure of its step.
+            last = (it.status for it in reversed(self.steps) if it.role != "activation")
+            status = next(last, "") if self.is_branch and self.status == "HALTED" else ""
+            return status if status in ("ERROR", "EXCEPTION") else self.status
         return "ERROR" if self.raised.name.isupper() else "EXCEPTION"
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from itertools import takewhile
 
 from littlehorse.runs.story.final_failure import FAILED, failure_path
 from littlehorse.runs.story.model import Step, Story, Thread
@@ -32,13 +33,19 @@ def positions(story: Story) -> list[Position]:
         # A thread that is halted without a stop waits for a handler, or has lost a race.
         open_threads = (it for it in story.threads if it.steps and it.status not in ("COMPLETED", *FAILED))
         found = [
-            (thread, thread.steps[-1], "stopped" if thread.is_stopped else "running")
+            (thread, _current(thread), "stopped" if thread.is_stopped else "running")
             for thread in open_threads
             if thread.is_stopped or not any(it.startswith("its parent stopped waiting") for it in thread.halted_by)
         ]
-    known = set() if story.program is None else set(story.program.frames.values())
-    return [
-        Position(thread.number, step.position, state, step.frames)
+    program = story.program
+    known = (
+        Position(thread.number, step.position, state, tuple(takewhile(program.has_frame, step.frames)))
         for thread, step, state in found
-        if step.frames and step.frames in known
-    ]
+        if program is not None and step.role not in ("deadline", "handler")
+    )
+    return [it for it in known if it.frames]
+
+
+def _current(thread: Thread) -> Step:
+    """Returns the last step of a thread. An activation has no line, so the step before it stands for it."""
+    return next((it for it in reversed(thread.steps) if it.role != "activation"), thread.steps[-1])

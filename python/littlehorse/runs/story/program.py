@@ -4,12 +4,21 @@ from __future__ import annotations
 
 import ast
 import textwrap
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
-from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse.connection.admin.admin_pb2 import SourceNode, WfSpecSource
+from littlehorse.model import NodeRun
 from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import handled_step, is_generated, is_node_name
+from littlehorse.runs.story.generated_names import handled_step, is_generated, is_node_name, role_by_name
+from littlehorse.runs.story.resumable.step_context import TracebackEntry, context_of
+
+_ROLES = {
+    SourceNode.JOIN: "join",
+    SourceNode.CONDITION: "condition",
+    SourceNode.HANDLER: "handler",
+    SourceNode.DEADLINE: "deadline",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +57,33 @@ class Program:
     """The names that people see, by the stored name, e.g. `book.hotel` for a local of the helper `book`."""
     threads: Mapping[str, str]
     """The titles of ThreadSpecs."""
+    places: tuple[Frame | None, ...] = ()
+    """The lines of the calls and awaits of a resumable WfSpec, by the numbers that call paths have."""
+    roles: Mapping[str, str] = field(default_factory=dict)
+    """The roles of its steps (see `Step`), by the name of the node."""
+
+    def frames_of_step(self, node: NodeRun) -> tuple[Frame, ...]:
+        """Returns the calls through which a thread has reached its node, the outermost first."""
+        path = self.frames_of_path(context_of(node).call_path) if self.places else ()
+        return path or self.frames_of(node.thread_spec_name, node.node_name)
+
+    def frames_of_path(self, call_path: Sequence[int]) -> tuple[Frame, ...]:
+        """Returns the lines of places."""
+        return tuple(frame for at in call_path if at < len(self.places) and (frame := self.places[at]))
+
+    def frame_at(self, entry: TracebackEntry) -> Frame:
+        """Returns an entry of a traceback as a frame. It has no text if its function has no step."""
+        file, line, name = entry
+        for function in self.functions:
+            is_same_file = f"/{file}".endswith(f"/{function.file.removeprefix('/')}")
+            if is_same_file and function.first_line <= line < function.first_line + len(function.lines):
+                return Frame(name, function.file, line, function.frame(line).text)
+        shown = (it.file for it in self.functions if file.endswith(f"/{it.file}"))
+        return Frame(name, next(shown, file), line, "")
+
+    def has_frame(self, frame: Frame) -> bool:
+        """Returns whether a line is the same in this version."""
+        return bool(frame.text) and any(it.frame(frame.line) == frame for it in self.functions)
 
     def frames_of(self, thread: str, node: str) -> tuple[Frame, ...]:
         """Returns the frames of a node; none if it is unknown."""
@@ -104,7 +140,22 @@ def program_of(source: WfSpecSource) -> Program | None:
             if it.function in functions
         },
         threads={name: thread.label for name, thread in source.threads.items()},
+        places=tuple(
+            functions[it.function].frame(it.line) if it.line and it.function in functions else None
+            for it in source.places
+        ),
+        roles={
+            name: _ROLES.get(node.role, "")
+            for thread in source.threads.values()
+            for name, node in thread.nodes.items()
+            if node.role
+        },
     )
+
+
+def role_of(program: Program | None, node: str) -> str:
+    """Returns the role of a node (see `Step`)."""
+    return program.roles[node] if program is not None and node in program.roles else role_by_name(node)
 
 
 def thread_title(program: Program | None, name: str) -> str:

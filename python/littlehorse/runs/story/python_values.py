@@ -9,6 +9,7 @@ from typing import Any
 from littlehorse.definitions.spec_extensions import EXCEPTION_TAG, TASK_TAG, TYPE_TAG
 from littlehorse.model import VariableValue
 from littlehorse.runs.story.model import Problem
+from littlehorse.runs.story.resumable.step_context import traceback_entries
 from littlehorse.utils import to_variable_value
 
 _MARKS = (TYPE_TAG, TASK_TAG, '"classes"')
@@ -29,11 +30,22 @@ def readable(value: VariableValue) -> VariableValue:
 
 def raised_in(output: VariableValue) -> Problem | None:
     """Returns the exception that a branch has handed to its TaskGroup or `gather` in place of a result."""
-    failure: Any = json.loads(output.json_obj).get(EXCEPTION_TAG) if EXCEPTION_TAG in output.json_obj else None
+    failure = _failure_in(output)
     if not _is_failure(failure):
         return None
     text = _exception_text(failure)
     return Problem(failure["name"], str(failure.get("message", text)), text)
+
+
+def raising_function(output: VariableValue) -> str:
+    """Returns the outermost function in the traceback of the exception that a branch has ended with, if any."""
+    failure = _failure_in(output)
+    entries = traceback_entries(failure["fields"]) if _is_failure(failure) else ()
+    return entries[0][2] if entries else ""
+
+
+def _failure_in(output: VariableValue) -> Any:
+    return json.loads(output.json_obj).get(EXCEPTION_TAG) if EXCEPTION_TAG in output.json_obj else None
 
 
 def _plain(data: Any) -> Any:

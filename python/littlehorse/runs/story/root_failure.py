@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from littlehorse.definitions.spec_extensions import RAISE
 from littlehorse.runs.story.error_causes import cause_of, node_title
-from littlehorse.runs.story.final_failure import FAILED, failure_path, final_failure, problem_of
+from littlehorse.runs.story.final_failure import FAILED, failure_path, final_failure, origin_of, problem_of
 from littlehorse.runs.story.generated_names import is_internal
 from littlehorse.runs.story.model import Step, Story, Thread
 from littlehorse.runs.story.tracebacks import reason_of
@@ -18,7 +19,8 @@ _DERIVED_FAILURES = ("wait_for_threads", "exit")
 class RootFailure:
     """The failure that ended a run: the purpose of its step, its name, and its reason in one line.
 
-    `thread` and `step` are those to rescue. Threads that failed because of them are rescued, too (03/E-735).
+    `thread` and `step` are those to rescue. Threads that failed because of them are rescued, too (03/E-735). For a
+    branch of a resumable WfSpec, thread 0 is rescued instead.
     """
 
     thread: Thread
@@ -49,7 +51,14 @@ def root_failure(story: Story) -> RootFailure | None:
         last = step
         problem = problem if story.cancellation else problem_of(step) or problem
     text = "" if problem is None else reason_of(problem.message)
-    return RootFailure(thread, step, node_title(last.node), last.status if problem is None else problem.name, text)
+    # The row of a long run lacks the step at which its failure began.
+    title = last.origin.name if last.origin and origin_of(story, last) is None else _title(story, last)
+    return RootFailure(thread, step, title, last.status if problem is None else problem.name, text)
+
+
+def _title(story: Story, step: Step) -> str:
+    """Returns the same title with and without the source, so that lists and counts agree."""
+    return story.wf_spec.name if step.node == RAISE else node_title(step.node)
 
 
 def _root(story: Story, thread: Thread) -> tuple[Thread, Step] | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
@@ -14,7 +15,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     GetWfSpecSourceRequest,
     WfSpecSource,
 )
-from littlehorse.definitions.spec_extensions import COMPUTING_TASK, step_queue
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK, RAISE, step_queue
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -54,9 +55,11 @@ from littlehorse.model import (
     WorkflowEvent,
     WorkflowEventList,
 )
+from littlehorse.runs.story.generated_names import is_branch
 from littlehorse.runs.story.model import CheckpointLog
 from littlehorse.runs.story.program import Program, program_of
 from littlehorse.runs.story.python_values import raised_in
+from littlehorse.runs.story.resumable.step_context import TracebackEntry, context_of, traceback_entries
 from littlehorse.runs.story.stops import cancellation_of
 
 # Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError.
@@ -92,6 +95,8 @@ class RunData:
     left_out: int = 0
     # The sources of a Python workflow, by major version and revision. A migrated run has several.
     programs: dict[tuple[int, int], Program | None] = field(default_factory=dict)
+    # The traceback with which a run of a resumable WfSpec has failed. It is fetched with the sources.
+    traceback: tuple[TracebackEntry, ...] = ()
 
     def program(self, version: WfSpecId) -> Program | None:
         """Returns the source of a version, if it has one that was fetched."""
@@ -114,6 +119,7 @@ def fetch_run_data(call: Call, wf_run_id: WfRunId, archived_threads: int = ARCHI
     archived = sorted({node.id.thread_run_number for node in data.nodes} - present)
     data.left_out = max(0, len(archived) - archived_threads)
     data.archived = [_archived_thread(call, run, number) for number in archived[data.left_out :]]
+    _add_origin(call, data)
     _fetch_workers(call, data)
     fetch_permit_waits(call, data)
     return with_programs(call, data)
@@ -124,7 +130,43 @@ def with_programs(call: Call, data: RunData) -> RunData:
     for id in (data.run.wf_spec_id, *(node.wf_spec_id for node in data.nodes)):
         if (id.major_version, id.revision) not in data.programs:
             data.programs[id.major_version, id.revision] = fetch_program(call, id)
+    if not data.traceback and data.program(data.run.wf_spec_id) and _raising_node(data) is not None:
+        data.traceback = traceback_entries(fetch_exception_fields(call, data.run.id))
     return data
+
+
+def _raising_node(data: RunData) -> NodeRun | None:
+    """Returns the fetched step at which a run of a resumable WfSpec has ended with an exception."""
+    last = data.run.thread_runs[0].current_node_position if data.run.status in (ERROR, EXCEPTION) else None
+    raising = (it for it in data.nodes if it.node_name == RAISE and it.id.thread_run_number == 0)
+    return next((it for it in raising if it.id.position == last), None)
+
+
+def fetch_exception_fields(call: Call, wf_run_id: WfRunId) -> dict[str, Any]:
+    """Fetches the fields of the exception that has ended a run; none if the caller cannot read them."""
+    try:
+        fields = call("GetWfRunHistory", wf_run_id).exception.fields
+    except grpc.RpcError as error:
+        if error.code() not in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED):
+            raise
+        return {}
+    return dict(json.loads(fields)) if fields.startswith("{") else {}
+
+
+def _add_origin(call: Call, data: RunData) -> None:
+    """Adds the step whose failure has led to that of the run, with its task and its thread."""
+    raising = _raising_node(data)
+    if raising is None or not (context := context_of(raising)).HasField("origin"):
+        return
+    number = context.origin.thread_run_number
+    id = NodeRunId(wf_run_id=data.run.id, thread_run_number=number, position=context.origin.position)
+    node = next((it for it in data.nodes if it.id == id), None)
+    if node is None:
+        data.nodes.append(node := call("GetNodeRun", id))
+    if node.task.HasField("task_run_id") and all(it.id != node.task.task_run_id for it in data.tasks):
+        data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
+    if all(it.number != number for it in (*data.run.thread_runs, *data.archived)):
+        data.archived.append(_archived_thread(call, data.run, number))
 
 
 def fetch_program(call: Call, id: WfSpecId) -> Program | None:
@@ -162,6 +204,7 @@ def fetch_failed_steps(call: Call, run: WfRun) -> RunData:
     present = {thread.number for thread in run.thread_runs}
     failed = sorted({node.id.thread_run_number for node in data.nodes if node.failures} - present)
     data.archived = [_archived_thread(call, run, number) for number in failed[-THREADS_MAX:]]
+    _add_origin(call, data)
     return with_programs(call, data)
 
 
@@ -195,6 +238,9 @@ def fetch_current_steps(call: Call, run: WfRun) -> RunData:
         threads = _failed_threads(run)
     if cancellation_of(run) is not None:
         threads = [thread for thread in run.thread_runs if thread.number == 0 or thread.status == HALTING]
+    if len(threads) > THREADS_MAX and is_branch(threads[-1]):
+        # Any branch may have the activation for which all others wait. It is then a step ahead of similar ones.
+        threads[THREADS_MAX - 1] = max(threads[THREADS_MAX - 1 :], key=lambda it: it.current_node_position)
     for thread in threads[:THREADS_MAX]:
         position = NodeRunId(wf_run_id=run.id, thread_run_number=thread.number, position=thread.current_node_position)
         node: NodeRun = call("GetNodeRun", position)
@@ -203,6 +249,7 @@ def fetch_current_steps(call: Call, run: WfRun) -> RunData:
             data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
         if node.user_task.HasField("user_task_run_id"):
             data.user_tasks += _list_if_permitted(call, "GetUserTaskRun", node.user_task.user_task_run_id)
+    _add_origin(call, data)
     _fetch_workers(call, data)
     fetch_permit_waits(call, data)
     return data

@@ -48,7 +48,7 @@ def with_frames(name: str, message: str, frames: Iterable[Frame], task_frames: s
 
     The message of a technical error has these; for a business exception, they are `task_frames`.
     """
-    own = [f'  File "{it.file}", line {it.line}, in {it.function}\n    {it.text}' for it in frames]
+    own = [f'  File "{it.file}", line {it.line}, in {it.function}\n    {it.text}'.rstrip() for it in frames]
     lines = own_part(message.removeprefix(_SERVERS_PREFIX)).splitlines()
     # Python prints the causes of an exception before its own traceback.
     begin = max((at for at, line in enumerate(lines) if line == _BEGIN), default=None)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -71,8 +71,11 @@ def wait_reasons(story: Story) -> tuple[WaitReason, ...]:
         has_begun = any(step.failures for thread in story.threads for step in thread.steps)
         return (WaitReason("turn", story.turn.limit, words, 0, 0, None if has_begun else story.started),)
     found = [wait for thread in story.threads for wait in _of_thread(thread)]
-    others = [wait for wait in found if wait.kind != "threads"]
-    return tuple(others or found)
+    roles = {thread.number: thread.steps[-1].role for thread in story.threads if thread.steps}
+    others = [wait for wait in found if wait.kind != "threads" and roles.get(wait.thread) != "deadline"]
+    # No branch continues before the activation has ended, while a handler only waits beside the workflow.
+    order = {"activation": 0, "handler": 2}
+    return tuple(sorted(others or found, key=lambda wait: order.get(roles.get(wait.thread, ""), 1)))
 
 
 def _of_thread(thread: Thread) -> Iterator[WaitReason]:
@@ -115,6 +118,8 @@ def _since(step: Step) -> Timestamp | None:
 
 def _of_step(step: Step) -> tuple[Kind, str, str, Timestamp | None] | None:
     match step.detail:
+        case Task() if step.role == "activation":
+            return _of_activation(step.detail)
         case Task():
             return _of_task(step.detail)
         case UserTask(form=form, owner=owner):
@@ -128,9 +133,23 @@ def _of_step(step: Step) -> tuple[Kind, str, str, Timestamp | None] | None:
         case AwaitedThreads(threads=threads):
             numbers = [str(thread.number) for thread in threads if thread.state == "THREAD_IN_PROGRESS"]
             return "threads", ", ".join(numbers), f"it waits for thread {', '.join(numbers)}", None
+        case Condition() if step.role == "join":
+            return "threads", step.name, f"it waits for other branches at {step.place}", None
         case Condition():
             return "condition", step.name, f"it waits until the condition of {step.place} holds", None
     return None
+
+
+def _of_activation(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
+    """Describes the task in which a worker executes the code of a workflow. Its name is that of the workflow."""
+    problem = next((it.problem for it in reversed(task.attempts) if it.problem), None)
+    if task.status == "TASK_SCHEDULED" and task.workers == ():
+        advice = "run `lh work` on a file that has it"
+        return "no worker", task.name, f"no worker polls the workflow {task.name}: {advice}", None
+    if problem is not None:
+        return "retry", task.name, f"no worker could continue {task.name}: {reason_of(problem.message)}", None
+    found = _of_task(replace(task, name=f"the code of {task.name}"))
+    return None if found is None else (found[0], task.name, found[2], found[3])
 
 
 def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:

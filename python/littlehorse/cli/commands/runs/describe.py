@@ -6,6 +6,7 @@ import argparse
 
 import grpc
 from google.protobuf.message import Message
+from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, FieldList, Table
@@ -14,6 +15,7 @@ from littlehorse.cli.display.source_listing import Listing, listings
 from littlehorse.cli.display.wait_reasons import reasons
 from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import (
     ExternalEventList,
     NodeRunList,
@@ -30,6 +32,7 @@ from littlehorse.runs.story.corrections import describe_tasks
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.readers.durations import duration_text
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -40,7 +43,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     run.add_argument(
         "--all",
         action="store_true",
-        help="also show structural steps (entrypoint, NOP, exit), or the whole source of a Python workflow",
+        help="also show repeated and structural steps (entrypoint, NOP, exit, activation), and the whole source",
     )
     run.add_argument(
         "--archived",
@@ -62,7 +65,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     fetch_checkpoints(connection.call, data)
     story = describe_run(data)
     history = _history(connection, data)
-    tree = RunTree(story, arguments.all)
+    tree = RunTree(story, arguments.all, folds_loops=is_current() and not arguments.all)
     trees = list(tree.trees())
     notes = []
     if data.left_out:
@@ -82,10 +85,12 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
         notes.append(f"After you have fixed the cause: lh runs rescue {run_name(story.id)}")
     traceback = failure_traceback(connection.call, story)
     source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]
-    return CommandResult(_messages(data), [_head(story), *source, *trees, *_corrections(history)], "\n".join(notes))
+    return CommandResult(
+        _messages(data), [_head(story, data), *source, *trees, *_corrections(history)], "\n".join(notes)
+    )
 
 
-def _head(story: Story) -> FieldList:
+def _head(story: Story, data: RunData) -> FieldList:
     return FieldList(
         [
             ("WfRun", run_name(story.id)),
@@ -94,8 +99,26 @@ def _head(story: Story) -> FieldList:
             ("Started", time_text(story.started)),
             ("Ended", end_text(story.started, story.ended)),
             ("Now" if story.ended is None else "Reason", reasons(story)),
+            ("Code", _activations(data)),
         ]
     )
+
+
+def _activations(data: RunData) -> str:
+    """Says how long the run has waited for its own code, and how much of that time workers have executed it."""
+    nodes = [it for it in data.nodes if it.node_name == ACTIVATION_NODE and it.HasField("end_time")]
+    if not nodes:
+        return ""
+    guids = {it.task.task_run_id.task_guid for it in nodes}
+    attempts = [it for task in data.tasks if task.id.task_guid in guids for it in task.attempts]
+    total = sum(_seconds(it.arrival_time, it.end_time) for it in nodes)
+    busy = sum(_seconds(it.start_time, it.end_time) for it in attempts if it.HasField("start_time"))
+    count = "1 activation" if len(nodes) == 1 else f"{len(nodes):,} activations"
+    return f"{count} took {duration_text(total)}, of which {duration_text(busy)} in workers"
+
+
+def _seconds(start: Timestamp, end: Timestamp) -> float:
+    return max(0, end.ToMilliseconds() - start.ToMilliseconds()) / 1000
 
 
 def _history(connection: Connection, data: RunData) -> WfRunHistory:
