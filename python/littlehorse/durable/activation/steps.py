@@ -90,12 +90,12 @@ class Steps:
     def _leave(self, branch: int, each: Task | Operation | None, is_idle: bool) -> None:
         """Ends the thread of a branch without an operation, or shows where it waits."""
         has_thread = each.node if isinstance(each, Task) else each is None or each.arguments is None
-        if branch != MAIN_BRANCH and isinstance(each, Task) and each.done() and (each.error or each.cancelled()):
-            return self._end_with_exception(branch, each)
-        if branch != MAIN_BRANCH and not has_thread:
-            return None
-        if branch != MAIN_BRANCH and (each is None or each.done()):
-            return self._steps.append(BranchStep(branch=branch, node_name=END_NODE))
+        if branch != MAIN_BRANCH and (each is None or each.done() or not has_thread):
+            if isinstance(each, Task) and each.done() and (each.error or each.cancelled()):
+                self._end_with_exception(branch, each)
+            elif has_thread:
+                self._steps.append(BranchStep(branch=branch, node_name=END_NODE))
+            return
         assert isinstance(each, Task)
         path = self.call_path(each)
         node = self._borders.node_of("wait", None, path[-1] if path else None)

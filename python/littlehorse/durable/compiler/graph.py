@@ -57,7 +57,7 @@ class Graph:
             for target in place.targets if place.kind else ():
                 self._add_step(place, target)
         self._add(names.RETURN_NODE, Node(exit={"return_content": UNSET}))
-        self._add(names.END_NODE, Node(exit={"return_content": UNSET}))
+        self._add(names.END_NODE, Node(exit={"return_content": literal(VariableValue())}))
         self._add(names.RAISE, Node(exit={"failure_def": {"failure_name": names.RAISE, "content": UNSET}}))
 
     def _add(self, name: str, node: Node, *marks: str) -> str:

@@ -160,6 +160,8 @@ class Places:
         is_own = inspect.iscoroutinefunction(callee) and not callee.__module__.startswith(("asyncio", "littlehorse"))
         has_node = _kind_of(callee) not in ("", DEADLINE) or is_own or not site.is_await
         label = getattr(callee, "__name__", None) or getattr(getattr(operand, "func", None), "attr", "wait").strip("_")
+        if label == "aexit" and "TaskGroup" in ast.unparse(site.statement).partition("\n")[0]:
+            label = "TaskGroup"
         label = "wait" if label in ("aenter", "aexit", "Awaiting") else label
         kind = "" if has_node else WAIT
         return self.add(unit, function.node, site.statement, kind=kind, targets=[None], label=label, site=site)
