@@ -1,0 +1,87 @@
+"""Written programs do what they do in CPython, however a worker comes by their state."""
+
+import asyncio
+import hashlib
+import logging
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+
+from littlehorse.durable import task, workflow
+from littlehorse.durable.definitions import WorkflowDefinition
+from tests.durable.language import changes, values
+from tests.durable.language.changes import echo
+from tests.durable.simulated.reference import in_cpython
+from tests.durable.simulated.runs import Failed, simulate
+from tests.durable.simulated.workers import Mode
+
+CASES = [it for module in (changes, values) for it in vars(module).values() if isinstance(it, WorkflowDefinition)]
+RELEASED: list[str] = []
+
+
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
+def test_a_program_does_what_cpython_does(case: Any) -> None:
+    assert {mode: simulate(case, mode=mode) for mode in Mode} == dict.fromkeys(Mode, in_cpython(case))
+
+
+@workflow
+async def holds_a_hash(is_read: bool) -> str:
+    digest = hashlib.sha256()
+    if is_read:
+        await echo(1)
+        return digest.hexdigest()
+    return str(await echo(1))
+
+
+@workflow
+async def holds_a_local_record() -> str:
+    @dataclass
+    class Line:
+        cents: int
+
+    return str(Line(await echo(1)))
+
+
+def test_a_value_without_a_stored_form_fails_only_if_it_is_read_later() -> None:
+    assert simulate(holds_a_hash, False, mode=Mode.RELOADED) == "1"
+    with pytest.raises(Failed, match=r"The variable digest holds a _hashlib\.HASH"):
+        simulate(holds_a_hash, True)
+    with pytest.raises(Failed, match="the local class Line"):
+        simulate(holds_a_local_record)
+
+
+@task
+async def release(name: str) -> None:
+    RELEASED.append(name)
+
+
+async def leased(name: str) -> AsyncIterator[int]:
+    try:
+        yield 1
+        yield 2
+    finally:
+        await release(name)
+
+
+@workflow
+async def leaves_things_behind() -> int:
+    async for _ in leased("abandoned"):
+        break
+    async for _ in leased("exhausted"):
+        await echo(1)
+    ignored, read = asyncio.create_task(echo(-1)), asyncio.create_task(echo(-2))
+    await asyncio.wait([ignored, read])
+    return await echo(len(str(read.exception())))
+
+
+@pytest.mark.parametrize("mode", Mode)
+def test_the_end_of_a_run_closes_generators_and_logs_exceptions_that_nothing_has_read(
+    mode: Mode, caplog: pytest.LogCaptureFixture
+) -> None:
+    RELEASED.clear()
+    with caplog.at_level(logging.ERROR, "asyncio"):
+        assert simulate(leaves_things_behind, mode=mode) == len("negative -2")
+    assert RELEASED == ["exhausted", "abandoned"]
+    assert [str(each.exc_info[1]) for each in caplog.records if each.exc_info] == ["negative -1"]
