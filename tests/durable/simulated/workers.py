@@ -82,5 +82,7 @@ class Fleet:
 def _require_stored(state: RunState) -> None:
     for entry in list(state.heap.reached([id(state.loop)], lambda entry: entry.parts)):
         before: list[Any] = entry.parts
+        if isinstance(entry.value, set) and entry.value == set(before):  # its order depends on its history
+            continue
         if entry.shape.tag != heap.LOST and state.heap._changed_row(entry):
             raise MissedChange(f"the {type(entry.value).__name__} {before} has become {entry.parts}")

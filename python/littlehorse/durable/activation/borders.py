@@ -206,15 +206,6 @@ class Borders:
         hints = typing.get_type_hints(function) if getattr(function, "__annotations__", None) else {}
         return tuple(hints.get(name, Any) for name in inspect.signature(function).parameters)
 
-    def is_coroutine_function(self, function: Any) -> bool:
-        """Returns whether a function was written with `async def`."""
-        while isinstance(function, functools.partial):
-            function = function.func
-        code = getattr(function, "__code__", None)
-        return code is not None and (
-            self._program.function(code).get("kind") == "Coroutine" or inspect.iscoroutinefunction(function)
-        )
-
     def is_tracked(self, code: CodeType) -> bool:
         """Returns whether a function reports by itself which objects it reads."""
         return bool(self._program.function(code).get("is_tracked"))

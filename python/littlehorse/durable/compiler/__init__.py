@@ -131,7 +131,7 @@ def _lower(freezer: Freezer, places: Places, main: Unit | None) -> dict[tuple[Bl
     sites = {}
     for unit in (each for each in freezer.units if each.tree is not None):
         refuse = partial(lambda unit, reason, node: freezer.refuse(reason, unit, node.lineno), unit)
-        lowering = Lowering(refuse, main and main.tree)
+        lowering = Lowering(refuse, main and main.tree, unit.is_library)
         lowering.visit(unit.tree)
         for function in () if unit.is_library else lowering.functions:
             sites |= {(function, pc): places.add_site(unit, function, site) for pc, site in function.sites.items()}

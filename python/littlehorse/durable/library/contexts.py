@@ -46,7 +46,20 @@ class _Context(_GeneratorContext):
         return inner
 
 
-class _AsyncContext(_GeneratorContext):
+class AsyncContextDecorator:
+    def _recreate_cm(self) -> Any:
+        return self
+
+    def __call__(self, function: Any) -> Any:
+        @functools.wraps(function)
+        async def inner(*args: Any, **kwargs: Any) -> Any:
+            async with self._recreate_cm():
+                return await function(*args, **kwargs)
+
+        return inner
+
+
+class _AsyncContext(_GeneratorContext, AsyncContextDecorator):
     async def __aenter__(self) -> Any:
         try:
             return await self.gen.__anext__()
@@ -62,13 +75,8 @@ class _AsyncContext(_GeneratorContext):
         await self.gen.aclose()
         raise RuntimeError("generator didn't stop" + " after athrow()" * (error is not None))
 
-    def __call__(self, function: Any) -> Any:
-        @functools.wraps(function)
-        async def inner(*args: Any, **kwargs: Any) -> Any:
-            async with _AsyncContext(*self._call):
-                return await function(*args, **kwargs)
-
-        return inner
+    def _recreate_cm(self) -> Any:
+        return _AsyncContext(*self._call)
 
 
 def contextmanager(function: Any) -> Any:

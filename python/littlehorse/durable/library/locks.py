@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import heapq
-from asyncio import CancelledError, QueueEmpty, QueueFull
+from asyncio import BrokenBarrierError, CancelledError, QueueEmpty, QueueFull
 from collections import deque
 from types import GenericAlias
 from typing import Any
@@ -185,12 +186,66 @@ class Condition:
         self.release()
 
 
+class Barrier:
+    """Its state is "filling", "draining", "resetting" or "broken"."""
+
+    def __init__(self, parties: int) -> None:
+        if parties < 1:
+            raise ValueError("parties must be > 0")
+        self.parties, self._count, self._state, self._changed = parties, 0, "filling", Condition()
+
+    @property
+    def n_waiting(self) -> int:
+        return self._count if self._state == "filling" else 0
+
+    @property
+    def broken(self) -> bool:
+        return self._state == "broken"
+
+    def _enter(self, state: str) -> None:
+        self._state = state
+        self._changed.notify_all()
+
+    async def wait(self) -> int:
+        async with self._changed:
+            await self._changed.wait_for(lambda: self._state in ("filling", "broken"))
+            if self.broken:
+                raise BrokenBarrierError("Barrier aborted")
+            index = self._count
+            self._count += 1
+            try:
+                if self._count == self.parties:
+                    self._enter("draining")
+                await self._changed.wait_for(lambda: self._state != "filling")
+                if self._state != "draining":
+                    raise BrokenBarrierError("Abort or reset of barrier")
+                return index
+            finally:
+                self._count -= 1
+                if not self._count:
+                    self._enter("broken" if self.broken else "filling")
+
+    async def reset(self) -> None:
+        async with self._changed:
+            self._enter("resetting" if self._count else "filling")
+
+    async def abort(self) -> None:
+        async with self._changed:
+            self._enter("broken")
+
+    async def __aenter__(self) -> int:
+        return await self.wait()
+
+    async def __aexit__(self, *error: Any) -> None:
+        return None
+
+
 class Queue:
     def __class_getitem__(cls, item: Any) -> Any:
         return GenericAlias(cls, item)
 
     def __init__(self, maxsize: int = 0) -> None:
-        self.maxsize, self._unfinished = maxsize, 0
+        self.maxsize, self._unfinished, self._is_shut_down = maxsize, 0, False
         self._getters, self._putters, self._finished = _Waiters(), _Waiters(), Event()
         self._finished.set()
         self._init(maxsize)
@@ -214,29 +269,41 @@ class Queue:
         return 0 < self.maxsize <= self.qsize()
 
     async def put(self, item: Any) -> None:
-        while self.full():
+        while self.full() and not self._is_shut_down:
             await self._putters.wait(self._putters.wake_one)
         self.put_nowait(item)
 
     def put_nowait(self, item: Any) -> None:
-        if self.full():
-            raise QueueFull
+        if self._is_shut_down or self.full():
+            raise self._refusal(QueueFull)
         self._put(item)
         self._unfinished += 1
         self._finished.clear()
         self._getters.wake_one()
 
     async def get(self) -> Any:
-        while self.empty():
+        while self.empty() and not self._is_shut_down:
             await self._getters.wait(self._getters.wake_one)
         return self.get_nowait()
 
     def get_nowait(self) -> Any:
         if self.empty():
-            raise QueueEmpty
+            raise self._refusal(QueueEmpty)
         item = self._get()
         self._putters.wake_one()
         return item
+
+    def _refusal(self, usual: type[Exception]) -> Exception:
+        return getattr(asyncio, "QueueShutDown", RuntimeError)() if self._is_shut_down else usual()
+
+    def shutdown(self, immediate: bool = False) -> None:
+        self._is_shut_down = True
+        while immediate and not self.empty():
+            self._get()
+            if self._unfinished:
+                self.task_done()
+        self._getters.wake_all()
+        self._putters.wake_all()
 
     def task_done(self) -> None:
         if self._unfinished <= 0:

@@ -12,7 +12,7 @@ import time
 from typing import Any
 
 from littlehorse.durable import primitives as direct
-from littlehorse.durable.library import contexts, iterators, locks, primitives, tasks, timeouts
+from littlehorse.durable.library import contexts, iterators, predicates, locks, primitives, tasks, timeouts
 from littlehorse.durable.machine import runtime
 
 
@@ -24,7 +24,8 @@ def _by_name(original: Any, *modules: Any) -> list[tuple[Any, Any]]:
 
 
 _PAIRS = [
-    *_by_name(asyncio, tasks, timeouts, locks),
+    *_by_name(asyncio, tasks, timeouts, locks, predicates),
+    *_by_name(inspect, predicates),
     *_by_name(contextlib, contexts),
     *_by_name(itertools, iterators),
     *_by_name(direct, primitives),
@@ -32,8 +33,6 @@ _PAIRS = [
     (asyncio.Task, runtime.Task),
     (asyncio.get_running_loop, tasks.get_loop),
     (asyncio.get_event_loop, tasks.get_loop),
-    (inspect.iscoroutine, tasks.iscoroutine),
-    (inspect.iscoroutinefunction, tasks.iscoroutinefunction),
     (itertools.chain.from_iterable, iterators.chain_from_iterable),
     (anext, iterators.anext),
     (decimal.localcontext, contexts.localcontext),

@@ -30,14 +30,6 @@ def isfuture(obj: Any) -> bool:
     return isinstance(obj, Future)
 
 
-def iscoroutine(obj: Any) -> bool:
-    return isinstance(obj, abc.Coroutine) and not isinstance(obj, Future)
-
-
-def iscoroutinefunction(func: Any) -> bool:
-    return scope.host.is_coroutine_function(func)
-
-
 async def _awaited(awaitable: Any) -> Any:
     return await awaitable
 
@@ -67,6 +59,8 @@ def _error_of(future: Future) -> BaseException | None:
 
 
 class _Gathering(Future):
+    __slots__ = ("children", "is_cancelled", "left", "returns_exceptions")
+
     def __init__(self, children: list[Future], returns_exceptions: bool) -> None:
         super().__init__()
         self.children, self.returns_exceptions, self.is_cancelled = children, returns_exceptions, False
@@ -83,14 +77,15 @@ class _Gathering(Future):
         was_open = False
         for child in dict.fromkeys(self.children):
             was_open |= child.cancel(msg)
-        self.changed().is_cancelled |= was_open
+        self.is_cancelled |= was_open
         return was_open
 
     def _on_done(self, child: Future) -> None:
-        self.changed().left -= 1
+        self.left -= 1
+        error = _error_of(child)  # so it counts as read
         if self.done():
             return
-        if not self.returns_exceptions and (error := _error_of(child)) is not None:
+        if not self.returns_exceptions and error is not None:
             self.set_exception(error)
         elif not self.left and self.is_cancelled:
             self.set_exception(child.cancelled_error() if child.cancelled() else CancelledError())
@@ -111,12 +106,14 @@ def gather(*coros_or_futures: Any, return_exceptions: bool = False) -> Future:
 class _Counter(Future):
     """Is done when all futures are, or as `wait` is told."""
 
+    __slots__ = ("left", "return_when")
+
     def __init__(self, left: int, return_when: str) -> None:
         super().__init__()
         self.left, self.return_when = left, return_when
 
     def on_done(self, future: Future) -> None:
-        self.changed().left -= 1
+        self.left -= 1
         has_failed = self.return_when == FIRST_EXCEPTION and not future.cancelled() and future.exception() is not None
         if not self.left or has_failed or self.return_when == FIRST_COMPLETED:
             self.release()

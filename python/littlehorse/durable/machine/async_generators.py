@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Self
 
 from littlehorse.durable.machine.frames import Frame, Resumable, as_exception
+from littlehorse.durable.machine.scope import scope
 from littlehorse.durable.machine.tracking import touch
 
 
@@ -46,20 +47,22 @@ class Advance(Resumable):
 
     def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
         """As `Frame.resume`."""
+        generator = self.generator
         if (first := touch(touch(self).first)) is not None:
-            if self.generator.inner is not None or self.generator.is_running:
-                raise RuntimeError(
-                    f"{'aclose' if self.is_closing else 'anext'}(): asynchronous generator is already running"
-                )
-            if self.generator.pc is None and first[1] is not None:
+            if generator.inner is not None or generator.is_running:
+                method = "aclose" if self.is_closing else "anext"
+                raise RuntimeError(f"{method}(): asynchronous generator is already running")
+            if generator.pc is None and first[1] is not None:
                 return "return", None
             self.first, value, error = None, first[0], error or first[1]
         try:
-            kind, out = self.generator.resume(value, error)
+            kind, out = generator.resume(value, error)
         except GeneratorExit:
             if not self.is_closing:
                 raise
             kind, out = "return", None
+        finally:
+            scope.loop.set_neglected(generator, bool(generator.blocks))
         if kind == "await":
             return kind, out
         if self.is_closing and kind == "yield":

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import gc
+import itertools
 import operator
-from typing import Any, Self
+from collections import Counter, OrderedDict, defaultdict
+from typing import Any, NoReturn, Self
 
 from littlehorse.durable.machine.tracking import Tracked, touch
 
-VIEWS = {type(getattr({}, name)()): name for name in ("keys", "values", "items")}
+VIEWS = {type(getattr(cls(), name)()): name for cls in (dict, OrderedDict) for name in ("keys", "values", "items")}
 """The classes of a dict's views, with the names of its methods."""
 
 
@@ -44,19 +46,24 @@ class KeyCursor(_Iterator):
     __slots__ = ("keys", "owner", "view")
 
     def __init__(self, owner: Any, view: str) -> None:
-        self.owner, self.view, self.keys = owner, view, Cursor(list(owner))
+        is_plain = isinstance(owner, dict) and not isinstance(owner, OrderedDict)  # a subclass may iterate otherwise
+        self.owner, self.view, self.keys = owner, view, Cursor(list(dict.keys(owner) if is_plain else owner))
 
     def __next__(self) -> Any:
-        noun = "dictionary" if isinstance(self.owner, dict) else "Set"
-        if len(self.owner) != len(self.keys.items):
-            raise RuntimeError(f"{noun} changed size during iteration")
+        owner = self.owner
+        if len(owner) != len(self.keys.items):
+            self._fail("changed size")
         key = next(self.keys)
-        if key not in self.owner and noun == "dictionary":
-            raise RuntimeError("dictionary keys changed during iteration")
+        if isinstance(owner, dict) and not dict.__contains__(owner, key):
+            self._fail("keys changed")
         if self.view == "keys":
             return key
-        value = touch(self.owner[key])
+        value = touch(owner[key] if isinstance(owner, OrderedDict) else dict.__getitem__(owner, key))
         return value if self.view == "values" else (key, value)
+
+    def _fail(self, change: str) -> NoReturn:
+        what = f"dictionary {change}" if isinstance(self.owner, dict) else f"Set {change}"
+        raise RuntimeError(f"{'OrderedDict mutated' if isinstance(self.owner, OrderedDict) else what} during iteration")
 
 
 class Enumerated(_Iterator):
@@ -85,12 +92,31 @@ class Zipped(_Iterator):
         return next(zip(*map(touch, self.inner), strict=self.is_strict))
 
 
+class Selections:
+    """A combinatoric iterator of `itertools`, which is stored as its arguments and the number of its items so far."""
+
+    __slots__ = ("arguments", "count", "inner", "name")
+
+    def __init__(self, name: str, arguments: tuple[Any, ...], count: int = 0) -> None:
+        if name not in ("product", "permutations", "combinations", "combinations_with_replacement"):
+            raise ValueError(f"{name} is not combinatoric")
+        self.name, self.arguments, self.count = name, arguments, count
+        self.inner = itertools.islice(getattr(itertools, name)(*arguments), count, None)
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Any:
+        self.count += 1
+        return next(self.inner)
+
+
 def iterate(iterable: Any) -> Any:
     """Returns an iterator for a `for` statement."""
     cls = type(iterable)
     if cls in (list, tuple, str) or (cls is range and abs(iterable.stop - iterable.start) < 2**62):
         return Cursor(iterable)
-    if cls in (dict, set, frozenset):
+    if cls in (dict, set, frozenset, Counter, OrderedDict, defaultdict):
         return KeyCursor(iterable, "keys")
     if cls in VIEWS:
         return KeyCursor(gc.get_referents(iterable)[0], VIEWS[cls])

@@ -67,6 +67,8 @@ class Frame(Tracked):
         if self.is_running:
             raise ValueError(f"{self.noun} already executing")
         if self.pc is None:
+            if self.noun == "coroutine" and not isinstance(error, GeneratorExit):
+                raise RuntimeError("cannot reuse already awaited coroutine")
             return ("return", None) if error is None else throw(error)
         if self.pc == 0 and value is not None:
             raise TypeError(f"can't send non-None value to a just-started {self.noun}")
@@ -310,6 +312,17 @@ class Generator(_Delegate):
     __slots__ = ()
     noun = "generator"
     __iter__, __next__ = Resumable.__iter__, Resumable.__next__
+
+    def __init__(self, step: FunctionType) -> None:
+        super().__init__(step)
+        scope.generators.add(id(self))
+
+    def __del__(self) -> None:
+        """Runs the `finally` blocks of an abandoned generator, unless it belongs to another activation."""
+        if id(self) in scope.generators:
+            scope.generators.remove(id(self))
+            if self.blocks and scope.task is not None and scope.fault is None:
+                self.close()
 
 
 class Awaiting(Resumable):

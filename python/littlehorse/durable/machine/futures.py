@@ -6,7 +6,7 @@ import contextvars
 from asyncio import CancelledError, InvalidStateError
 from collections import abc
 from types import CoroutineType, GenericAlias
-from typing import Any, Self
+from typing import Any
 
 from littlehorse.durable.machine.frames import Resumable, awaitable, throw
 from littlehorse.durable.machine.scope import Fault, scope
@@ -35,10 +35,6 @@ class Future(Tracked):
 
     __iter__ = __await__
 
-    def changed(self) -> Self:
-        """Returns the future, of which a subclass is about to change an attribute."""
-        return touch(self)
-
     def get_loop(self) -> Any:
         """Returns the loop of the run."""
         return scope.loop
@@ -59,6 +55,8 @@ class Future(Tracked):
         """Returns its exception, if it has one."""
         if self.state == PENDING:
             raise InvalidStateError("Exception is not set.")
+        if self.error is not None:
+            scope.loop.set_neglected(self, False)
         return throw(self.cancelled_error()) if self.state == CANCELLED else touch(self.error)
 
     def result(self) -> Any:
@@ -214,6 +212,8 @@ class Task(Future):
         self.coroutine = self.context = None
         scope.loop.remove_task(self)
         self.settle(state, value, error)
+        if state == FINISHED and error is not None and self is not scope.loop.main:
+            scope.loop.set_neglected(self, True)
 
     def _wait(self, waiter: Any) -> None:
         if waiter is None:

@@ -24,7 +24,7 @@ _log = logging.getLogger("asyncio")
 class Loop(Tracked):
     """The asyncio tasks and open operations of a run, which share one series of numbers."""
 
-    __slots__ = ("conditions", "count", "frame", "inputs", "main", "operations", "queued", "random", "tasks", "unread")
+    __slots__ = ("conditions", "count", "frame", "inputs", "main", "neglected", "operations", "queued", "random", "tasks", "unread")
 
     def __init__(self) -> None:
         self.count = 0
@@ -40,9 +40,11 @@ class Loop(Tracked):
         self.conditions: tuple[tuple[Future, Any], ...] = ()
         self.unread: tuple[tuple[str, str, Any], ...] = ()
         """Events that the server has given to a cancelled `receive`, with their names and keys."""
+        self.neglected: dict[Any, None] = {}
+        """Async generators inside a `try` statement, and tasks whose exceptions nothing has read."""
         self.random: random.Random | None = None
 
-    def _changed(self, entries: dict[int, Any]) -> dict[int, Any]:
+    def _changed(self, entries: dict[Any, Any]) -> dict[Any, Any]:
         scope.changed.add(id(entries))
         return entries
 
@@ -65,6 +67,22 @@ class Loop(Tracked):
     def remove_operation(self, operation: Operation) -> None:
         """Forgets an operation that is done."""
         del self._changed(self.operations)[operation.number]
+
+    def set_neglected(self, value: Any, is_neglected: bool) -> None:
+        """Records whether the end of the run must close a generator, or log the exception of a task."""
+        if is_neglected and value not in self.neglected:
+            self._changed(self.neglected)[value] = None
+        elif not is_neglected and value in self.neglected:
+            del self._changed(self.neglected)[value]
+
+    def _finalize(self) -> None:
+        """Does what CPython does when it destroys these objects."""
+        for each in list(self.neglected):
+            self.set_neglected(each, False)
+            if isinstance(each, Task):
+                _log.error("Task exception was never retrieved: %s", each.get_name(), exc_info=each.error)
+            elif each.inner is None:
+                Task(each.aclose()).cancels = 1  # so that it is not cancelled
 
     def put_back(self, name: str, detail: Any, content: Any) -> None:
         """Gives an event whose `receive` was cancelled to another one, now or later."""
@@ -127,6 +145,9 @@ class Loop(Tracked):
                 break
             for task in waiting:
                 task.cancel()
+            self.run()
+        while self.neglected and not self.tasks:
+            self._finalize()
             self.run()
         for operation in list(self.operations.values()) if not self.tasks else ():
             Future.cancel(operation)

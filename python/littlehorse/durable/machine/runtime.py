@@ -9,7 +9,7 @@ from sys import exc_info, exception
 from littlehorse.durable.machine.async_generators import Advance, AsyncGenerator
 from littlehorse.durable.machine.clock import generator, now, time, time_ns, today, utcnow
 from littlehorse.durable.machine.copies import Copy
-from littlehorse.durable.machine.cursors import END, Cursor, Enumerated, KeyCursor, Zipped, iterate
+from littlehorse.durable.machine.cursors import END, Cursor, Enumerated, KeyCursor, Selections, Zipped, iterate
 from littlehorse.durable.machine.frames import Awaiting, Coroutine, Generator, awaitable
 from littlehorse.durable.machine.futures import Future, Task, Waiting
 from littlehorse.durable.machine.loop import Handle, Loop, Yield, cancel_for_deadline, due_time, pause
@@ -40,6 +40,7 @@ __all__ = [
     "KeyCursor",
     "Loop",
     "Operation",
+    "Selections",
     "Star",
     "Task",
     "Waiting",

@@ -44,9 +44,6 @@ class Host(Protocol):
     def parameter_annotations(self, function: Any) -> tuple[Any, ...]:
         """Returns the annotations of the parameters of a function; Any for one without."""
 
-    def is_coroutine_function(self, function: Any) -> bool:
-        """Returns whether a function was written with `async def`."""
-
     def is_tracked(self, code: CodeType) -> bool:
         """Returns whether a function reports by itself which objects it reads."""
 
@@ -83,8 +80,10 @@ class Scope(threading.local):
         """Ids of objects from which the workflow may have reached and changed any other."""
         self.changed: set[int] = set()
         """Ids of objects that may have changed themselves."""
-        self.grown: set[int] = set()
-        """Ids of lists and dicts that may have further items at their end."""
+        self.edited: dict[int, list[Any]] = {}
+        """Ids of lists and dicts that may have grown at their end, with the keys that were set; of sets, with new items."""
+        self.generators: set[int] = set()
+        """Ids of the generators that were created."""
         self.now = 0.0
         """The server's time at the start of the activation, in seconds since the epoch."""
         self.began = 0.0

@@ -2,6 +2,9 @@
 
 Lowered code passes every value that it reads from a variable through `touch`, after which anything that the value leads
 to counts as possibly changed. The other functions are for uses that reach only a part, such as `items.append(x)`.
+
+Only the stored references are followed. So a value that was not touched may go into a variable or an object of the
+machine, but never into another new object, such as the tuple of `*args`.
 """
 
 from __future__ import annotations
@@ -20,7 +23,10 @@ VIEWED_LENGTH_MIN = 16
 
 
 class Tracked:
-    """An object of the machine. It touches itself when it changes, and each value that it hands out."""
+    """An object of the machine. It touches itself when it changes, and each value that it hands out.
+
+    That does not hold for a subclass with a `__dict__`, which the workflow may have defined.
+    """
 
     __slots__ = ()
 
@@ -52,12 +58,19 @@ def receiver(value: Any, name: str) -> Any:
     if type(value) in _CONTAINERS:
         return view(value)
     method = getattr(type(value), name, None)
-    if type(method) is FunctionType and name not in getattr(value, "__dict__", ()):
-        host = getattr(scope, "host", None)  # there is none while a class statement is executed
-        if host is not None and host.is_tracked(method.__code__):
-            touch(method)
-            return value
+    if reports_receiver(method) and name not in getattr(value, "__dict__", ()):
+        touch(method)
+        return value
     return touch(value)
+
+
+def reports_receiver(method: Any) -> bool:
+    """Returns whether a method reports by itself what it uses of its object. `super()` gets the object unreported."""
+    host = getattr(scope, "host", None)  # there is none while a class statement is executed
+    if host is None or type(method) is not FunctionType:
+        return False
+    code = method.__code__
+    return code.co_argcount > 0 and "super" not in code.co_names and host.is_tracked(code)
 
 
 def view(value: Any) -> Any:
@@ -73,28 +86,42 @@ class _View:
     def __init__(self, items: Any) -> None:
         self._items = items
 
+    def _edits(self) -> list[Any]:
+        return scope.edited.setdefault(id(self._items), [])
+
     def __getitem__(self, key: Any) -> Any:
-        if type(key) is slice:
-            return touch(self._items)[key]
+        if type(key) is slice and not isinstance(self._items, dict):
+            scope.touched.update(map(id, part := self._items[key]))
+            return touch(part)
         if type(self._items) is defaultdict and key not in self._items:
-            scope.grown.add(id(self._items))
+            self._edits()
             touch(self._items.default_factory)
         return touch(self._items[key])
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        is_new = isinstance(self._items, dict) and key not in self._items
-        (scope.grown if is_new else scope.changed).add(id(self._items))
         self._items[key] = value
+        if isinstance(self._items, dict):
+            self._edits().append(key)
+        elif type(self._items) is list and type(key) is int:
+            self._edits().append(key % len(self._items))
+        else:
+            scope.changed.add(id(self._items))
 
     def __delitem__(self, key: Any) -> None:
         scope.changed.add(id(self._items))
         del self._items[key]
 
+    def add(self, item: Any) -> None:
+        add, length = self._items.add, len(self._items)
+        add(item)
+        if len(self._items) > length:
+            self._edits().append(item)
+
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._items, name)
         if name in ("append", "extend", "setdefault") and type(self._items) is not deque:
-            scope.grown.add(id(self._items))
-        elif name in ("append", "appendleft", "add", "discard", "pop", "popleft"):
+            self._edits()
+        elif name in ("append", "appendleft", "discard", "pop", "popleft"):
             scope.changed.add(id(self._items))
         elif name != "get":
             touch(self._items)

@@ -13,11 +13,11 @@ import itertools
 import operator
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from types import CellType, FunctionType
+from types import CellType, FunctionType, MethodType
 from typing import Any
 
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.machine.tracking import Tracked
+from littlehorse.durable.machine.tracking import Tracked, reports_receiver
 from littlehorse.durable.state.shapes import LEAVES, NotStorable, Shape
 from littlehorse.durable.state.table import Table
 
@@ -49,11 +49,21 @@ class Lost:
 class Entry:
     """An object with its row, and its parts as they were last stored."""
 
-    __slots__ = ("number", "parts", "shape", "value")
+    __slots__ = ("number", "parts", "positions", "shape", "value")
 
     def __init__(self, number: int, value: Any, shape: Shape) -> None:
         self.number, self.value, self.shape = number, value, shape
         self.parts: list[Any] = []
+        self.positions: dict[Any, int] | None = None
+        """Where the keys of a dict were among its parts when they were last looked up."""
+
+    def position(self, key: Any, first: int) -> int:
+        """Returns the index of a dict's key among the parts, in which the items begin at `first`."""
+        parts, found = self.parts, self.positions.get(key) if self.positions else None
+        if found is None or found >= len(parts) or not (parts[found] is key or parts[found] == key):
+            self.positions = dict(zip(parts[first::2], itertools.count(first, 2)))
+            return self.positions[key]
+        return found
 
 
 LOST_SHAPE = Shape(LOST, lambda it: [it.description], Lost)
@@ -110,13 +120,13 @@ class Heap:
     def write_changes(self) -> Rows:
         """Returns the rows that the current activation has changed or added."""
         self.lost, rows = {}, Rows()
-        grown = scope.grown
+        edited = dict(scope.edited)
         for entry in list(self.by_number.values()) if len(self.by_number) <= CHECKED_ROWS_MAX else self._candidates():
-            grown.discard(id(entry.value))
+            edited.pop(id(entry.value), None)
             if entry.shape.tag != LOST and (row := self._changed_row(entry)):
                 rows[entry.number] = row
-        for entry in filter(None, map(self.by_id.get, sorted(grown))):
-            if row := self._grown_row(entry):
+        for entry in [self.by_id[key] for key in edited if key in self.by_id]:
+            if row := self._edited_row(entry, edited[id(entry.value)]):
                 rows[entry.number] = row
         return self._write_new(rows)
 
@@ -129,9 +139,12 @@ class Heap:
         return list(found.values())
 
     def _exposed_parts(self, entry: Entry) -> list[Any]:
-        if type(entry.value) is FunctionType and scope.host.is_tracked(entry.value.__code__):
+        value = entry.value
+        if type(value) is FunctionType and scope.host.is_tracked(value.__code__):
             return entry.parts[2:]
-        return [] if isinstance(entry.value, Tracked) else entry.parts
+        if type(value) is MethodType and reports_receiver(value.__func__):
+            return [value.__func__]
+        return [] if isinstance(value, Tracked) and not type(value).__dictoffset__ else entry.parts
 
     def reached(self, ids: Iterable[int], parts_of: Callable[[Entry], list[Any]]) -> Iterator[Entry]:
         """Yields the entries of some objects, and of all that they led to when they were last stored."""
@@ -155,18 +168,28 @@ class Heap:
         entry.parts = new
         return self._row([PATCH, start, len(old) - end], new[start : len(new) - end])
 
-    def _grown_row(self, entry: Entry) -> list[Any] | None:
-        value, length = entry.value, len(entry.parts)
-        if type(value) is list:
-            added = value[length:]
-        elif type(value) in (dict, defaultdict):
-            count = len(value) - length // 2 + (type(value) is defaultdict)
-            newest = list(itertools.islice(reversed(value.items()), count))
-            added = list(itertools.chain.from_iterable(reversed(newest)))
+    def _edited_row(self, entry: Entry, keys: list[Any]) -> list[Any] | None:
+        """Returns the change of a container that has only grown, or got other values under some keys."""
+        value, parts, length = entry.value, entry.parts, len(entry.parts)
+        if type(value) is set:
+            parts += keys
+            replaced = {}
+        elif type(value) is list:
+            parts += value[length:]
+            replaced = {index: value[index] for index in keys if index < length}
         else:
-            return self._changed_row(entry)
-        entry.parts += added
-        return self._row([PATCH, length, length], added) if added else None
+            first = 2 * (type(value) is defaultdict)
+            newest = dict(itertools.islice(reversed(value.items()), len(value) - (length - first) // 2))
+            parts += itertools.chain.from_iterable(reversed(newest.items()))
+            if entry.positions is not None:
+                entry.positions.update(zip(parts[length::2], itertools.count(length, 2)))
+            replaced = {entry.position(key, first) + 1: value[key] for key in keys if key not in newest}
+        for index, part in replaced.items():
+            parts[index] = part
+        start = min(replaced, default=length)
+        stop = len(parts) if len(parts) > length else max(replaced, default=0) + 1
+        is_changed = replaced or len(parts) > length
+        return self._row([PATCH, start, min(stop, length)], parts[start:stop]) if is_changed else None
 
     def _row(self, start: list[Any], parts: list[Any]) -> list[Any]:
         return start + [part if type(part) in _SCALARS else self.encode(part) for part in parts]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import abc
 import builtins
 import enum
 import functools
@@ -13,8 +14,12 @@ from typing import Any
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import Message
 
+from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
+
+LOCAL = "__lh_local__"
+"""Attribute of a class that was loaded from a row."""
 
 _HEAP_TYPE, _IMMUTABLE_TYPE = 1 << 9, 1 << 8
 
@@ -29,6 +34,12 @@ _SPECIAL_FIELDS: dict[type, tuple[str, ...]] = {
     **dict.fromkeys((UnicodeEncodeError, UnicodeDecodeError), ("encoding", "object", "start", "end", "reason")),
 }
 """Attributes that built-in exceptions keep outside their `__dict__`."""
+
+_DERIVED_MEMBERS = frozenset((
+    LOCAL, "__module__", "__dict__", "__weakref__", "__slots__", "_abc_impl", "__annotations__", "__annotate_func__",
+    "__annotations_cache__", "__firstlineno__", "__static_attributes__", "__orig_bases__", "__parameters__",
+))  # fmt: skip
+"""Members of a class that Python creates, or that only describe it."""
 
 
 def _is_written_in_python(cls: type) -> bool:
@@ -139,6 +150,37 @@ def _fill_exception(error: BaseException, parts: list[Any]) -> None:
     _set_attributes(error, parts, 8)
 
 
+def is_local_class(cls: type) -> bool:
+    """Returns whether a function of the frozen code has defined a plain class, which is therefore stored by value."""
+    is_own = "<locals>" in cls.__qualname__ and hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE)
+    is_plain = type(cls) in (type, abc.ABCMeta) and not hasattr(cls, "__dataclass_fields__") and not hasattr(cls, "_fields")
+    return LOCAL in vars(cls) or (is_own and is_plain)
+
+
+def _class_parts(cls: type) -> list[Any]:
+    module = getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__)
+    members = {
+        name: member
+        for name, member in vars(cls).items()
+        if name not in _DERIVED_MEMBERS and type(member) is not types.MemberDescriptorType
+    }
+    head = module, cls.__qualname__, type(cls) is abc.ABCMeta, vars(cls).get("__slots__"), cls.__bases__
+    return [*head, *flat(members)]
+
+
+def _class(module: str, qualname: str, is_abstract: bool, slots: Any, bases: tuple[type, ...]) -> type:
+    members = {"__module__": module, "__qualname__": qualname, LOCAL: True} | ({} if slots is None else {"__slots__": slots})
+    return (abc.ABCMeta if is_abstract else type)(qualname.rpartition(".")[2], bases, members)
+
+
+def _fill_class(cls: type, parts: list[Any]) -> None:
+    members = dict(pairs(parts, 5))
+    for name in set(_class_parts(cls)[5::2]) - members.keys():
+        delattr(cls, name)
+    for name, member in members.items():
+        setattr(cls, name, member)
+
+
 def _member(cls: Any, key: Any) -> Any:
     if not issubclass(cls, enum.Enum):
         raise ValueError(f"{cls.__name__} is no enumeration")
@@ -178,12 +220,13 @@ IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, lambda it, parts: 
 EXCEPTION = Shape("exception", _exception_parts, new_exception, _fill_exception, 2)
 MEMBER = Shape("member", lambda it: [type(it), it.value if isinstance(it, enum.Flag) else it.name], _member)
 MESSAGE = Shape("message", lambda it: [it.DESCRIPTOR.full_name, it.SerializeToString(deterministic=True)], _message)
+CLASS = Shape("class", _class_parts, _class, _fill_class, 5)
 _PYDANTIC = {
     "ValidationError": Shape("validation-error", _validation_error_parts, _validation_error),
     "TzInfo": Shape("timezone", lambda it: [it.utcoffset(None)], BY_TAG["timezone"].make),
     "Url": Shape("url", lambda it: [str(it)], lambda text: sys.modules["pydantic_core"].Url(text)),
 }
-BY_TAG.update((it.tag, it) for it in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION, MEMBER, MESSAGE, *_PYDANTIC.values()))
+BY_TAG.update((it.tag, it) for it in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION, MEMBER, MESSAGE, CLASS, *_PYDANTIC.values()))
 
 
 def shape_of_class(cls: type) -> Shape:
@@ -191,7 +234,7 @@ def shape_of_class(cls: type) -> Shape:
     base = _native_base(cls)
     if cls.__name__ in _PYDANTIC and getattr(sys.modules.get("pydantic_core"), cls.__name__, None) is cls:
         return _PYDANTIC[cls.__name__]
-    for owner, shape in ((enum.Enum, MEMBER), (Message, MESSAGE), (BaseException, EXCEPTION)):
+    for owner, shape in ((type, CLASS), (enum.Enum, MEMBER), (Message, MESSAGE), (BaseException, EXCEPTION)):
         if issubclass(cls, owner):
             return shape
     if base is object:

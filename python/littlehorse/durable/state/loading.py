@@ -7,6 +7,8 @@ from typing import Any
 
 from littlehorse.durable.state.heap import LOST, LOST_SHAPE, PATCH, Entry, Heap, Rows
 
+_ITERATORS = ("dict-iterator", "iterator")
+
 
 class DamagedRows(Exception):
     """Rows are not what a worker has written, or name something that this one lacks."""
@@ -39,6 +41,8 @@ def update(heap: Heap, change: Rows) -> bool:
     Raises DamagedRows.
     """
     changed = [(heap.by_number[number], row) for number, row in change.items() if number in heap.by_number]
+    if any(row[0] in _ITERATORS for row in change.values()):  # their positions refer to the changed containers
+        return False
     for entry, row in changed:
         if row[0] != PATCH or entry.shape.fill is None or row[1] < (entry.shape.head or 0):
             return False
@@ -95,7 +99,7 @@ class _Loader:
             return entry
         tag, *parts = self._rows[number]
         shape = LOST_SHAPE if tag == LOST else self._heap.table.shape_with(tag)
-        for owner in _references(parts[:1]) if tag in ("dict-iterator", "iterator") else ():
+        for owner in _references(parts[:1]) if tag in _ITERATORS else ():
             self._fill(self._made(owner))
         head = list(map(self._decode, parts[: shape.head]))
         self._heap.add(entry := Entry(number, shape.make(*head), shape))

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import array
 import collections
 import datetime as dt
 import decimal
 import fractions
 import functools
 import gc
+import io
 import itertools
 import operator
 import pathlib
@@ -20,7 +22,7 @@ import zoneinfo
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from littlehorse.durable.machine.cursors import VIEWS
+from littlehorse.durable.machine.cursors import VIEWS, Selections
 
 
 class NotStorable(Exception):
@@ -137,7 +139,9 @@ def _fill_set(value: Any, parts: list[Any]) -> None:
 
 
 def _fill_dict(value: Any, parts: list[Any]) -> None:
-    dict.clear(value)
+    keys = list(dict.keys(value))
+    if keys != parts[::2] or list(map(type, keys)) != list(map(type, parts[::2])):  # else its iterators stay valid
+        dict.clear(value)
     dict.update(value, pairs(parts))
 
 
@@ -213,6 +217,25 @@ _mutable(object, "object", lambda _: [], lambda *_: None)
 _mutable(types.SimpleNamespace, "namespace", lambda it: flat(vars(it)), lambda it, parts: _fill_dict(vars(it), parts))
 _mutable(random.Random, "random", _random_parts, _fill_random)
 _mutable(decimal.Context, "decimal-context", _decimal_context_parts, _fill_decimal_context)
+_add(array.array, Shape("array", lambda it: [it.typecode, *it], lambda code, *items: array.array(code, items)))
+
+
+def _buffer_parts(buffer: Any) -> list[Any]:
+    """Returns the content, for a text the kind of newlines, and the position; nothing for a closed buffer."""
+    return [] if buffer.closed else list(buffer.__getstate__()[:-1])
+
+
+def _buffer(cls: Any, *state: Any) -> Any:
+    buffer = cls()
+    if state:
+        buffer.__setstate__((*state, None))
+    else:
+        buffer.close()
+    return buffer
+
+
+_add(io.StringIO, Shape("text-buffer", _buffer_parts, functools.partial(_buffer, io.StringIO)))
+_add(io.BytesIO, Shape("bytes-buffer", _buffer_parts, functools.partial(_buffer, io.BytesIO)))
 
 
 def _owner(value: Any) -> Any:
@@ -238,16 +261,15 @@ def _dict_iterator(owner: dict[Any, Any], view: str, step: int, consumed: int) -
 
 
 def _view(owner: dict[Any, Any], name: str) -> Any:
-    return {"keys": dict.keys, "values": dict.values, "items": dict.items}[name](owner)
+    cls = collections.OrderedDict if isinstance(owner, collections.OrderedDict) else dict
+    return {"keys": cls.keys, "values": cls.values, "items": cls.items}[name](owner)
 
 
-for _cls, _name in VIEWS.items():
-    _add(_cls, Shape("view", lambda it: [_owner(it), VIEWS[type(it)]], _view))
-    for _step, _iterator in ((1, iter(_view({}, _name))), (-1, reversed(_view({}, _name)))):
-        _add(
-            type(_iterator),
-            Shape("dict-iterator", functools.partial(_dict_iterator_parts, _name, _step), _dict_iterator),
-        )
+_add(list(VIEWS), Shape("view", lambda it: [_owner(it), VIEWS[type(it)]], _view))
+for _name in ("keys", "values", "items"):
+    for _step, _direction in ((1, iter), (-1, reversed)):
+        _parts = functools.partial(_dict_iterator_parts, _name, _step)
+        _add(type(_direction(_view({}, _name))), Shape("dict-iterator", _parts, _dict_iterator))
 _add(types.MappingProxyType, Shape("mapping-proxy", gc.get_referents, types.MappingProxyType))
 
 
@@ -269,11 +291,13 @@ def _iterator(items: Any, is_reversed: bool, index: int | None) -> Iterator[Any]
     return typing.cast(Iterator[Any], iterator)
 
 
-_SEQUENCES: Iterable[Any] = ([], (), "", "\xe4", b"", bytearray(), range(0), range(2**64), set(), collections.deque())
-_add(
-    [*(type(iter(each)) for each in _SEQUENCES), reversed, type(reversed([]))],
-    Shape("iterator", _iterator_parts, _iterator),
-)
+_SEQUENCES: Iterable[Any] = ([], (), "", "\xe4", b"", bytearray(), range(0), range(2**64), collections.deque())
+_COPIED: Iterable[Any] = (set(), collections.OrderedDict())
+"""Containers whose iterators are stored as their remaining items."""
+
+_add([type(iter(each)) for each in _SEQUENCES], Shape("iterator", _iterator_parts, _iterator))
+_add([reversed, type(reversed([]))], BY_TAG["iterator"])
+_add([type(iter(each)) for each in _COPIED], Shape("rest", lambda it: it.__reduce__()[1][0], lambda *rest: iter(rest)))
 
 
 def _arguments(value: Any) -> list[Any]:
@@ -292,6 +316,10 @@ _add(enumerate, Shape("enumerate", _arguments, enumerate))
 _add(filter, Shape("filter", _arguments, filter))
 _add(zip, Shape("zip", _strict_arguments, _lazy(zip)))
 _add(map, Shape("map", _strict_arguments, _lazy(map)))
+_add(Selections, Shape("selections", _attributes("name", "arguments", "count"), Selections))
+_add(property, Shape("property", _attributes("fget", "fset", "fdel"), property))
+_add(classmethod, Shape("classmethod", _attributes("__func__"), classmethod))
+_add(staticmethod, Shape("staticmethod", _attributes("__func__"), staticmethod))
 _add(operator.itemgetter, Shape("itemgetter", _arguments, operator.itemgetter))
 _add(operator.attrgetter, Shape("attrgetter", _arguments, operator.attrgetter))
 

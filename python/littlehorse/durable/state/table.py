@@ -13,6 +13,7 @@ import collections
 import contextvars
 import decimal
 import functools
+import gc
 import importlib
 import sys
 import types
@@ -20,7 +21,7 @@ from collections.abc import Collection
 from typing import Any
 
 from littlehorse.durable.machine import runtime
-from littlehorse.durable.state.instances import described, shape_of_class
+from littlehorse.durable.state.instances import described, is_local_class, shape_of_class
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
 
 _DATA_MODULES = frozenset((
@@ -55,6 +56,9 @@ def _decimal_variable() -> Any:
     return next(iter(context))
 
 
+_FIRST_TOKENS = contextvars.ContextVar[dict[Any, Any]]("first_tokens")
+"""In a context that was loaded, the tokens that unset its variables."""
+
 _RUNTIME["rt:decimal"] = _decimal_variable()
 _RUNTIME_NAMES = {id(value): name for name, value in _RUNTIME.items()}
 
@@ -72,6 +76,7 @@ class Table:
         self._shapes: dict[type, Shape] = dict(BY_CLASS)
         self._shapes[types.FunctionType] = Shape("function", self._function_parts, self._function, _fill_function, 2)
         self._shapes[contextvars.Context] = Shape("context", self._context_parts, _context)
+        self._shapes[contextvars.Token] = Shape("token", _token_parts, _token)
         self._tags = BY_TAG | {shape.tag: shape for shape in self._shapes.values()}
 
     def own_name(self, value: Any) -> str | None:
@@ -93,7 +98,7 @@ class Table:
     def name_of(self, value: Any) -> str | None:
         """Returns the name of an object that is not stored by value. Raises NotStorable for other classes."""
         name = _RUNTIME_NAMES.get(id(value)) or self.own_name(value)
-        if name is not None or not isinstance(value, type):
+        if name is not None or not isinstance(value, type) or is_local_class(value):
             return name
         name = f"class:{value.__module__}:{value.__qualname__}"
         try:
@@ -125,7 +130,9 @@ class Table:
         """Returns the stored form of a class. Raises NotStorable."""
         shape = self._shapes.get(cls)
         if shape is None:
-            shape = self._shapes[cls] = shape_of_class(cls)
+            shape = shape_of_class(cls)
+            if not is_local_class(cls):  # each run has its own
+                self._shapes[cls] = shape
         return shape
 
     def shape_with(self, tag: str) -> Shape:
@@ -167,6 +174,24 @@ def _fill_function(function: types.FunctionType, parts: list[Any]) -> None:
 
 def _context(*parts: Any) -> contextvars.Context:
     context = contextvars.Context()
-    for variable, value in pairs(list(parts)):
-        context.run(contextvars.ContextVar.set, variable, value)
+    tokens = {name: context.run(contextvars.ContextVar.set, name, value) for name, value in pairs(list(parts))}
+    context.run(_FIRST_TOKENS.set, tokens)
     return context
+
+
+def _token_parts(token: contextvars.Token[Any]) -> list[Any]:
+    """Returns the variable, the context unless the token was used, and the earlier value if there was one."""
+    context = next(each for each in gc.get_referents(token) if type(each) is contextvars.Context)
+    is_used = repr(token).startswith("<Token used") or token.var not in context
+    return [token.var, None if is_used else context, *([] if token.old_value is token.MISSING else [token.old_value])]
+
+
+def _token(variable: contextvars.ContextVar[Any], context: contextvars.Context | None, *old: Any) -> Any:
+    assign = functools.partial(contextvars.ContextVar.set, variable)
+    if context is None:
+        context = contextvars.Context()
+        context.run(contextvars.ContextVar.reset, variable, token := context.run(assign, None))
+        return token
+    if not old:
+        return context[_FIRST_TOKENS][variable]
+    return context.run(assign, context.run(assign, old[0]).old_value)

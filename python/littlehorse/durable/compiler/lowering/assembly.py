@@ -19,23 +19,26 @@ _LINEAR_BLOCKS_MAX = 4
 class Lowering(ast.NodeTransformer):
     """Gives each coroutine function and generator function its blocks, as `blocks_`, whose statements become its body."""
 
-    def __init__(self, refuse: Callable[[str, Any], None], main: ast.AST | None) -> None:
+    def __init__(self, refuse: Callable[[str, Any], None], main: ast.AST | None, tracks_all: bool = False) -> None:
+        """With `tracks_all`, plain functions report what they use too. Those inside lowered ones always do."""
         self.functions: list[Statements] = []
-        self._refuse, self._main = refuse, main
+        self._refuse, self._main, self._tracks_all = refuse, main, tracks_all
 
     def visit_FunctionDef(self, node: Any) -> Any:
         """Lowers a function, and those in it."""
+        needs_blocks, tracks_all, self._tracks_all = is_lowered(node), self._tracks_all, False
+        nodes = list(own_nodes(*node.body))
+        for call in nodes if needs_blocks else ():
+            if isinstance(call, ast.Call) and getattr(call.func, "id", "") == "super" and not call.args:
+                call.args = [expression(name, call) for name in ("__class__", *parameter_names(node.args)[:1])]
         hoisting = Comprehensions()
         body = [hoisting.visit(statement) for statement in node.body]
         node.body = hoisting.functions + body
-        needs_blocks = is_lowered(node)
         self.generic_visit(node)
+        self._tracks_all = tracks_all
         if not needs_blocks:
+            vars(node).update({"kind_": ""} if tracks_all else {})
             return node
-        nodes = list(own_nodes(*node.body))
-        for call in nodes:
-            if isinstance(call, ast.Call) and getattr(call.func, "id", "") == "super" and not call.args:
-                call.args = [expression(name, call) for name in ("__class__", *parameter_names(node.args)[:1])]
         yields = any(isinstance(each, (ast.Yield, ast.YieldFrom)) for each in nodes)
         function = Statements(node, self._refuse, node is self._main)
         vars(node)["outer_"] = sorted(declared_names(node, ast.Nonlocal))
@@ -61,7 +64,7 @@ class Assembly(ast.NodeTransformer):
     def visit_FunctionDef(self, node: Any) -> Any:
         """Assembles a function, and those in it."""
         if not hasattr(node, "blocks_"):
-            return self.generic_visit(node)
+            return self.generic_visit(Tracking().visit(node) if hasattr(node, "kind_") else node)
         function: Statements = node.blocks_
         blocks = [[self.visit(it) for it in _reported(block, function)] for block in function.blocks]
         names = sorted({*function.locals, *function.temporaries} - {it.name for it in getattr(node, "type_params", ())})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import copy
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
@@ -33,12 +34,21 @@ class Site:
     """The variables that may be read later."""
 
 
+def _head(statement: Any) -> str:
+    """Returns the first line of a statement."""
+    head = copy.copy(statement)
+    vars(head).update((name, []) for name in ("body", "orelse", "handlers", "finalbody", "cases") if hasattr(head, name))
+    return ast.unparse(head).partition("\n")[0]
+
+
 class Blocks:
     """The blocks of one function. A block ends with a `return` of an action of `machine/frames.py`."""
 
     def __init__(self, node: Any, refuse: Callable[[str, Any], None], is_main: bool) -> None:
         self.node, self.refuse, self.is_main = node, refuse, is_main
         self.locals = local_names(node)
+        self.generators = {it.name for it in node.body if getattr(it, "kind_", "") == "Generator"}
+        """The names of its inner generator functions."""
         self.blocks: list[list[ast.stmt]] = [[]]
         self.handlers_of: dict[int, Handlers] = {0: ()}
         """The `try` statements that are open at some point of each block."""
@@ -76,7 +86,7 @@ class Blocks:
 
     def temporary(self) -> str:
         """Returns a hidden variable, which is cleared after the current statement."""
-        self.in_use.append(ast.unparse(self.at).partition("\n")[0] if self.at is not self.node else "")
+        self.in_use.append(_head(self.at) if self.at is not self.node else "")
         self.temporaries.add(name := f"_t{len(self.in_use)}_")
         return name
 

@@ -7,7 +7,14 @@ from typing import Any
 
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.templates import expression
-from littlehorse.durable.compiler.names import COMPREHENSIONS, SCOPES, suspends
+from littlehorse.durable.compiler.names import COMPREHENSIONS, SCOPES, static_value, suspends
+
+
+def _has_receiver(call: ast.Call) -> bool:
+    """Returns whether a call is that of a method, of an object that a run may store."""
+    if not isinstance(call.func, ast.Attribute) or hasattr(call.func, "static_"):
+        return False
+    return static_value(getattr(call.func.value, "func", None)) is not super
 
 
 class Expressions(Blocks):
@@ -37,7 +44,7 @@ class Expressions(Blocks):
             node.value = self.value(node.value)
         elif isinstance(node, COMPREHENSIONS):
             node.generators[0].iter = self.value(node.generators[0].iter)
-        elif isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and not hasattr(node.func, "static_"):
+        elif isinstance(node, ast.Call) and _has_receiver(node):
             self._method_call(node)
         else:
             old = [each for each in ast.iter_child_nodes(node) if isinstance(each, (ast.expr, ast.keyword))]
@@ -51,12 +58,10 @@ class Expressions(Blocks):
         node.func.value = self.value(node.func.value)
         if suspends(*node.args, *node.keywords):
             node.func.value = self.keep(node.func.value)
-            self.emit(
-                f"_rt_.inspected(V).{node.func.attr}"
-                if node.func.attr in ("append", "add", "extend")
-                else f"_rt_.receiver(V, {node.func.attr!r}).{node.func.attr}",
-                V=node.func.value,
-            )
+            if node.func.attr not in ("append", "add", "extend"):  # a missing method fails before the arguments
+                self.emit(f"_rt_.receiver(V, {node.func.attr!r}).{node.func.attr}", V=node.func.value)
+            else:
+                self.emit(f"_rt_.inspected(V).{node.func.attr}", V=node.func.value)
             parts = self.in_order([*node.args, *node.keywords])
             node.args, node.keywords = parts[: len(node.args)], parts[len(node.args) :]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import copy
+import inspect
 from typing import Any
 
 from littlehorse.durable.compiler.lowering.expressions import Expressions
@@ -139,12 +140,12 @@ class Statements(Expressions):
         self.add(node.orelse, self.at)
         self.jump(end, end)
 
-    def _while(self, node: Any, first: list[Any] | None = None) -> None:
+    def _while(self, node: Any) -> None:
         again, otherwise, end = self.labels(3)
         self.jump(again, again)
         self.emit(f"if not C: {self.goto(otherwise)}", C=self.value(node.test))
         self.loops.append((again, end, len(self.open)))
-        self.add([*(first or ()), *node.body])
+        self.add(node.body)
         self.loops.pop()
         self.jump(again, otherwise)
         self.add(node.orelse)
@@ -158,7 +159,18 @@ class Statements(Expressions):
         )
         loop = copy.copy(node)
         loop.test = expression(f"(X := {fetch}) is not _rt_.END", node, I=items, X=(item := self.temporary()))
-        self._while(loop, statements("T = X", node, T=node.target, X=item))
+        loop.body = statements("T = X", node, T=node.target, X=item) + node.body
+        if self._is_new_generator(source):  # CPython closes it when the loop has dropped the only reference
+            self.lower("try: LOOP\nfinally: I.close()", LOOP=[ast.copy_location(ast.While(loop.test, loop.body, loop.orelse), node)], I=items)
+        else:
+            self._while(loop)
+
+    def _is_new_generator(self, source: Any) -> bool:
+        """Returns whether an expression calls a global or local generator function by its name."""
+        function = getattr(source, "func", None)
+        if hasattr(function, "static_") or not isinstance(function, ast.Name):
+            return inspect.isgeneratorfunction(static_value(function))
+        return function.id in self.generators
 
     def _with(self, node: Any) -> None:
         item, *others = node.items

@@ -97,18 +97,24 @@ class Tracking(ast.NodeTransformer):
         node.operand = self._through("inspected" if isinstance(node.op, ast.Not) else "touch", node.operand)
         return node
 
+    def visit_If(self, node: Any) -> Any:
+        """Does the same for a condition."""
+        test, node.test = node.test, ast.Constant(None)
+        self.generic_visit(node)
+        node.test = self._through("inspected", test)
+        return node
+
+    visit_While = visit_IfExp = visit_If  # noqa: N815
+
     def visit_Call(self, node: ast.Call) -> Any:
         """Leaves arguments to a callee that reports its own reads."""
         callee, function = static_value(node.func), node.func
-        is_runtime = isinstance(function, ast.Attribute) and getattr(function.value, "id", "") == "_rt_"
-        is_lowered = inspect.iscoroutinefunction(callee) and inspect.isfunction(callee)
+        is_runtime = getattr(getattr(function, "value", None), "id", "") == "_rt_" and vars(function)["attr"] in _RAW_ARGUMENTS
+        flags = callee.__code__.co_flags if inspect.isfunction(callee) else 0
+        is_lowered = flags & inspect.CO_COROUTINE and not flags & inspect.CO_VARARGS
         if callee is len and len(node.args) == 1:
             node.args = [self._through("inspected", node.args[0])]
-        elif (
-            is_lowered
-            or isinstance(callee, (TaskDefinition, WorkflowDefinition))
-            or (is_runtime and function.attr in _RAW_ARGUMENTS)
-        ):  # type: ignore[attr-defined]
+        elif is_lowered or is_runtime or isinstance(callee, (TaskDefinition, WorkflowDefinition)):
             node.args = [self._raw(each) for each in node.args]
         else:
             node.args = [self.visit(each) for each in node.args]
