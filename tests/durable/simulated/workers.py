@@ -6,7 +6,6 @@ import enum
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import SimpleNamespace
-from typing import Any
 from unittest import mock
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
@@ -80,9 +79,13 @@ class Fleet:
 
 
 def _require_stored(state: RunState) -> None:
-    for entry in list(state.heap.reached([id(state.loop)], lambda entry: entry.parts)):
-        before: list[Any] = entry.parts
-        if isinstance(entry.value, set) and entry.value == set(before):  # its order depends on its history
-            continue
-        if entry.shape.tag != heap.LOST and state.heap._changed_row(entry):
-            raise MissedChange(f"the {type(entry.value).__name__} {before} has become {entry.parts}")
+    for entry in state.heap.reached([id(state.loop)], lambda entry: entry.parts):
+        old, new = entry.parts, [] if entry.shape.tag == heap.LOST else entry.shape.parts(entry.value)
+        if isinstance(entry.value, set):  # its order depends on its history
+            is_stored = entry.value == set(old)
+        elif entry.shape.tag == "iterator":  # an exhausted one has several forms
+            is_stored = list(entry.shape.make(*old)) == list(entry.shape.make(*new))
+        else:
+            is_stored = heap._is_same(tuple(old), tuple(new))
+        if not is_stored:
+            raise MissedChange(f"the {type(entry.value).__name__} {old} has become {new}")

@@ -160,6 +160,8 @@ class Freezer:
         """Returns the entry for an object that a unit uses. A computed constant is frozen only if it `is_needed`."""
         value = substitute(value)
         if (name := runtime_name(value)) is not None:
+            if user is not None:
+                user.uses.add(name)
             return name
         callers = (*user.callers, Location(user.file, line)) if user and line and not user.is_library else ()
         is_rebound = variable is not None and variable.name in _assigned_names(variable, user)

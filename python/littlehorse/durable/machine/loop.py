@@ -24,7 +24,19 @@ _log = logging.getLogger("asyncio")
 class Loop(Tracked):
     """The asyncio tasks and open operations of a run, which share one series of numbers."""
 
-    __slots__ = ("conditions", "count", "frame", "inputs", "main", "neglected", "operations", "queued", "random", "tasks", "unread")
+    __slots__ = (
+        "conditions",
+        "count",
+        "frame",
+        "inputs",
+        "main",
+        "neglected",
+        "operations",
+        "queued",
+        "random",
+        "tasks",
+        "unread",
+    )
 
     def __init__(self) -> None:
         self.count = 0

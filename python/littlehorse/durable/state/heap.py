@@ -91,7 +91,7 @@ def _is_same(old: Any, new: Any) -> bool:
         return old is new
     if cls is tuple:
         return len(old) == len(new) and all(map(_is_same, old, new))
-    return cls in (int, str, bytes) and bool(old == new)
+    return bool(old == new) if cls in (int, str, bytes) else cls in (float, range) and repr(old) == repr(new)
 
 
 class Heap:

@@ -153,7 +153,9 @@ def _fill_exception(error: BaseException, parts: list[Any]) -> None:
 def is_local_class(cls: type) -> bool:
     """Returns whether a function of the frozen code has defined a plain class, which is therefore stored by value."""
     is_own = "<locals>" in cls.__qualname__ and hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE)
-    is_plain = type(cls) in (type, abc.ABCMeta) and not hasattr(cls, "__dataclass_fields__") and not hasattr(cls, "_fields")
+    is_plain = (
+        type(cls) in (type, abc.ABCMeta) and not hasattr(cls, "__dataclass_fields__") and not hasattr(cls, "_fields")
+    )
     return LOCAL in vars(cls) or (is_own and is_plain)
 
 
@@ -169,7 +171,9 @@ def _class_parts(cls: type) -> list[Any]:
 
 
 def _class(module: str, qualname: str, is_abstract: bool, slots: Any, bases: tuple[type, ...]) -> type:
-    members = {"__module__": module, "__qualname__": qualname, LOCAL: True} | ({} if slots is None else {"__slots__": slots})
+    members = {"__module__": module, "__qualname__": qualname, LOCAL: True} | (
+        {} if slots is None else {"__slots__": slots}
+    )
     return (abc.ABCMeta if is_abstract else type)(qualname.rpartition(".")[2], bases, members)
 
 
@@ -226,7 +230,9 @@ _PYDANTIC = {
     "TzInfo": Shape("timezone", lambda it: [it.utcoffset(None)], BY_TAG["timezone"].make),
     "Url": Shape("url", lambda it: [str(it)], lambda text: sys.modules["pydantic_core"].Url(text)),
 }
-BY_TAG.update((it.tag, it) for it in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION, MEMBER, MESSAGE, CLASS, *_PYDANTIC.values()))
+BY_TAG.update(
+    (it.tag, it) for it in (INSTANCE, CONTAINER, IMMUTABLE, EXCEPTION, MEMBER, MESSAGE, CLASS, *_PYDANTIC.values())
+)
 
 
 def shape_of_class(cls: type) -> Shape:

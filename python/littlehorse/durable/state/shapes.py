@@ -242,7 +242,8 @@ def _owner(value: Any) -> Any:
     return next((each for each in gc.get_referents(value) if isinstance(each, dict)), {})
 
 
-def _dict_iterator_parts(view: str, step: int, value: Any) -> list[Any]:
+def _dict_iterator_parts(value: Any) -> list[Any]:
+    view, step = _DICT_ITERATORS[type(value)]
     owner, left = _owner(value), operator.length_hint(value)
     try:
         _ = left or value.__reduce__()
@@ -266,10 +267,12 @@ def _view(owner: dict[Any, Any], name: str) -> Any:
 
 
 _add(list(VIEWS), Shape("view", lambda it: [_owner(it), VIEWS[type(it)]], _view))
-for _name in ("keys", "values", "items"):
-    for _step, _direction in ((1, iter), (-1, reversed)):
-        _parts = functools.partial(_dict_iterator_parts, _name, _step)
-        _add(type(_direction(_view({}, _name))), Shape("dict-iterator", _parts, _dict_iterator))
+_DICT_ITERATORS = {
+    type(direction(_view({}, name))): (name, step)
+    for name in VIEWS.values()
+    for step, direction in ((1, iter), (-1, reversed))
+}
+_add(list(_DICT_ITERATORS), Shape("dict-iterator", _dict_iterator_parts, _dict_iterator))
 _add(types.MappingProxyType, Shape("mapping-proxy", gc.get_referents, types.MappingProxyType))
 
 
@@ -293,11 +296,10 @@ def _iterator(items: Any, is_reversed: bool, index: int | None) -> Iterator[Any]
 
 _SEQUENCES: Iterable[Any] = ([], (), "", "\xe4", b"", bytearray(), range(0), range(2**64), collections.deque())
 _COPIED: Iterable[Any] = (set(), collections.OrderedDict())
-"""Containers whose iterators are stored as their remaining items."""
+"""Containers whose iterators are stored as those of lists of their remaining items."""
 
-_add([type(iter(each)) for each in _SEQUENCES], Shape("iterator", _iterator_parts, _iterator))
-_add([reversed, type(reversed([]))], BY_TAG["iterator"])
-_add([type(iter(each)) for each in _COPIED], Shape("rest", lambda it: it.__reduce__()[1][0], lambda *rest: iter(rest)))
+_ITERATORS = [reversed, type(reversed([])), *(type(iter(each)) for each in (*_SEQUENCES, *_COPIED))]
+_add(_ITERATORS, Shape("iterator", _iterator_parts, _iterator))
 
 
 def _arguments(value: Any) -> list[Any]:
@@ -351,6 +353,15 @@ def _method(owner: Any, function: Any) -> Any:
 
 
 _add([types.MethodType, types.BuiltinMethodType, types.MethodWrapperType], Shape("method", _method_parts, _method))
+
+
+def _descriptor(cls: type, name: str) -> Any:
+    if type(found := vars(cls)[name]) is not types.MethodDescriptorType or name.startswith("_"):
+        raise ValueError(f"{name} is no built-in method")
+    return found
+
+
+_add(types.MethodDescriptorType, Shape("descriptor", _attributes("__objclass__", "__name__"), _descriptor))
 
 _FORMS: dict[str, Any] = {
     name: getattr(typing, name) for name in ("Annotated", "Literal", "Union", "Final", "ClassVar")

@@ -37,7 +37,9 @@ class Site:
 def _head(statement: Any) -> str:
     """Returns the first line of a statement."""
     head = copy.copy(statement)
-    vars(head).update((name, []) for name in ("body", "orelse", "handlers", "finalbody", "cases") if hasattr(head, name))
+    vars(head).update(
+        (name, []) for name in ("body", "orelse", "handlers", "finalbody", "cases") if hasattr(head, name)
+    )
     return ast.unparse(head).partition("\n")[0]
 
 

@@ -161,7 +161,11 @@ class Statements(Expressions):
         loop.test = expression(f"(X := {fetch}) is not _rt_.END", node, I=items, X=(item := self.temporary()))
         loop.body = statements("T = X", node, T=node.target, X=item) + node.body
         if self._is_new_generator(source):  # CPython closes it when the loop has dropped the only reference
-            self.lower("try: LOOP\nfinally: I.close()", LOOP=[ast.copy_location(ast.While(loop.test, loop.body, loop.orelse), node)], I=items)
+            self.lower(
+                "try: LOOP\nfinally: I.close()",
+                LOOP=[ast.copy_location(ast.While(loop.test, loop.body, loop.orelse), node)],
+                I=items,
+            )
         else:
             self._while(loop)
 

@@ -109,7 +109,9 @@ class Tracking(ast.NodeTransformer):
     def visit_Call(self, node: ast.Call) -> Any:
         """Leaves arguments to a callee that reports its own reads."""
         callee, function = static_value(node.func), node.func
-        is_runtime = getattr(getattr(function, "value", None), "id", "") == "_rt_" and vars(function)["attr"] in _RAW_ARGUMENTS
+        is_runtime = (
+            getattr(getattr(function, "value", None), "id", "") == "_rt_" and vars(function)["attr"] in _RAW_ARGUMENTS
+        )
         flags = callee.__code__.co_flags if inspect.isfunction(callee) else 0
         is_lowered = flags & inspect.CO_COROUTINE and not flags & inspect.CO_VARARGS
         if callee is len and len(node.args) == 1:
