@@ -48,6 +48,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.RunHistory.cancellation").boxed(".lhinternal.RunHistory.activations");
     config.boxed(".lhinternal.NodeRecord.activation").boxed(".lhinternal.NodeRecord.step");
     config.boxed(".lhinternal.ThreadState.branch");
+    config.boxed(".lhinternal.NodeRecord.delivery").boxed(".lhinternal.RunHistory.renewal");
     config.boxed(".lhinternal.RunHistory.trace").boxed(".lhinternal.RunWf.trace").boxed(".lhinternal.RerunWfRun.trace");
     for message in ["RunHistory", "RunWf", "RerunWfRun"] {
         config.boxed(format!(".lhinternal.{message}.unsampled_trace"));

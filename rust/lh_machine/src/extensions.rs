@@ -47,6 +47,18 @@ pub const GUARDED: &str = "@guarded";
 /// Marks an awaited node that its thread enters again after each outcome (03/E-1104).
 pub const REPEATED: &str = "@repeated";
 
+/// Marks a RUN_CHILD_WF node whose run gets no parent (03/E-1162).
+pub const DETACHED: &str = "@detached";
+
+/// Marks a THROW_EVENT node that sends an ExternalEvent to a run or a correlation key (03/E-1163).
+pub const SENDING: &str = "@sending";
+
+/// Marks a THROW_EVENT node that stores the reply to a request (03/E-1164).
+pub const REPLYING: &str = "@replying";
+
+/// Marks a RUN_CHILD_WF node at which the run itself continues as new (03/E-1165).
+pub const RENEWING: &str = "@renewing";
+
 fn mark_of(handler: &pb::FailureHandlerDef) -> Option<&str> {
     match &handler.failure_to_catch {
         Some(FailureToCatch::SpecificFailure(name)) => Some(name.as_str()),
@@ -56,7 +68,8 @@ fn mark_of(handler: &pb::FailureHandlerDef) -> Option<&str> {
 
 /// Returns whether a handler only marks its node, and handles no failure.
 pub fn is_mark(handler: &pb::FailureHandlerDef) -> bool {
-    mark_of(handler).is_some_and(|name| [EXCLUSIVE, AWAITED, GUARDED, REPEATED].contains(&name))
+    let marks = [EXCLUSIVE, AWAITED, GUARDED, REPEATED, DETACHED, SENDING, REPLYING, RENEWING];
+    mark_of(handler).is_some_and(|name| marks.contains(&name))
 }
 
 /// Returns whether a node has this mark.

@@ -360,6 +360,11 @@ impl MachineVersion {
         self.0 >= 12
     }
 
+    /// Returns whether a tree of runs can be 80 deep. Before version 12, it could be 64 deep (03/E-1166).
+    pub fn nests_deeper(self) -> bool {
+        self.0 >= 12
+    }
+
     /// Returns whether the store contains the machine version that it was written with, so that no older program opens
     /// it. Programs up to version 6 do not check it.
     pub fn is_stored(self) -> bool {

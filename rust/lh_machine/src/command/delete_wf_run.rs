@@ -11,7 +11,9 @@ use crate::{
     mutants::{self, Mutant},
     pb::{self, LhStatus},
     run::{
-        NodeRunRef, Run, TaskRunRef, advance, correlation, deadline, early_events, is_terminal,
+        NodeRunRef, Run, TaskRunRef,
+        activation::renewal,
+        advance, correlation, deadline, early_events, is_terminal,
         related_runs::{self, Children},
         task_run_ref,
     },
@@ -44,9 +46,10 @@ impl CommandBehavior for pb::DeleteWfRunRequest {
 
     /// Deletes the run, whatever its status. It need not exist (03/E-941).
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let Some(run) = self.id.as_ref().and_then(|id| state.take_run(&key::run(tenant, id))) else {
+        let Some(mut run) = self.id.as_ref().and_then(|id| state.take_run(&key::run(tenant, id))) else {
             return Ok(Reply::Done);
         };
+        run.history.renewal = None;
         delete(state, stamp, run, FIRST, effects);
         Ok(Reply::Done)
     }
@@ -105,7 +108,7 @@ fn positions(run: &Run, from: NodeRunRef) -> impl Iterator<Item = NodeRunRef> + 
     .chain(thrown.map(|position| NodeRunRef::new(WORKFLOW_EVENTS, position)))
 }
 
-/// Deletes the run from a position on, up to the limit of one command.
+/// Deletes the run from a position on, up to the limit of one command. One that continues as new then begins again.
 pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: NodeRunRef, effects: &mut Effects) {
     trace::end_deleted(&mut run, stamp.now_ms, &mut state.ended_spans);
     state.ended_runs.push(run.key.clone());
@@ -142,7 +145,9 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     let mut context = state.context(stamp, effects);
     deadline::cancel_timer(&mut run, &mut context);
     correlation::unregister_all(&mut run, &mut context);
-    limits::run_start::return_permits(&mut run, &mut context);
+    if run.history.renewal.is_none() {
+        limits::run_start::return_permits(&mut run, &mut context);
+    }
     let leaves_index = mutants::is_on(Mutant::IndexLeftByDelete);
     for entry in run.stored.index.iter().filter(|_| !leaves_index) {
         context.writes.insert(entry.clone(), None);
@@ -155,6 +160,12 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     }
     context.writes.extend(run.stored.large_values.keys(&run.key).map(|key| (key, None)));
     state.count_changes.change(run.stored.counted.as_ref(), None);
+    if let Some(next) = run.history.renewal.take() {
+        let mut context = state.context_with_ancestors(&run.tenant, &id, stamp, effects);
+        let run = advance::advance(renewal::next_generation(run, *next, &mut context), &mut context);
+        let related_runs = context.related_runs;
+        return state.put_back(run, related_runs);
+    }
     let left: Vec<ChildRun> = std::mem::take(&mut run.children).into_values().collect();
     if id.parent_wf_run_id.is_some() {
         state.mark_deleted(&run.key, Children::new());
@@ -241,7 +252,7 @@ fn remaining_ms(run: &Run, at: TaskRunRef, task_run: &pb::TaskRun, now_ms: i64) 
 /// Schedules the next part of a deletion, and halts all threads, so that no NodeRuns are added to the deleted part.
 fn schedule_next_part(run: &mut Run, next: NodeRunRef, now_ms: i64) {
     for thread in &mut run.wf_run.thread_runs {
-        if !is_terminal(thread.status()) {
+        if !is_terminal(thread.status()) && run.history.renewal.is_none() {
             thread.set_status(LhStatus::Halted);
             let reason = pb::thread_halt_reason::Reason::ManualHalt(pb::ManualHalt { meaning_of_life: true });
             thread.halt_reasons = vec![pb::ThreadHaltReason { reason: Some(reason) }];

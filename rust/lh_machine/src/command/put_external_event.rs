@@ -1,7 +1,7 @@
 //! Executes PutExternalEvent: posts an event to a WfRunId, whether or not such a WfRun exists (spec 05 section 3).
 
 use crate::{
-    Effects, Rejection, RejectionCode, Reply, Stamp, State,
+    Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     key,
     missing_records::ancestor_records,
@@ -51,7 +51,7 @@ impl CommandBehavior for pb::PutExternalEventRequest {
         if key::path(wf_run_id).iter().any(|id| id.contains('/')) {
             return Err(Rejection::invalid("The id of a WfRun must not contain '/'."));
         }
-        require_depth(wf_run_id)?;
+        require_depth(wf_run_id, MachineVersion::from_stamp(stamp))?;
         let run_key = key::run(tenant, wf_run_id);
         check_new(state, &run_key, &id, self)?;
         let content = content(state, tenant, &definition, self.content.clone().unwrap_or_default())?;

@@ -5,13 +5,13 @@ use super::{correlated_event, run_wf, scheduled_wf_run};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
-    internal::{self, PermitDecision, permit_decision, receive_message::Message},
+    internal::{self, PermitDecision, node_request::Target, permit_decision, receive_message::Message},
     key,
     limits::{Requester, attempt, delayed_rescue, permit_pools, run_start},
     missing_records::{ancestor_records, family_records},
     mutants::{self, Mutant},
     outbox, pb,
-    run::{NodeRunRef, Run, advance, correlation, edge, events},
+    run::{NodeRunRef, Run, activation::node_request, advance, correlation, edge, events},
 };
 
 /// The record that a message concerns.
@@ -46,6 +46,12 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
         Message::CountPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::CancelWfRun(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
         Message::ContinueRescue(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
+        Message::NodeRequest(message) => Some(match message.target.as_ref()? {
+            Target::Start(start) => MessageTarget::Start(start),
+            Target::Run(id) => MessageTarget::Run(id),
+            Target::Key(id) => MessageTarget::Correlation(id),
+        }),
+        Message::NodeAnswer(message) => message.sender.as_ref()?.wf_run_id.as_ref().map(MessageTarget::Run),
     }
 }
 
@@ -122,6 +128,8 @@ impl CommandBehavior for internal::ReceiveMessage {
             }
             // It is refused if the run has ended or was deleted meanwhile.
             Some(Message::CancelWfRun(message)) => drop(message.apply(state, stamp, tenant, effects)),
+            Some(Message::NodeRequest(message)) => node_request::on_request(state, stamp, tenant, message, effects),
+            Some(Message::NodeAnswer(message)) => node_request::on_answer(state, stamp, tenant, message, effects),
             Some(Message::StartRefused(message)) => {
                 scheduled_wf_run::record_refusal(state, stamp, tenant, message, effects);
             }

@@ -11,7 +11,7 @@ use crate::{
     pb,
     read::{public_wf_run, response_size::fit},
     request_size,
-    run::{Run, control::cancellation, early_events::EarlyEvents, events, related_runs, start},
+    run::{Run, control::cancellation, early_events::EarlyEvents, events, related_runs, scope::masking, start},
     spec::CompiledWfSpec,
     trace,
 };
@@ -47,7 +47,7 @@ impl CommandBehavior for internal::RunWf {
     /// Checks the request in the order of 03 section 2.2, then starts thread 0 and advances the run.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let request = self.request.as_ref().ok_or_else(|| Rejection::invalid("The request is empty."))?;
-        let (spec, id) = check(state, tenant, request)?;
+        let (spec, id) = check(state, tenant, request, MachineVersion::from_stamp(stamp))?;
         let definitions = state.definitions.of(tenant);
         let values = start::initial_values(
             &spec,
@@ -78,7 +78,8 @@ impl CommandBehavior for internal::RunWf {
         let spec = run.spec.clone();
         let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
         start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, values, &mut context);
-        run_start::schedule(&mut run, Some(self), &mut context);
+        masking::mask_inputs(&mut run, 0, &self.masked_inputs, &context);
+        run_start::schedule(&mut run, Some(self).filter(|it| !it.is_from_node), &mut context);
         let run = run_start::advance_unless_undecided(run, &mut context);
         let wf_run = Box::new(fit(public_wf_run(&run, context.machine_version)));
         let reply = match run_start::may_be_refused_by(&run, &context) {
@@ -118,6 +119,7 @@ fn check(
     state: &State,
     tenant: &str,
     request: &pb::RunWfRequest,
+    version: MachineVersion,
 ) -> Result<(Arc<CompiledWfSpec>, pb::WfRunId), Rejection> {
     if request.wf_spec_name.is_empty() {
         return Err(Rejection::invalid("Missing required argument 'wf_spec_name'."));
@@ -135,7 +137,7 @@ fn check(
         .wf_spec(tenant, &request.wf_spec_name, request.major_version, request.revision)
         .ok_or_else(|| Rejection::not_found(format!("Couldn't find specified WfSpec {}.", request.wf_spec_name)))?;
     let run_id = pb::WfRunId { id, parent_wf_run_id: request.parent_wf_run_id.clone().map(Box::new) };
-    require_depth(&run_id)?;
+    require_depth(&run_id, version)?;
     let run_key = key::run(tenant, &run_id);
     if state.run(&run_key).is_some_and(run_start::is_undecided) {
         // The server repeats the command.

@@ -186,8 +186,7 @@ pub(super) fn start(record: &mut Run, due_ms: i64, was_missed: bool, context: &m
         id_is_generated: true,
         schedule_id,
         scheduled_ms: due_ms,
-        trace: None,
-        unsampled_trace: None,
+        ..Default::default()
     };
     let message = Message::RunWf(run_wf);
     context.effects.pending_messages.push(PendingMessage { target_shard, tenant: record.tenant.to_string(), message });

@@ -59,6 +59,10 @@ pub(super) fn take(
     let id = id.ok_or_else(|| Rejection::invalid("Missing required field wf_run_id."))?;
     let run_key = key::run(tenant, id);
     let id_text = || key::path(id).join("_");
+    if state.run(&run_key).is_some_and(|run| run.history.renewal.is_some()) {
+        let text = format!("WfRun {} is about to continue as new: try again.", id_text());
+        return Err(Rejection::new(crate::RejectionCode::Unavailable, text));
+    }
     let run = state.run(&run_key).filter(|run| !run.is_being_deleted());
     let run = run.ok_or_else(|| Rejection::not_found(format!("Couldn't find WfRun {}.", id_text())))?;
     if !(0..=run.wf_run.greatest_threadrun_number).contains(&thread) {

@@ -1,5 +1,6 @@
 //! Executes nodes by kind: the action on arrival, and the check whether a node is finished. Each kind has its own file.
 
+mod delivery;
 mod error_text;
 mod exit;
 pub mod external_event;
@@ -18,7 +19,7 @@ mod wait_for_condition;
 pub(crate) mod wait_for_threads;
 
 use crate::{
-    pb,
+    extensions, pb,
     run::{NodeRunRef, Run, activation, control::abandonment},
     state::Context,
 };
@@ -58,8 +59,9 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
     let Some(node_run) = run.nodes.get_mut(&node_ref).and_then(|record| record.node_run.as_mut()) else {
         return Ok(());
     };
-    let node = spec.node(&node_run.thread_spec_name, &node_run.node_name).and_then(|node| node.node.as_ref());
-    match chosen.as_ref().or(node) {
+    let node = spec.node(&node_run.thread_spec_name, &node_run.node_name);
+    let has_mark = |mark| spec.is_resumable && node.is_some_and(|node| extensions::has_mark(node, mark));
+    match chosen.as_ref().or(node.and_then(|node| node.node.as_ref())) {
         // The contract reports a NOP as `entrypoint` (03 section 5).
         Some(Node::Entrypoint(_) | Node::Nop(_)) => {
             node_run.node_type = Some(NodeType::Entrypoint(pb::EntrypointRun {}));
@@ -99,7 +101,11 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
         }
         Some(Node::RunChildWf(child)) => {
             node_run.node_type = Some(NodeType::RunChildWf(pb::RunChildWfNodeRun::default()));
-            run_child_wf::arrive(run, node_ref, child, context)
+            match (has_mark(extensions::DETACHED), has_mark(extensions::RENEWING)) {
+                (true, _) => delivery::start(run, node_ref, child, context),
+                (_, true) => activation::renewal::begin(run, node_ref, child, context),
+                _ => run_child_wf::arrive(run, node_ref, child, context),
+            }
         }
         Some(Node::WaitForChildWf(wait)) => {
             node_run.node_type = Some(NodeType::WaitForChildWf(pb::WaitForChildWfNodeRun::default()));
@@ -111,7 +117,11 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
         }
         Some(Node::ThrowEvent(throw)) => {
             node_run.node_type = Some(NodeType::ThrowEvent(pb::ThrowEventNodeRun::default()));
-            throw_event::arrive(run, node_ref, throw, context)
+            match (has_mark(extensions::SENDING), has_mark(extensions::REPLYING)) {
+                (true, _) => delivery::send_event(run, node_ref, throw, context),
+                (_, true) => delivery::reply(run, node_ref, throw, context),
+                _ => throw_event::arrive(run, node_ref, throw, context),
+            }
         }
         Some(Node::UserTask(task)) => {
             node_run.node_type = Some(NodeType::UserTask(pb::UserTaskNodeRun::default()));
@@ -142,7 +152,11 @@ pub fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) 
     if let Some(failure) = node_run.failures.last() {
         return if failure.was_properly_handled { NodeProgress::Handled } else { NodeProgress::Waiting };
     }
+    if let Some(progress) = run.nodes.get(&node_ref).and_then(|it| delivery::progress(it.delivery.as_deref()?)) {
+        return progress;
+    }
     match &node_run.node_type {
+        Some(NodeType::RunChildWf(_)) if run.history.renewal.is_some() => NodeProgress::Waiting,
         Some(NodeType::Entrypoint(_) | NodeType::ThrowEvent(_)) => NodeProgress::done(context),
         Some(NodeType::ExternalEvent(_)) => external_event::progress(run, node_ref, context),
         Some(NodeType::StartThread(started)) => start_thread::progress(started, context),

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::NodeProgress;
 use crate::{
-    Rejection, check, key,
+    MachineVersion, Rejection, check, internal, key,
     limits::run_start,
     pb::{self, node_run::NodeType, run_child_wf_node::WfSpec, variable_value::Value},
     run::{
@@ -24,15 +24,77 @@ use crate::{
 /// (03/E-307).
 const STARTED_MAX: usize = 10_000;
 
-/// Maximum depth of a tree of runs. Ids are nested messages, and decoders limit the nesting.
-pub const DEPTH_MAX: usize = 64;
+/// Maximum depth of a tree of runs. Ids are nested messages, and decoders accept 100 levels: a request may use 84 of
+/// them, and has up to four around an id.
+pub const DEPTH_MAX: usize = 80;
+
+/// The same before machine version 12.
+const EARLIER_DEPTH_MAX: usize = 64;
 
 /// Rejects the id of a run that would exceed [`DEPTH_MAX`].
-pub fn require_depth(id: &pb::WfRunId) -> Result<(), Rejection> {
-    if key::path(id).len() > DEPTH_MAX {
-        return Err(Rejection::invalid(format!("There can be {DEPTH_MAX} WfRuns above each other.")));
+pub fn require_depth(id: &pb::WfRunId, version: MachineVersion) -> Result<(), Rejection> {
+    let depth_max = if version.nests_deeper() { DEPTH_MAX } else { EARLIER_DEPTH_MAX };
+    if key::path(id).len() > depth_max {
+        return Err(Rejection::invalid(format!("There can be {depth_max} WfRuns above each other.")));
     }
     Ok(())
+}
+
+/// The values with which a node starts a run.
+struct CheckedInputs {
+    spec: Arc<CompiledWfSpec>,
+    values: BTreeMap<String, pb::VariableValue>,
+    masked: Vec<String>,
+    shown: BTreeMap<String, pb::VariableValue>,
+}
+
+fn checked_inputs(
+    run: &Run,
+    thread: i32,
+    node: &pb::RunChildWfNode,
+    context: &Context<'_>,
+) -> Result<CheckedInputs, pb::Failure> {
+    let invalid = |error: VarSubError| failure::value_failure("VAR_SUB_ERROR", error);
+    let spec = spec(run, thread, node, context)?;
+    let entrypoint = spec.wf_spec.entrypoint_thread_name.as_str();
+    let inputs = start::evaluate_inputs(run, thread, (&spec, entrypoint), &node.inputs, context).map_err(invalid)?;
+    let shown = shown_inputs(&inputs, &spec, context);
+    let values = start::initial_values(&spec, entrypoint, inputs.values, &context.definitions.of(&run.tenant))
+        .map_err(|rejected| invalid(VarSubError::new(rejected.message)))?;
+    Ok(CheckedInputs { spec, values, masked: inputs.masked, shown })
+}
+
+fn record_start(run: &mut Run, node_ref: NodeRunRef, id: &pb::WfRunId, inputs: &mut CheckedInputs) {
+    if let Some(NodeType::RunChildWf(started)) = run.node_run_mut(node_ref).and_then(|it| it.node_type.as_mut()) {
+        started.child_wf_run_id = Some(id.clone());
+        started.wf_spec_id = Some(inputs.spec.id.clone());
+        started.inputs = std::mem::take(&mut inputs.shown);
+    }
+}
+
+/// Evaluates all inputs of a node whose run is no child, and returns the command that starts it under this id.
+///
+/// # Errors
+/// The WfSpec does not exist, or does not take the inputs.
+pub(crate) fn command(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    node: &pb::RunChildWfNode,
+    id: pb::WfRunId,
+    context: &Context<'_>,
+) -> Result<internal::RunWf, pb::Failure> {
+    let mut inputs = checked_inputs(run, node_ref.thread, node, context)?;
+    record_start(run, node_ref, &id, &mut inputs);
+    let request = pb::RunWfRequest {
+        wf_spec_name: inputs.spec.id.name.clone(),
+        major_version: Some(inputs.spec.id.major_version),
+        revision: Some(inputs.spec.id.revision),
+        variables: inputs.values,
+        id: Some(id.id),
+        ..Default::default()
+    };
+    let (request, masked_inputs) = (Some(request), inputs.masked);
+    Ok(internal::RunWf { request, is_from_node: true, masked_inputs, ..Default::default() })
 }
 
 /// Evaluates all inputs, then starts the child, which is advanced within the same command.
@@ -43,28 +105,29 @@ pub(super) fn arrive(
     context: &mut Context<'_>,
 ) -> Result<(), pb::Failure> {
     let invalid = |error: VarSubError| failure::value_failure("VAR_SUB_ERROR", error);
-    let spec = spec(run, node_ref.thread, node, context)?;
-    let entrypoint = spec.wf_spec.entrypoint_thread_name.clone();
-    let inputs =
-        start::evaluate_inputs(run, node_ref.thread, (&spec, &entrypoint), &node.inputs, context).map_err(invalid)?;
-    let shown = shown_inputs(&inputs, &spec, context);
-    let values = start::initial_values(&spec, &entrypoint, inputs.values, &context.definitions.of(&run.tenant))
-        .map_err(|rejected| invalid(VarSubError::new(rejected.message)))?;
+    let mut inputs = checked_inputs(run, node_ref.thread, node, context)?;
     let id = child_id(run, node_ref, node, context).map_err(invalid)?;
     if related_runs::child(&run.children, &id.id).is_some() {
         let message = format!("WfRun with id {} already exists!", id.id);
         return Err(failure::technical("CHILD_FAILURE", message));
     }
-    if context.related_runs.started_runs() >= STARTED_MAX || key::path(&id).len() > DEPTH_MAX {
+    let is_too_deep = require_depth(&id, context.machine_version).is_err();
+    if is_too_deep && context.machine_version.nests_deeper() {
+        failure::report_loop(run, context);
+        let message = format!(
+            "Runs can be nested {DEPTH_MAX} deep, and this child would be deeper. Use a loop or continue_as_new() \
+             instead of a chain of children."
+        );
+        return Err(failure::technical("INTERNAL_ERROR", message));
+    }
+    if context.related_runs.started_runs() >= STARTED_MAX || is_too_deep {
         failure::report_loop(run, context);
         let message = "The WfSpec has a tight loop: it started too many WfRuns in one command, or below each other.";
         return Err(failure::technical("INTERNAL_ERROR", message));
     }
-    if let Some(NodeType::RunChildWf(started)) = run.node_run_mut(node_ref).and_then(|it| it.node_type.as_mut()) {
-        started.child_wf_run_id = Some(id.clone());
-        started.wf_spec_id = Some(spec.id.clone());
-        started.inputs = shown;
-    }
+    record_start(run, node_ref, &id, &mut inputs);
+    let CheckedInputs { spec, values, masked, .. } = inputs;
+    let entrypoint = spec.wf_spec.entrypoint_thread_name.clone();
     let below = related_runs::register_child(run, &id.id);
     let mut child = Box::new(start::new_run(&run.tenant, id, spec, context.now_ms));
     let triggering = run.node_run_id(node_ref);
@@ -78,7 +141,7 @@ pub(super) fn arrive(
     }
     let spec = child.spec.clone();
     start::start_thread(&mut child, (&spec, &entrypoint), pb::ThreadType::Entrypoint, None, values, context);
-    masking::mask_inputs(&mut child, 0, &inputs.masked, context);
+    masking::mask_inputs(&mut child, 0, &masked, context);
     run_start::schedule(&mut child, None, context);
     context.related_runs.start(child);
     Ok(())
@@ -126,7 +189,7 @@ fn shown_inputs(
 }
 
 /// Returns the id that the node specifies, otherwise a generated one (03/E-482, E-485).
-fn child_id(
+pub(super) fn child_id(
     run: &Run,
     node_ref: NodeRunRef,
     node: &pb::RunChildWfNode,
@@ -162,7 +225,7 @@ fn text(
 
 /// Generates an id of 32 hex digits in the form of a UUIDv7: the time, then a digest of the batch's random number and
 /// of the position of the node, so that every replica generates the same id and no two ids are equal.
-fn generate_id(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> String {
+pub(super) fn generate_id(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> String {
     let digest = |start: u64| {
         let text = format!("{}-{}-{}-{}", context.seed, run.guid_suffix, node_ref.thread, node_ref.position);
         text.bytes().fold(start, |digest, byte| (digest ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3))

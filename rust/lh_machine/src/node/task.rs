@@ -60,7 +60,10 @@ pub(super) fn new_task_run(
 ) -> Result<(pb::TaskRun, internal::TaskState), VarSubError> {
     let timeout = if node.timeout_seconds == 0 { TIMEOUT_SECONDS_DEFAULT } else { node.timeout_seconds };
     let task_run = pb::TaskRun {
-        id: Some(pb::TaskRunId { wf_run_id: Some(run.id()), task_guid: at.guid(&run.guid_suffix, context.copy) }),
+        id: Some(pb::TaskRunId {
+            wf_run_id: Some(run.id()),
+            task_guid: run.with_generation(at.guid(&run.guid_suffix, context.copy)),
+        }),
         task_def_id: task_def.id.clone(),
         input_variables: inputs(run, at.node_run, node, task_def, context)?,
         source: Some(pb::TaskRunSource {

@@ -203,7 +203,7 @@ pub(super) fn user_task_run(
     let unknown = || not_found("UserTaskRun", &id.user_task_guid);
     let node_ref = user_task::parse_guid(&id.user_task_guid).ok_or_else(unknown)?;
     let record = record_at(state, tenant, wf_run_id, node_ref, "UserTaskRun", fetched)?;
-    Ok(fit(*record.user_task_run.ok_or_else(unknown)?).encode_to_vec())
+    Ok(fit(*record.user_task_run.filter(|task| task.id.as_ref() == Some(id)).ok_or_else(unknown)?).encode_to_vec())
 }
 
 pub(super) fn variable(

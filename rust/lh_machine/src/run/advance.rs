@@ -79,6 +79,9 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
 /// handlers whose thread is halted, then executes one step of each active ThreadRun, in creation order, including those
 /// created in this pass.
 fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
+    if run.history.renewal.is_some() {
+        return false;
+    }
     if run.is_cancelled() {
         halt::finish_halting_all(run);
         return false;

@@ -60,6 +60,10 @@ fn of_node(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) -> FailureCau
         if record.is_abandoned && failure.failure_name == CANCELLED {
             return Some(new_cause(&["asyncio.exceptions.CancelledError", "BaseException"], ""));
         }
+        if let Some(delivery) = record.delivery.as_ref().filter(|delivery| delivery.refusal.is_some()) {
+            let class = if delivery.is_missing { "LookupError" } else { "ValueError" };
+            return Some(new_cause(&[class, "Exception", "BaseException"], &failure.message));
+        }
         match node_run.node_type.as_ref()? {
             NodeType::Task(_) => {
                 let attempts = &record.task_run.as_ref()?.attempts;

@@ -165,6 +165,11 @@ impl Run {
         self.wf_run.id.clone().unwrap_or_default()
     }
 
+    /// Returns a guid that differs from that of the same NodeRun before the run continued as new (03/E-1165).
+    pub fn with_generation(&self, guid: String) -> String {
+        if self.history.generation == 0 { guid } else { format!("{guid}g{}", self.history.generation) }
+    }
+
     /// Returns the estimated size in memory, in bytes. A decoded record takes many times its length.
     pub fn footprint(&self) -> usize {
         let record = self.stored.record_bytes + self.stored.archived.bytes;

@@ -318,7 +318,8 @@ impl State {
     /// that does not exist. A command that may start such a child needs them.
     pub(crate) fn early_event_keys(&self, key: &[u8]) -> Vec<Vec<u8>> {
         let may_start = |run: &&Run| {
-            run.has_early_events && (run.is_auxiliary() || run.spec.sets_child_ids || run.migration.is_some())
+            let sets_child_ids = run.spec.sets_child_ids || run.spec.is_resumable;
+            run.has_early_events && (run.is_auxiliary() || sets_child_ids || run.migration.is_some())
         };
         let of_run = || self.record(key).filter(may_start).map(|run| &run.children);
         let children = of_run().or_else(|| self.run_cache.deleted_runs.get(key).map(|(_, left)| left));

@@ -102,7 +102,7 @@ class TaskReader:
         """Returns the NodeRun of a task that has a record of its own, as closed nodes of long runs have."""
         keys, view = self._services.keys, self.views[shard]
         try:
-            thread, position = map(int, id.user_task_guid.split("-"))
+            thread, position = map(int, id.user_task_guid.partition("g")[0].split("-"))
             node_run_id = NodeRunId(wf_run_id=id.wf_run_id, thread_run_number=thread, position=position)
         except ValueError:  # no task has such a guid (06/U-13)
             return None

@@ -141,7 +141,7 @@ fn take(state: &mut State, tenant: &str, id: &pb::UserTaskRunId) -> Result<(Box<
         state.pending_writes.insert(node_key, None);
     }
     let run = state.run(&run_key).ok_or_else(unknown)?;
-    user_task::user_task(run, node_ref).ok_or_else(unknown)?;
+    user_task::user_task(run, node_ref).filter(|task| task.id.as_ref() == Some(id)).ok_or_else(unknown)?;
     Ok((state.take_run(&run_key).ok_or_else(unknown)?, node_ref))
 }
 

@@ -46,7 +46,7 @@ pub(super) fn arrive(
     owner.check().map_err(|message| failure::technical("VAR_ERROR", message))?;
     let on_arrival = trigger::on_arrival(run, node_ref, node, context).map_err(unresolved)?;
     let node_run_id = run.node_run_id(node_ref);
-    let id = pb::UserTaskRunId { wf_run_id: Some(run.id()), user_task_guid: guid(node_ref) };
+    let id = pb::UserTaskRunId { wf_run_id: Some(run.id()), user_task_guid: run.with_generation(guid(node_ref)) };
     let user_task_run = pb::UserTaskRun {
         id: Some(id.clone()),
         user_task_def_id: Some(pb::UserTaskDefId { name: name.clone(), version: user_task_def.version }),
@@ -94,6 +94,7 @@ fn guid(node_ref: NodeRunRef) -> String {
 
 /// Parses the guid of a UserTaskRun. Only the canonical spelling is valid.
 pub fn parse_guid(text: &str) -> Option<NodeRunRef> {
+    let text = text.split_once('g').map_or(text, |(text, _generation)| text);
     let (thread, position) = text.split_once('-')?;
     let node_ref = NodeRunRef::new(thread.parse().ok()?, position.parse().ok()?);
     (guid(node_ref) == text).then_some(node_ref)

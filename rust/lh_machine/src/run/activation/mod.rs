@@ -6,12 +6,15 @@
 //!
 //! `outcomes` fills the inbox · `request` builds the task · `commit` applies its result · `steps` moves threads ·
 //! `arguments` combines a step with its node · `control` cancels and corrects · `rescue` returns to a savepoint ·
-//! `staging` takes large rows before the result.
+//! `staging` takes large rows before the result ·
+//! `renewal` continues a run as new · `node_request` executes what a run requests of another one.
 
 pub mod arguments;
 pub mod commit;
 pub mod control;
+pub(crate) mod node_request;
 pub mod outcomes;
+pub mod renewal;
 pub mod request;
 pub mod rescue;
 pub mod staging;

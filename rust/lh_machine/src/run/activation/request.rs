@@ -28,6 +28,7 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
         state: activations.state.as_ref().map(|state| state.id.clone()).unwrap_or_default(),
         branch: branch(run, node_ref.thread).map_or(0, |branch| branch.id),
         now_ms,
+        run_id: crate::key::path(&run.id()).join("_"),
         is_rescued: activations.is_rescued,
         ..Default::default()
     };

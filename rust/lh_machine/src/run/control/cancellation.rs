@@ -68,6 +68,13 @@ pub(crate) fn cancel_tree(
     let below = below.into_iter().map(|id| (id, failure::technical(CANCELLED, message.clone())));
     for (id, failure) in std::iter::once((id.clone(), failure)).chain(below) {
         let run_key = key::run(tenant, &id);
+        let is_renewing = state.run(&run_key).is_some_and(|run| run.history.renewal.is_some());
+        if let Some(mut run) = is_renewing.then(|| state.take_run(&run_key)).flatten() {
+            // Its next generation ends before the first step.
+            run.history.cancellation.get_or_insert(Box::new(failure));
+            state.put_run(run);
+            continue;
+        }
         let is_affected = state.run(&run_key).is_some_and(can_continue);
         let Some(mut run) = is_affected.then(|| state.take_run(&run_key)).flatten() else { continue };
         let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
@@ -140,7 +147,7 @@ pub(in crate::run) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>
 }
 
 /// Ends thread 0 without a handler, unless the run has ended for good, and halts all other threads.
-fn cancel(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
+pub(in crate::run) fn cancel(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
     run.history.is_cancelled = true;
     if !has_ended_for_good(run) {
         // The failure of a run in ERROR is replaced, and its retention period begins again.

@@ -1,0 +1,115 @@
+//! Executes the nodes by which a workflow starts an independent run, sends an event or replies to a request (03/E-1162
+//! to E-1164). The first two send a message to the shard of their target, and wait for its answer.
+
+use super::{NodeProgress, run_child_wf};
+use crate::{
+    effects::PendingMessage,
+    internal::{Delivery, NodeRequest, node_request::Target, receive_message::Message},
+    key,
+    pb::{self, variable_assignment::Source, variable_value::Value},
+    placement,
+    run::{NodeRunRef, Run, events, failure, scope::RunScope, timestamp},
+    state::Context,
+    trace,
+    value::{self, VarSubError},
+};
+
+/// Has the workflow of a RUN_CHILD_WF node started as a run without a parent.
+pub(super) fn start(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    node: &pb::RunChildWfNode,
+    context: &mut Context<'_>,
+) -> Result<(), pb::Failure> {
+    let id = run_child_wf::child_id(run, node_ref, node, context).map_err(invalid)?.id;
+    let target_shard = context.slots.route(&run.tenant, &id);
+    let mut start = run_child_wf::command(run, node_ref, node, pb::WfRunId { id, parent_wf_run_id: None }, context)?;
+    start.trace = trace::of_child(run, node_ref, context.now_ms).and_then(|it| it.context).map(Box::new);
+    let request = NodeRequest { target: Some(Target::Start(start)), ..Default::default() };
+    send(run, node_ref, target_shard, request, context);
+    Ok(())
+}
+
+/// Sends the event of a THROW_EVENT node to a run, which is given as WF_RUN_ID, or to a correlation key.
+pub(super) fn send_event(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    node: &pb::ThrowEventNode,
+    context: &mut Context<'_>,
+) -> Result<(), pb::Failure> {
+    let (definition, address, content) = evaluate(run, node_ref, node, context).map_err(invalid)?;
+    let (root, target) = match address {
+        Value::WfRunId(id) => (key::root_id(&id).to_owned(), Target::Run(id)),
+        Value::Str(key) => (
+            placement::correlation_root(&definition.name, &key),
+            Target::Key(pb::CorrelatedEventId { key, external_event_def_id: Some(definition.clone()) }),
+        ),
+        _ => return Err(invalid(VarSubError::new("An event is sent to a WF_RUN_ID or to a STR."))),
+    };
+    let (event, content) = (Some(definition), Some(content));
+    let request = NodeRequest { target: Some(target), event, content, ..Default::default() };
+    send(run, node_ref, context.slots.route(&run.tenant, &root), request, context);
+    Ok(())
+}
+
+/// Stores a reply as a claimed ExternalEvent of the run, under the guid at which the caller looks for it.
+pub(super) fn reply(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    node: &pb::ThrowEventNode,
+    context: &Context<'_>,
+) -> Result<(), pb::Failure> {
+    let (definition, address, content) = evaluate(run, node_ref, node, context).map_err(invalid)?;
+    let guid = match address {
+        Value::Str(guid) if !guid.is_empty() && !guid.contains('/') => guid,
+        _ => return Err(invalid(VarSubError::new("The guid of a reply must be a STR without '/'."))),
+    };
+    if run.events.external(&definition.name, &guid).is_none() {
+        let id = pb::ExternalEventId { wf_run_id: Some(run.id()), external_event_def_id: Some(definition), guid };
+        let (id, created_at, content) = (Some(id), Some(timestamp(context.now_ms)), Some(content));
+        let event = pb::ExternalEvent { id, created_at, content, claimed: true, ..Default::default() };
+        events::post(run, event, &pb::ExternalEventDef::default());
+    }
+    Ok(())
+}
+
+/// Returns the definition of the event, and the two arguments of the node's content: the address and the content.
+fn evaluate(
+    run: &Run,
+    node_ref: NodeRunRef,
+    node: &pb::ThrowEventNode,
+    context: &Context<'_>,
+) -> Result<(pb::ExternalEventDefId, Value, pb::VariableValue), VarSubError> {
+    let missing = || VarSubError::new("The node needs an address and a content.");
+    let Some(Source::FormatString(call)) = node.content.as_ref().and_then(|it| it.source.as_ref()) else {
+        return Err(missing());
+    };
+    let [address, content] = call.args.as_slice() else { return Err(missing()) };
+    let scope = RunScope::of(run, node_ref.thread, context);
+    let address = value::resolve::resolve(address, &scope)?.value.ok_or_else(missing)?;
+    let content = value::resolve::resolve(content, &scope)?;
+    value::check_named("The content of the event".to_owned(), &content).map_err(VarSubError::new)?;
+    let name = node.event_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
+    Ok((pb::ExternalEventDefId { name }, address, content))
+}
+
+fn invalid(error: VarSubError) -> pb::Failure {
+    failure::value_failure("VAR_SUB_ERROR", error)
+}
+
+fn send(run: &mut Run, node_ref: NodeRunRef, target_shard: u32, request: NodeRequest, context: &mut Context<'_>) {
+    let guid = run_child_wf::generate_id(run, node_ref, context);
+    if let Some(record) = run.nodes.get_mut(&node_ref) {
+        record.delivery = Some(Box::new(Delivery { guid: guid.clone(), ..Default::default() }));
+    }
+    let message = Message::NodeRequest(NodeRequest { sender: Some(run.node_run_id(node_ref)), guid, ..request });
+    context.effects.pending_messages.push(PendingMessage { target_shard, tenant: run.tenant.to_string(), message });
+}
+
+/// Returns the progress of a node until its target has accepted the request.
+pub(super) fn progress(delivery: &Delivery) -> Option<NodeProgress> {
+    match &delivery.refusal {
+        Some(refusal) => Some(NodeProgress::Failed(failure::technical("CHILD_FAILURE", refusal.clone()))),
+        None => (!delivery.is_answered).then_some(NodeProgress::Waiting),
+    }
+}

@@ -1,0 +1,91 @@
+//! Executes what a node of another run has requested, and returns the answer to that node (03/E-1162, E-1163).
+
+use crate::{
+    Effects, Rejection, RejectionCode, Stamp, State,
+    command::CommandBehavior,
+    effects::PendingMessage,
+    internal::{self, Delivery, NodeAnswer, NodeRequest, node_request::Target, receive_message::Message},
+    key, pb,
+    run::{NodeRunRef, Run, advance, control::cancellation::has_ended_for_good, is_terminal},
+};
+
+/// Executes a request, and sends the answer.
+pub(crate) fn on_request(state: &mut State, stamp: &Stamp, tenant: &str, request: &NodeRequest, effects: &mut Effects) {
+    let refused = execute(state, stamp, tenant, request, effects).err();
+    let Some(id) = request.sender.as_ref().and_then(|sender| sender.wf_run_id.as_ref()) else { return };
+    let delivery = Delivery {
+        guid: request.guid.clone(),
+        is_answered: true,
+        is_missing: refused.as_ref().is_some_and(|it| it.code == RejectionCode::NotFound),
+        refusal: refused.map(|it| it.message),
+    };
+    let message = Message::NodeAnswer(NodeAnswer { sender: request.sender.clone(), delivery: Some(delivery) });
+    let target_shard = state.slots.route(tenant, key::root_id(id));
+    effects.pending_messages.push(PendingMessage { target_shard, tenant: tenant.to_owned(), message });
+}
+
+fn execute(
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    request: &NodeRequest,
+    effects: &mut Effects,
+) -> Result<(), Rejection> {
+    let (external_event_def_id, content) = (request.event.clone(), request.content.clone());
+    match &request.target {
+        Some(Target::Start(start)) => match start.request.as_ref().and_then(|it| existing(state, tenant, it)) {
+            Some(outcome) => outcome,
+            None => start.apply(state, stamp, tenant, effects).map(drop),
+        },
+        Some(Target::Run(id)) => {
+            require_open(state.run(&key::run(tenant, id)), id)?;
+            let (wf_run_id, guid) = (Some(id.clone()), Some(request.guid.clone()));
+            let put =
+                pb::PutExternalEventRequest { wf_run_id, external_event_def_id, content, guid, ..Default::default() };
+            put.apply(state, stamp, tenant, effects).map(drop)
+        }
+        Some(Target::Key(id)) => {
+            let (key, event_id) = (id.key.clone(), request.guid.clone());
+            let put = internal::PutCorrelatedEvent { key, external_event_def_id, content, event_id };
+            put.apply(state, stamp, tenant, effects).map(drop)
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the outcome of a start whose id has a run already: it is accepted if the workflow is the same.
+fn existing(state: &State, tenant: &str, start: &pb::RunWfRequest) -> Option<Result<(), Rejection>> {
+    let id = pb::WfRunId { id: start.id.clone()?, parent_wf_run_id: None };
+    let run = state.run(&key::run(tenant, &id)).filter(|run| !crate::limits::run_start::is_undecided(run))?;
+    let refusal = || Rejection::invalid(format!("The key {} belongs to a run of {}.", id.id, run.spec.id.name));
+    Some(if run.spec.id.name == start.wf_spec_name { Ok(()) } else { Err(refusal()) })
+}
+
+/// Rejects an event for a run that can never take it. One in ERROR takes it after a rescue.
+fn require_open(run: Option<&Run>, id: &pb::WfRunId) -> Result<(), Rejection> {
+    let reason = match run.filter(|run| !run.is_being_deleted() || run.history.renewal.is_some()) {
+        None => "does not exist",
+        Some(run) if has_ended_for_good(run) => "has ended",
+        Some(_) => return Ok(()),
+    };
+    Err(Rejection::not_found(format!("The event was not sent: run {} {reason}.", key::path(id).join("_"))))
+}
+
+/// Gives the answer to its NodeRun, unless that has stopped waiting.
+pub(crate) fn on_answer(state: &mut State, stamp: &Stamp, tenant: &str, answer: &NodeAnswer, effects: &mut Effects) {
+    let (Some(sender), Some(delivery)) = (&answer.sender, &answer.delivery) else { return };
+    let Some(id) = &sender.wf_run_id else { return };
+    let (run_key, node_ref) = (key::run(tenant, id), NodeRunRef::new(sender.thread_run_number, sender.position));
+    let is_waiting = state.run(&run_key).and_then(|run| run.nodes.get(&node_ref)).is_some_and(|record| {
+        record.delivery.as_ref().is_some_and(|sent| sent.guid == delivery.guid)
+            && record.node_run.as_ref().is_some_and(|node_run| !is_terminal(node_run.status()))
+    });
+    let Some(mut run) = is_waiting.then(|| state.take_run(&run_key)).flatten() else { return };
+    if let Some(record) = run.nodes.get_mut(&node_ref) {
+        record.delivery = Some(Box::new(delivery.clone()));
+    }
+    let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
+    let run = advance::advance(run, &mut context);
+    let related_runs = context.related_runs;
+    state.put_back(run, related_runs);
+}

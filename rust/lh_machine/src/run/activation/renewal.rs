@@ -1,0 +1,110 @@
+//! Lets a run continue as new: it begins again under its id, with new inputs and without its history (03/E-1165).
+//!
+//! The history is removed like that of a deleted run, by timers and in parts. The run takes no step meanwhile, but
+//! accepts events. The command that removes the last part starts the next generation, so the id always has a run.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    admin::{UnreadEvent, operation_outcome::Kind},
+    command::delete_wf_run::FIRST,
+    internal::{PostedEvent, Renewal, deadline},
+    node::run_child_wf,
+    pb::{self, node::Node},
+    run::{
+        self, NodeRunRef, Run,
+        control::{abandonment, cancellation},
+        events,
+        scope::masking,
+        start, timestamp,
+    },
+    state::Context,
+};
+
+/// Number of the latest claimed events that the next generation keeps, and of the correlation keys whose latest event it
+/// keeps besides. By these, it recognises repeated events, knows its place in a series, and still has recent replies.
+const KEPT_EVENTS_MAX: usize = 512;
+
+/// Checks the inputs of the next generation, and begins to remove the history.
+///
+/// # Errors
+/// The workflow does not take these inputs, or the run is being cancelled.
+pub fn begin(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    node: &pb::RunChildWfNode,
+    context: &mut Context<'_>,
+) -> Result<(), pb::Failure> {
+    if run.history.cancellation.is_some() {
+        return Err(abandonment::cancelled());
+    }
+    let start = Some(run_child_wf::command(run, node_ref, node, run.id(), context)?);
+    let step = run.nodes.get(&node_ref).and_then(|record| record.step.as_deref());
+    let unread = step.into_iter().flat_map(|step| step.unread.iter().cloned()).chain(undelivered(run)).collect();
+    run.history.renewal = Some(Box::new(Renewal { start, unread }));
+    run.deadlines.clear();
+    run::deadline::add(run, FIRST, context.now_ms, deadline::Kind::Delete(deadline::Delete {}));
+    Ok(())
+}
+
+/// Returns the events that nodes have claimed and no activation has got.
+fn undelivered(run: &Run) -> impl Iterator<Item = UnreadEvent> {
+    let inbox = run.history.activations.iter().flat_map(|activations| &activations.inbox);
+    let outcomes = inbox.filter_map(|pending| pending.outcome.as_ref()).filter(|it| it.kind() == Kind::Finished);
+    outcomes.filter_map(|outcome| {
+        let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &outcome.node_name)?;
+        let Some(Node::ExternalEvent(waiting)) = &node.node else { return None };
+        let name = waiting.external_event_def_id.as_ref()?.name.clone();
+        Some(UnreadEvent { name, key: outcome.key.clone(), content: outcome.value.clone() })
+    })
+}
+
+/// Returns the next generation of a run whose records were removed. It keeps the parent, the children and the permits.
+pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Context<'_>) -> Box<Run> {
+    let command = renewal.start.unwrap_or_default();
+    let request = command.request.unwrap_or_default();
+    let found =
+        context.definitions.wf_spec(&old.tenant, &request.wf_spec_name, request.major_version, request.revision);
+    let spec = found.unwrap_or_else(|| old.spec.clone());
+    let mut run = Box::new(start::new_run(&old.tenant, old.id(), spec.clone(), context.now_ms));
+    (run.wf_run.start_time, run.wf_run.parent_trigger) = (old.wf_run.start_time, old.wf_run.parent_trigger.take());
+    (run.history.generation, run.reported_status) = (old.history.generation + 1, old.reported_status);
+    run.adopt(std::mem::take(&mut old.children));
+    pass_events(&old, renewal.unread, &mut run, context);
+    let entrypoint = (&spec, spec.wf_spec.entrypoint_thread_name.as_str());
+    start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, request.variables, context);
+    masking::mask_inputs(&mut run, 0, &command.masked_inputs, context);
+    run.threads.entry(0).or_default().limits = old.threads.get_mut(&0).and_then(|thread| thread.limits.take());
+    if let Some(failure) = old.history.cancellation.take() {
+        cancellation::cancel(&mut run, *failure, context);
+    }
+    run
+}
+
+/// Gives the next generation the events that the workflow has not read, in their order, and the latest other ones.
+fn pass_events(old: &Run, unread: Vec<UnreadEvent>, run: &mut Run, context: &Context<'_>) {
+    let unread = unread.into_iter().enumerate().map(|(index, UnreadEvent { name, key, content })| {
+        let guid = format!("unread-{}-{index}", old.history.generation);
+        let external_event_def_id = Some(pb::ExternalEventDefId { name });
+        let id = Some(pb::ExternalEventId { wf_run_id: Some(old.id()), external_event_def_id, guid });
+        (pb::ExternalEvent { id, content, created_at: Some(timestamp(context.now_ms)), ..Default::default() }, key)
+    });
+    let mut posted: Vec<&PostedEvent> = old.events.external_events().collect();
+    posted.sort_unstable_by_key(|posted| std::cmp::Reverse(posted.sequence));
+    let (mut claimed, mut series) = (0, BTreeSet::new());
+    posted.retain(|posted| {
+        let Some(event) = posted.event.as_ref().filter(|event| event.claimed) else { return true };
+        let name = event.id.as_ref().map(|id| events::names(id).0);
+        claimed += 1;
+        let is_latest_of_key =
+            !posted.key.is_empty() && series.len() < KEPT_EVENTS_MAX && series.insert((name, posted.key.clone()));
+        claimed <= KEPT_EVENTS_MAX || is_latest_of_key
+    });
+    let kept = posted.into_iter().rev().filter_map(|posted| Some((posted.event.clone()?, posted.key.clone())));
+    for (event, key) in unread.chain(kept) {
+        let name = event.id.as_ref().map(|id| events::names(id).0).unwrap_or_default();
+        let definition = context.definitions.external_event_def(&run.tenant, &name).filter(|_| !event.claimed);
+        let event = pb::ExternalEvent { thread_run_number: None, node_run_position: None, ..event };
+        events::post_for_key(run, event, key, &definition.unwrap_or_default());
+    }
+}
