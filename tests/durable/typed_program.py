@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, assert_type
 
 from littlehorse.client import AsyncClient, Client, Run
-from littlehorse.durable import CONTEXT, DirectRun, ask, each, external_task, on, receive, task, until, workflow
+from littlehorse.durable import CONTEXT, DirectRun, ask, current_run, each, external_task, on, on_request, receive, send_event, task, until, workflow
 from littlehorse.worker import WorkerContext, Workers
 
 
@@ -72,12 +72,48 @@ async def mistakes(order: Order) -> Receipt:
     return await weigh(order)  # wrong: result type
 
 
+class Orders:
+    @task
+    async def save(self, order: Order) -> Receipt:
+        return Receipt(order.number)
+
+    @task(retries=2)
+    def count(self) -> int:
+        return 1
+
+
+orders = Orders()
+
+
+@workflow
+async def dispatcher(order: Order) -> Receipt:
+    @on_request("add")
+    async def add(other: Order) -> Receipt:
+        return await orders.save(other)
+
+    assert_type(await Orders.save(order), Receipt)
+    assert_type(await orders.count.with_options(retries=0)(), int)
+    assert_type(await charge.with_options(timeout=5)(order), Receipt)
+    assert_type(await checkout.with_options(key=7).start(order), str)
+    await send_event("paid", order, run_id=current_run().parent_id)
+    await orders.save(order.number)  # wrong: argument type
+    await Orders.count(order)  # wrong: further argument
+    await charge.with_options(key="a")(order)  # wrong: option
+    await charge.with_options(timeout=5)()  # wrong: missing argument
+    await checkout.start()  # wrong: missing argument
+    checkout.start(order)  # wrong: missing await
+    if order.cents:
+        dispatcher.continue_as_new(order.cents)  # wrong: argument type
+    dispatcher.continue_as_new(order)
+
+
 @task(retrys=3)  # wrong: option
 def misspelt() -> None: ...
 
 
 def synchronous(client: Client, order: Order, receipt: Receipt) -> str:
-    Workers([checkout, charge])
+    Workers([checkout, charge, orders])
+    assert_type(client.run("a").request("add", order, reply=Receipt), Receipt)
     assert_type(client.start(checkout, order).result(), Receipt)
     assert_type(client.start(checkout, order=order, attempt=2).result(timeout=5), Receipt)
     assert_type(client.start(checkout, order, key="a").result(), Receipt)
@@ -122,6 +158,7 @@ async def asynchronous(client: AsyncClient, order: Order, receipt: Receipt) -> s
     assert_type(await run.result(), Receipt)
     assert_type(await (await client.run_task(weigh, order)).result(), float)
     assert_type(await DirectRun(checkout(order)).result(), Receipt)
+    assert_type(await DirectRun(dispatcher(order)).request("add", order, reply=Receipt), Receipt)
     async for job in client.as_completed(await client.start_many([client.task(weigh).prepare(order)])):
         assert_type(await job.result(), float)
     await client.start(checkout, receipt)  # wrong: model

@@ -10,7 +10,6 @@ from typing import Any
 
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.durable import WorkflowDefinition
 from littlehorse.durable.deployment import Deployment
 from littlehorse.worker import Workers
 from tests.support.driver import ServerProcess
@@ -32,7 +31,7 @@ def _config(address: str) -> LHConfig:
 
 
 @contextmanager
-def site_with(workflows: list[WorkflowDefinition[..., Any]], folder: Path) -> Iterator[Site]:
+def site_with(workflows: list[Any], folder: Path) -> Iterator[Site]:
     """Runs a server and the workers of some workflows."""
     server, deployment, has_ended = ServerProcess(folder, "--shards", "2"), Deployment(workflows), threading.Event()
     config = _config(server.start())

@@ -9,12 +9,13 @@ ClientError
 ├─ TimedOut        the operation took longer than the caller wanted to wait
 ├─ MaskedValue     the result or variable is masked, so only workers get it
 ├─ RunFailed       the run ended with a failure
+├─ RequestFailed   the handler of a request raised an exception
 └─ StartsFailed    some items of `start_many` have failed
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -91,6 +92,27 @@ class RunFailed(ClientError):
     def __reduce__(self) -> tuple[type[RunFailed], tuple[str, str, str, Any], dict[str, Any]]:
         """Supports pickling, e.g. to return the exception from another process."""
         return type(self), (self.message, self.status, self.name, self.content), vars(self)
+
+
+class RequestFailed(ClientError):
+    """The handler of a request raised an exception, and the run continues.
+
+    `classes` has the names of the exception's class and base classes, `text` its `str()`, and `fields` its public
+    attributes.
+    """
+
+    def __init__(self, message: str, failure: Mapping[str, Any] | None = None) -> None:
+        super().__init__(message)
+        failure = failure or {}
+        self.classes: tuple[str, ...] = tuple(failure.get("classes", ()))
+        self.text: str = failure.get("text", "")
+        self.fields: dict[str, Any] = {
+            name: it for name, it in failure.get("fields", {}).items() if name.isidentifier()
+        }
+
+    def is_instance(self, cls: type[BaseException]) -> bool:
+        """Returns whether `except cls` would catch the exception of the handler."""
+        return class_name(cls) in self.classes
 
 
 class StartsFailed(ClientError):

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
 
-from littlehorse.client.errors import Conflict
+from littlehorse.client.errors import Conflict, RequestFailed
 from littlehorse.connection.event_ids import SENT_BEFORE
+from littlehorse.durable.values.contents import read_data
 from littlehorse.model import CorrelatedEvent, ExternalEvent
 from littlehorse.text.run_ids import run_name
 
@@ -80,3 +82,13 @@ class SentEvent(_Truth):  # type: ignore[misc]
         if event is None:
             return cls(is_new)
         return cls(is_new, event.claimed, (run_name(event.id.wf_run_id),) if event.claimed else ())
+
+
+def read_reply(event: ExternalEvent, annotation: Any, run: str, name: str) -> Any:
+    """Returns the result in the reply to a request. Raises RequestFailed, Conflict and SerdeException."""
+    reply = json.loads(event.content.json_obj)
+    if failure := reply.get("failure"):
+        raise RequestFailed(f"{run} refused the request {name}: {failure['classes'][0]}: {failure['text']}", failure)
+    if "result" not in reply:
+        raise Conflict(f"{run} ended or continued as new without replying to the request {name}")
+    return read_data(reply["result"], annotation, f"The reply to {name}")

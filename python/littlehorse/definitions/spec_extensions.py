@@ -79,6 +79,18 @@ GUARDED = "@guarded"
 REPEATED = "@repeated"
 """The mark of an awaited node that its thread enters again after each outcome."""
 
+DETACHED, RENEWING = "@detached", "@renewing"
+"""Mark a RUN_CHILD_WF node whose run gets no parent, and one at which the run continues as new (03/E-1162, E-1165)."""
+
+SENDING, REPLYING = "@sending", "@replying"
+"""Mark a THROW_EVENT node that sends an ExternalEvent, and one that stores a reply (03/E-1163, E-1164)."""
+
+REQUEST_PREFIX = "request-"
+"""Start of the name of the ExternalEventDef of a request, whose content is an object with `id` and `content`."""
+
+REPLY_PREFIX = "reply_"
+"""Precedes that id in the guid of the reply, which is an object with `result` or `failure`; empty if there is none."""
+
 FROZEN_MODULE = "__frozen_module__"
 """Attribute of a module of frozen code: the name that its file had at the deployment."""
 

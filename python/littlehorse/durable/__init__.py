@@ -11,7 +11,7 @@
 | File | Contents |
 |---|---|
 | `definitions.py`, `options.py` | the decorators, and the objects that they return |
-| `primitives.py` | what workflows use besides asyncio: events, conditions, forms |
+| `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
 | `direct.py` | runs a workflow as plain Python, for unit tests |
 | `deployment.py` | registers a workflow with everything that it uses |
 | `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |
@@ -25,11 +25,29 @@
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition, external_task, task, workflow
-from littlehorse.durable.direct import CONTEXT, DirectRun
+from littlehorse.durable.definitions import (
+    TaskDefinition,
+    TaskMethod,
+    WorkflowDefinition,
+    external_task,
+    task,
+    workflow,
+)
+from littlehorse.durable.direct import CONTEXT, DirectRun, RunIdentity
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.options import Backoff
-from littlehorse.durable.primitives import UserTaskCancelled, ask, each, emit, on, receive, until
+from littlehorse.durable.primitives import (
+    UserTaskCancelled,
+    ask,
+    current_run,
+    each,
+    emit,
+    on,
+    on_request,
+    receive,
+    send_event,
+    until,
+)
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler import CompileError
@@ -42,16 +60,21 @@ __all__ = [
     "DeploymentError",
     "DirectRun",
     "Limit",
+    "RunIdentity",
     "TaskDefinition",
+    "TaskMethod",
     "UserTaskCancelled",
     "WorkflowDefinition",
     "ask",
+    "current_run",
     "deploy",
     "each",
     "emit",
     "external_task",
     "on",
+    "on_request",
     "receive",
+    "send_event",
     "task",
     "until",
     "workflow",

@@ -5,15 +5,19 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Callable, Coroutine, Iterable, Mapping
+from dataclasses import replace
 from functools import cached_property, partial, update_wrapper
 from inspect import Signature
+from types import MethodType
 from typing import (
     TYPE_CHECKING,
     Annotated,
     Any,
     Generic,
+    NoReturn,
     ParamSpec,
     Protocol,
+    Self,
     TypedDict,
     TypeVar,
     Unpack,
@@ -22,7 +26,14 @@ from typing import (
 )
 
 from littlehorse.definitions.workflow_release import checked_release
-from littlehorse.durable.direct import with_direct_context
+from littlehorse.durable.direct import (
+    Continued,
+    current_call,
+    current_mailbox,
+    run_directly,
+    start_directly,
+    with_direct_context,
+)
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.options import (
     RESULT,
@@ -33,7 +44,9 @@ from littlehorse.durable.options import (
     name_set,
     own_limits,
     seconds_of,
+    task_overrides,
     whole_seconds,
+    workflow_overrides,
 )
 from littlehorse.durable.values.arguments import Floats, received, with_received_arguments
 from littlehorse.durable.values.direct_calls import (
@@ -45,6 +58,7 @@ from littlehorse.durable.values.direct_calls import (
 from littlehorse.durable.values.passing import Passage, is_checked
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
+from littlehorse.text.keys import Key
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
 from littlehorse.worker.calling.task_function import is_coroutine_function
 from littlehorse.worker.context import WorkerContext
@@ -92,6 +106,13 @@ class _Definition:
         """The name on the server."""
         require_name(self.name, kind)
         self._masked = masked
+        self.overrides: dict[str, Any] = {}
+        """What `with_options` has set."""
+
+    def _with(self, overrides: dict[str, Any]) -> Self:
+        variant = object.__new__(type(self))
+        vars(variant).update(vars(self), overrides=self.overrides | overrides)
+        return variant
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.name}>"
@@ -176,8 +197,25 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     async def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         if self.is_external:
             raise NotImplementedError(f"{self.name} is an external task: only a deployed workflow or a job can run it")
+        working = mailbox.working if (mailbox := current_mailbox.get()) else set()
+        working.add(asyncio.current_task())
+        try:
+            return await self._call(partial(self.function, *args, **kwargs))
+        finally:
+            working.discard(asyncio.current_task())
+
+    def with_options(
+        self, *, retries: int | None = None, backoff: Backoff | None = None, timeout: Duration | None = None
+    ) -> Self:
+        """Returns the task with other options, for calls and jobs: `charge.with_options(timeout=5)(order)`."""
+        variant = self._with(task_overrides(retries=retries, backoff=backoff, timeout=timeout))
+        changed = {name: it for name, it in variant.overrides.items() if name != "exponential_backoff"}
+        variant.options = replace(self.options, backoff=backoff or self.options.backoff, **changed)
+        return variant
+
+    async def _call(self, call: partial[Any]) -> R:
         await asyncio.sleep(0)  # as in a run, other branches continue during every task
-        call = with_direct_context(partial(self.function, *args, **kwargs), self.__signature__, self.name)
+        call = with_direct_context(call, self.__signature__, self.name)
         check_arguments(call, self.__signature__, self.__name__)
         call = with_received_arguments(call, self.__signature__, Floats.EVERYWHERE)
         result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
@@ -211,6 +249,45 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         )
 
 
+class TaskMethod(TaskDefinition[P, R]):
+    """A method with the decorator `task`. Workflows call it without `self`, through its class or a global instance.
+
+    Only workers have the instance and its resources: `Workers([checkout, Orders(pool)])`.
+    """
+
+    def __init__(self, function: Callable[..., Any], options: _TaskArguments, is_external: bool) -> None:
+        super().__init__(MethodType(function, ...), options, is_external)
+        self.method, self._arguments = function, options
+
+    def __get__(self, instance: object, owner: type | None = None) -> TaskDefinition[P, R]:
+        if instance is None:
+            return self
+        return _BoundTask(MethodType(self.method, instance), self._arguments, self.is_external)
+
+    async def _call(self, call: partial[Any]) -> R:
+        for each in mailbox.objects if (mailbox := current_mailbox.get()) else ():
+            if any(getattr(vars(cls).get(self.__name__), "method", None) is self.method for cls in type(each).__mro__):
+                return cast(R, await getattr(each, self.__name__)(*call.args, **call.keywords))
+        raise TypeError(f"{self.__qualname__} needs an instance: give one in DirectRun(..., objects=[...])")
+
+    def task_functions(self) -> Mapping[str, Callable[..., Any]]:
+        """Returns nothing, because only a worker that has an instance can execute it."""
+        return {}
+
+
+class _BoundTask(TaskDefinition[P, R]):
+    def __reduce__(self) -> Any:
+        return getattr, (cast(MethodType, self.function).__self__, self.__name__)
+
+
+def _define_task(function: Any, options: _TaskArguments, is_external: bool) -> TaskDefinition[..., Any]:
+    owner = function.__qualname__.rpartition(".")[0] if inspect.isfunction(function) else ""
+    is_method = (
+        owner and not owner.endswith("<locals>") and list(inspect.signature(function).parameters)[:1] == ["self"]
+    )
+    return (TaskMethod if is_method else TaskDefinition)(function, options, is_external)
+
+
 class WorkflowDefinition(_Definition, Generic[P, R]):
     """A function with the decorator `workflow`.
 
@@ -236,18 +313,45 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
             raise ValueError(f"{function_name(function)} has no parameter or variable {', '.join(unknown)}")
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
-        given = partial(self.function, *args, **kwargs)
-        check_arguments(given, self.signature, self.__name__)
-        call = with_received_arguments(given, self.signature, Floats.OUTSIDE_JSON)
+        call = self._checked(partial(self.function, *args, **kwargs))
 
         async def run() -> R:
             with as_one_run():
-                result = await call()
+                result = await run_directly(self.name, self.overrides.get("key"), call)
                 check_workflow_result(result, self.signature.return_annotation, self.__name__)
             return cast(R, received(result, self.signature.return_annotation, Floats.NOWHERE))
 
         run.__qualname__ = self.__qualname__  # for the warning about a missing `await`
         return run()
+
+    def _checked(self, call: partial[Any]) -> partial[Any]:
+        check_arguments(call, self.signature, self.__name__)
+        return with_received_arguments(call, self.signature, Floats.OUTSIDE_JSON)
+
+    def with_options(self, *, key: Key | None = None) -> Self:
+        """Returns the workflow with a key for its run: `await ship.with_options(key=order.number)(order)`."""
+        return self._with(workflow_overrides(key=key))
+
+    async def start(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
+        """In a workflow, starts an independent run, and returns its id without waiting for its end.
+
+        Nothing that happens to the calling run affects it. As with `client.start`, a key starts only one run.
+        """
+        return start_directly(partial(self, *args, **kwargs), self.overrides.get("key"))
+
+    def continue_as_new(self, /, *args: P.args, **kwargs: P.kwargs) -> NoReturn:
+        """Leaves the workflow, and begins its latest version with these inputs, as the same run without its history.
+
+        Events that it has not taken yet remain. Only the workflow's own function, or one that it awaits, can do this.
+        """
+        if (current_call.get() or ())[1:] != (self.name, asyncio.current_task()):
+            raise RuntimeError(
+                f"Only {self.__name__} itself can continue as new, and not in a handler or another branch"
+            )
+        call = self._checked(partial(self.function, *args, **kwargs))
+        if mailbox := current_mailbox.get():
+            mailbox.handlers.clear()
+        raise Continued(call)
 
     def compile(self) -> CompiledWorkflow:
         """Returns the WfSpec with everything it needs. Raises CompileError. An agent has its own WfSpec instead."""
@@ -286,12 +390,30 @@ class _WorkflowArguments(TypedDict, total=False):
     release: int | None
 
 
+class _Method(Protocol[P, R]):
+    def __call__(_, self: Any, *args: P.args, **kwargs: P.kwargs) -> R: ...
+
+
 class _TaskDecorator(Protocol):
+    @overload
+    def __call__(self, function: _Method[P, Coroutine[Any, Any, T]], /) -> TaskMethod[P, T]: ...
+
+    @overload
+    def __call__(self, function: _Method[P, T], /) -> TaskMethod[P, T]: ...
+
     @overload
     def __call__(self, function: Callable[P, Coroutine[Any, Any, T]], /) -> TaskDefinition[P, T]: ...
 
     @overload
     def __call__(self, function: Callable[P, T], /) -> TaskDefinition[P, T]: ...
+
+
+@overload
+def task(function: _Method[P, Coroutine[Any, Any, T]], /) -> TaskMethod[P, T]: ...
+
+
+@overload
+def task(function: _Method[P, T], /) -> TaskMethod[P, T]: ...
 
 
 @overload
@@ -325,7 +447,7 @@ def task(function: Any = None, /, **options: Unpack[_TaskArguments]) -> Any:
         masked: Parameters whose values only workers may read, and "return" for the result.
         limits: Limits on this task, such as `Limit("bank", running=20)`. They are stored when it is deployed.
     """
-    define = partial(TaskDefinition[..., Any], options=options, is_external=False)
+    define = partial(_define_task, options=options, is_external=False)
     return define if function is None else define(function)
 
 
@@ -350,7 +472,7 @@ def external_task(function: Any = None, /, **options: Unpack[_TaskArguments]) ->
 
     The body is never executed. A deployment checks the signature against the TaskDef of the other program.
     """
-    define = partial(TaskDefinition[..., Any], options=options, is_external=True)
+    define = partial(_define_task, options=options, is_external=True)
     return define if function is None else define(function)
 
 

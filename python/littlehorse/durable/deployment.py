@@ -14,7 +14,7 @@ from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_release import set_release
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK
 from littlehorse.durable.compiler import CompiledWorkflow
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.values.unions import require_distinct_members
 from littlehorse.exceptions import TaskSchemaMismatchException
@@ -31,6 +31,7 @@ from littlehorse.model import (
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.worker.step_workers import TaskFunctions
 from littlehorse.worker.task import check_declaration
+from littlehorse.worker.task_definition import task_methods
 from littlehorse.workflow import Workflow, create_task_def, create_workflow_spec
 
 AnyTask = TaskDefinition[..., Any]
@@ -72,8 +73,8 @@ class Deployment:
     Raises CompileError for a function that has no exact translation, and DeploymentError if two have the same name.
     """
 
-    def __init__(self, definitions: Iterable[AnyDefinition]) -> None:
-        listed = list(definitions)
+    def __init__(self, definitions: Iterable[AnyDefinition | object]) -> None:
+        listed = [it for each in definitions for it in task_methods(each) or [each]]
         self.tasks: dict[str, AnyTask] = {}
         """The user's tasks by name."""
         self._steps: dict[str, Callable[..., Any]] = {}
@@ -104,7 +105,8 @@ class Deployment:
             else:
                 self._add_workflow(child, ancestors)
         for task in compiled.tasks:
-            _require_same(self.tasks.setdefault(task.name, task), task)
+            _require_same(known_task := self.tasks.setdefault(task.name, task), task)
+            self.tasks[task.name] = task if isinstance(known_task, TaskMethod) else known_task
         self._steps |= compiled.steps
         self._workflows[definition.name] = _Registration(definition, compiled)
 
@@ -121,7 +123,7 @@ class Deployment:
 
     def task_functions(self) -> TaskFunctions:
         """Returns all functions that workers execute, by the names of their TaskDefs."""
-        tasks = {name: task.implementation for name, task in self.tasks.items() if not task.is_external}
+        tasks = {name: it for task in self.tasks.values() for name, it in task.task_functions().items()}
         compiled = [name for name, it in self._workflows.items() if PYTHON_RULES in it.compiled.request.thread_specs]
         served = [] if BUILT_IN_TASK in tasks else compiled
         built_in = BUILT_IN_STEPS if served else {}  # for the open runs of earlier releases
@@ -132,6 +134,8 @@ class Deployment:
         for task in self.tasks.values():
             if task.is_external:
                 _check_external(task, config)
+            elif isinstance(task, TaskMethod):  # a worker that has an instance executes it
+                create_task_def(task.implementation, task.name, config, _CALL_SECONDS)
         for name, function in self.task_functions().items():
             create_task_def(function, name, config, _CALL_SECONDS)
         for workflow in self._workflows.values():
@@ -169,7 +173,9 @@ def _require_distinct_members(task: AnyTask) -> None:
 
 
 def _require_same(first: AnyDefinition, second: AnyDefinition) -> None:
-    if first.function is not second.function:
+    functions = [getattr(each.function, "__func__", each.function) for each in (first, second)]
+    has_no_object = isinstance(first, TaskMethod) or isinstance(second, TaskMethod)
+    if first.function != second.function and not (has_no_object and functions[0] is functions[1]):
         places = " and ".join(f"{each.__module__}.{each.__qualname__}" for each in (first, second))
         raise DeploymentError(f"{places} are both named {first.name}: give one of them another name with name=...")
 

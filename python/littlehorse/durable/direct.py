@@ -3,19 +3,30 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import inspect
+import logging
 import uuid
 from collections import defaultdict, deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from dataclasses import dataclass
 from functools import partial
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, Generic, TypeVar, cast, overload
+from weakref import WeakValueDictionary
 
+from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse.durable.values.contents import as_sent, read_data
 from littlehorse.model.object_id_pb2 import TaskDefId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.text.keys import Key, id_of_key
 from littlehorse.worker.context import CheckpointContext, WorkerContext
 
 R = TypeVar("R")
+T = TypeVar("T")
+
+POLL_SECONDS = 0.01
+"""Interval at which a direct call checks a condition. Python does not report that a branch has changed a variable."""
 
 CONTEXT: WorkerContext = cast(WorkerContext, None)
 """Default for the WorkerContext parameter of a task, so that type checkers accept calls without it."""
@@ -41,21 +52,48 @@ def with_direct_context(call: partial[Any], signature: inspect.Signature, task: 
     return partial(call, **{name: _DirectContext(scheduled, cast(Any, None))})
 
 
-class Mailbox:
-    """The events and answers that have been sent to a direct run, and the events that it has emitted."""
+@dataclass(frozen=True)
+class RunIdentity:
+    """The names of a run, as `current_run` returns them."""
 
-    def __init__(self) -> None:
+    id: str
+    """As in `run.id` of a client, for `client.run_by_id` and `send_event`."""
+
+    @property
+    def key(self) -> str:
+        """The key that it was started with, in the form that it has in the id. It works wherever the key does."""
+        return self.id.rpartition("_")[2]
+
+    @property
+    def parent_id(self) -> str | None:
+        """The id of the run whose child it is, if any."""
+        return self.id.rpartition("_")[0] or None
+
+
+class Continued(SystemExit):
+    """Leaves a direct call that continues as new. A TaskGroup passes on this base class without wrapping it."""
+
+
+class Mailbox:
+    """What has been sent to a direct run and its children, and what they have emitted and started."""
+
+    def __init__(self, objects: Iterable[object] = ()) -> None:
+        self.objects = list(objects)
         self.emitted: list[tuple[str, Any]] = []
-        self.handlers: dict[str, Callable[[Any], object]] = {}
-        self.context: contextvars.Context | None = None
-        """That of the workflow, in which handlers run."""
-        self._running: list[asyncio.Future[Any]] = []
+        self.started: list[DirectRun[Any]] = []
+        self.handlers: dict[str, tuple[Callable[[Any], object], contextvars.Context]] = {}
+        self.working: set[object] = set()
+        """The asyncio tasks that are in the call of a task."""
+        self.has_ended = False
+        self._running: set[asyncio.Task[Any]] = set()
         self._items: defaultdict[object, deque[Any]] = defaultdict(deque)
         self._changed = asyncio.Event()
 
     def put(self, address: object, item: Any) -> None:
-        """Stores an item until `take` asks for its address."""
+        """Stores an item for its handler, or until `take` asks for its address."""
         self._items[address].append(item)
+        if isinstance(address, tuple) and address[0] in self.handlers and address[1] is None:
+            asyncio.get_running_loop().call_soon(self._handle, address[0])
         self.notify()
 
     async def take(self, address: object) -> Any:
@@ -67,22 +105,35 @@ class Mailbox:
 
     def add_handler(self, name: str, handler: Callable[[Any], object]) -> None:
         """Registers the handler of an event, which also gets those that have arrived so far."""
-        self.handlers[name], self.context = handler, contextvars.copy_context()
+        self.handlers[name] = handler, contextvars.copy_context()
         for content in self._items.pop((name, None), ()):
-            self.handle(name, content)
+            self.put((name, None), content)
 
-    def handle(self, name: str, content: Any) -> None:
-        """Calls a handler as soon as the workflow awaits. The event loop logs its exception."""
-        loop = asyncio.get_running_loop()
-        loop.call_soon(self._call, self.handlers[name], content, context=self.context)
+    def _handle(self, name: str) -> None:
+        if name in self.handlers and self._items[name, None]:
+            handler, context = self.handlers[name]
+            call = self._call(name, handler, self._items[name, None].popleft())
+            self._running.add(task := asyncio.get_running_loop().create_task(call, context=context.copy()))
+            task.add_done_callback(self._running.discard)
 
-    def _call(self, handler: Callable[[Any], object], content: Any) -> None:
+    async def _call(self, name: str, handler: Callable[[Any], object], content: Any) -> None:
         try:
-            if inspect.iscoroutine(result := handler(content)):
-                self._running.append(task := asyncio.ensure_future(result))
-                task.add_done_callback(lambda _: self.notify())
+            if inspect.isawaitable(result := handler(content)):
+                await result
+        except Exception:
+            logging.getLogger("littlehorse.workflow").exception("The handler of the event %s failed", name)
         finally:
             self.notify()
+
+    async def end_handlers(self) -> None:
+        """Cancels the handlers that still run, as a run does: each as soon as it waits for anything but a task."""
+        self.handlers.clear()
+        while self._running:
+            await asyncio.sleep(0)  # so that each has begun
+            for task in self._running - self.working:
+                if not task.cancelling():
+                    task.cancel()
+            await asyncio.sleep(POLL_SECONDS if self.working else 0)
 
     def notify(self) -> None:
         """Wakes everything that waits for a change."""
@@ -96,6 +147,45 @@ class Mailbox:
 
 current_mailbox: contextvars.ContextVar[Mailbox | None] = contextvars.ContextVar("mailbox", default=None)
 
+current_call: contextvars.ContextVar[tuple[str, str, object] | None] = contextvars.ContextVar("call", default=None)
+"""The id of the innermost direct call of a workflow, the name of that workflow, and its asyncio task."""
+
+_mailboxes: WeakValueDictionary[tuple[object, str], Mailbox] = WeakValueDictionary()
+"""Those of the direct runs, by event loop and id."""
+
+
+def mailboxes() -> dict[str, Mailbox]:
+    """Returns the mailboxes of the direct runs of this event loop, by id."""
+    return {id: mailbox for (loop, id), mailbox in _mailboxes.items() if loop is asyncio.get_running_loop()}
+
+
+async def run_directly(name: str, key: str | None, call: Callable[[], Awaitable[R]]) -> R:
+    """Executes the call of a workflow, and those with which it continues as new."""
+    parent, mailbox, own = current_call.get(), current_mailbox.get(), key or uuid.uuid4().hex
+    id = own if parent is None else f"{parent[0]}_{own}" if parent[1] else parent[0]
+    token = current_call.set((id, name, asyncio.current_task()))
+    try:
+        while True:
+            try:
+                return await call()
+            except Continued as continued:
+                call = continued.args[0]
+            finally:
+                if mailbox is not None and "_" not in id:
+                    await mailbox.end_handlers()
+    finally:
+        with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
+            current_call.reset(token)
+
+
+def start_directly(call: Callable[[], Coroutine[Any, Any, Any]], key: str | None) -> str:
+    """Starts an independent direct run unless one has the key, and returns its id."""
+    if key is not None and key in mailboxes():
+        return key
+    mailbox = current_mailbox.get() or Mailbox()
+    mailbox.started.append(run := contextvars.Context().run(DirectRun, call(), key=key, objects=mailbox.objects))
+    return run.id
+
 
 class DirectRun(Generic[R]):
     """Runs the call of a workflow in the current event loop, and gives it events and answers.
@@ -105,25 +195,53 @@ class DirectRun(Generic[R]):
         assert await run.result() == "cancelled"
 
     If a workflow waits for neither, you do not need a DirectRun: just await its call.
+
+    Args:
+        call: The call of the workflow.
+        key: The key under which other direct runs can send events to it.
+        objects: The instances for tasks that are methods, if the workflow calls them through their classes.
     """
 
-    def __init__(self, call: Coroutine[Any, Any, R]) -> None:
-        self._mailbox = Mailbox()
-        context = contextvars.copy_context()
-        context.run(current_mailbox.set, self._mailbox)
-        self._task = asyncio.get_running_loop().create_task(call, context=context)
+    def __init__(self, call: Coroutine[Any, Any, R], *, key: Key | None = None, objects: Iterable[object] = ()) -> None:
+        self.id = uuid.uuid4().hex if key is None else id_of_key(key)
+        loop, context = asyncio.get_running_loop(), contextvars.copy_context()
+        self._mailbox = mailbox = _mailboxes[loop, self.id] = Mailbox(objects)
+        context.run(current_mailbox.set, mailbox)
+        context.run(current_call.set, (self.id, "", None))
+        self._task = loop.create_task(call, context=context)
+        self._task.add_done_callback(lambda _: setattr(mailbox, "has_ended", True))
 
     @property
     def events(self) -> list[tuple[str, Any]]:
         """Name and content of each event that the workflow has emitted, oldest first."""
         return list(self._mailbox.emitted)
 
+    @property
+    def started(self) -> list[DirectRun[Any]]:
+        """The runs that the workflow has begun with `start`, oldest first."""
+        return list(self._mailbox.started)
+
     def send_event(self, name: str, content: Any = None, *, correlation_key: str | None = None) -> None:
         """Gives an event to its handler, or keeps it until the workflow receives it or defines a handler."""
-        if correlation_key is None and name in self._mailbox.handlers:
-            self._mailbox.handle(name, content)
-        else:
-            self._mailbox.put((name, correlation_key), content)
+        self._mailbox.put((name, correlation_key), content)
+
+    @overload
+    async def request(self, name: str, content: Any = None, *, reply: type[T]) -> T: ...
+
+    @overload
+    async def request(self, name: str, content: Any = None, *, reply: Any = Any) -> Any: ...
+
+    async def request(self, name: str, content: Any = None, *, reply: Any = Any) -> Any:
+        """Returns what the handler of a request returns, as a value of the type `reply`, or raises its exception.
+
+        Raises LookupError if the run ends without replying.
+        """
+        answer = asyncio.get_running_loop().create_future()
+        self._mailbox.put((REQUEST_PREFIX + name, None), (content, answer))
+        await asyncio.wait([answer, self._task], return_when=asyncio.FIRST_COMPLETED)
+        if answer.cancelled() or not answer.done():
+            raise LookupError(f"Run {self.id} ended without replying to the request {name}")
+        return read_data(as_sent(answer.result()), reply, f"The reply to {name}")
 
     def answer(self, form: object) -> None:
         """Completes the next user task that asks for the class of `form`."""

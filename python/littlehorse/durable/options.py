@@ -6,10 +6,11 @@ import math
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Literal
+from typing import Any, Literal
 
 from littlehorse.durable.limit import Limit
 from littlehorse.model.common_wfspec_pb2 import ExponentialBackoffRetryPolicy
+from littlehorse.text.keys import Key, id_of_key
 
 Duration = float | timedelta
 """A number of seconds, or a timedelta."""
@@ -100,6 +101,22 @@ class WorkflowOptions:
     retention_seconds: int | None = None
     limits: tuple[Limit, ...] = ()
     release: int | None = None
+
+
+def task_overrides(
+    *, retries: int | None = None, backoff: Backoff | None = None, timeout: Duration | None = None
+) -> dict[str, Any]:
+    """Returns the options of a task's `with_options` as fields of a TASK node. Raises TypeError or ValueError."""
+    seconds = None if timeout is None else whole_seconds(timeout, "timeout")
+    TaskOptions(0 if retries is None else retries, DEFAULT_BACKOFF if backoff is None else backoff, seconds)
+    policy = backoff and {field.name: value for field, value in backoff.to_message().ListFields()}
+    fields = {"retries": retries, "timeout_seconds": seconds, "exponential_backoff": policy}
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+def workflow_overrides(*, key: Key | None = None) -> dict[str, Any]:
+    """Returns the options of a workflow's `with_options`. Raises TypeError or ValueError."""
+    return {} if key is None else {"key": id_of_key(key)}
 
 
 def name_set(names: str | Iterable[str]) -> frozenset[str]:

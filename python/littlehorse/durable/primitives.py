@@ -1,4 +1,4 @@
-"""Defines what workflows use besides asyncio: events, conditions, forms and a bounded fan-out.
+"""Defines what workflows use besides asyncio: events, requests, conditions, forms and a bounded fan-out.
 
 Their bodies run only in direct calls. A deployed workflow gets those of `library/primitives.py`.
 """
@@ -11,15 +11,14 @@ import inspect
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, TypeVar, overload
 
-from littlehorse.durable.direct import Mailbox, current_mailbox
-from littlehorse.durable.values.contents import as_sent, read_data
+from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse.durable.direct import POLL_SECONDS, Mailbox, RunIdentity, current_call, current_mailbox, mailboxes
+from littlehorse.durable.values.contents import as_sent, read_data, recipient
+from littlehorse.text.keys import Key
 from littlehorse.worker.task_definition import resolved_signature
 
 T = TypeVar("T")
 Handler = TypeVar("Handler", bound=Callable[[], object] | Callable[[Any], object])
-
-_POLL_SECONDS = 0.01
-"""Interval at which a direct call checks a condition. Python does not report that a branch has changed a variable."""
 
 
 class UserTaskCancelled(Exception):
@@ -76,11 +75,81 @@ def on(name: str, /) -> Callable[[Handler], Handler]:
     def register(handler: Any) -> Any:
         mailbox = current_mailbox.get()
         if mailbox is not None:
-            annotations = [each.annotation for each in resolved_signature(handler).parameters.values()][:1]
-            mailbox.add_handler(name, lambda content: handler(*(_read_event(name, content, it) for it in annotations)))
+            mailbox.add_handler(name, lambda content: _call_handler(handler, name, content))
         return handler
 
     return register
+
+
+def _call_handler(handler: Any, name: str, content: Any) -> Any:
+    parameters = list(resolved_signature(handler).parameters.values())[:1]
+    return handler(*(_read_event(name, content, each.annotation) for each in parameters))
+
+
+def on_request(name: str, /) -> Callable[[Handler], Handler]:
+    """Makes a function inside a workflow the handler of `run.request(name, content)`, like `on` for an event.
+
+        @on_request("add")
+        async def add(item: Item) -> int:
+            items.append(await reserve(item))
+            return len(items)
+
+    The caller gets its result or its exception, and the run continues in both cases.
+    """
+
+    def register(handler: Any) -> Any:
+        async def answer(request: tuple[Any, asyncio.Future[Any]]) -> None:
+            try:
+                result = _call_handler(handler, name, request[0])
+                request[1].set_result(await result if inspect.isawaitable(result) else result)
+            except Exception as error:
+                request[1].set_exception(error)
+            finally:
+                request[1].cancel()
+
+        if (mailbox := current_mailbox.get()) is not None:
+            mailbox.add_handler(REQUEST_PREFIX + name, answer)
+        return handler
+
+    return register
+
+
+def current_run() -> RunIdentity:
+    """Returns the id and the key of the run that executes this code. Raises RuntimeError outside a workflow."""
+    if (call := current_call.get()) is None:
+        raise RuntimeError("current_run() works only in a workflow. A task has the id of its run in its WorkerContext")
+    return RunIdentity(call[0])
+
+
+async def send_event(
+    name: str,
+    content: object = None,
+    /,
+    *,
+    run_id: str | None = None,
+    run_key: Key | None = None,
+    key: Key | None = None,
+) -> None:
+    """Sends an event to another run, exactly once, and returns when the server has stored it there.
+
+    Raises LookupError if that run does not exist or has ended, and ValueError if the event is unknown or has another
+    type. Exactly one keyword says who gets it.
+
+    Args:
+        name: Name of the event, as in `receive(name)` or `@on(name)`.
+        content: The content of the event.
+        run_id: The id of the run, as `current_run().id` and `start` return it.
+        run_key: The key with which the run was started.
+        key: The key in `receive(name, key=...)` of any run that waits for it, now or later.
+    """
+    id, text = recipient(run_id, run_key, key)
+    await asyncio.sleep(0)
+    runs, sent = mailboxes(), as_sent(content)
+    receivers = [mailbox for root, mailbox in runs.items() if id is None or root == id.partition("_")[0]]
+    if id is not None and all(mailbox.has_ended for mailbox in receivers):
+        raise LookupError(f"The event was not sent: run {id} {'has ended' if receivers else 'does not exist'}.")
+    for mailbox in receivers:
+        mailbox.put((name, text), sent)
 
 
 async def until(condition: Callable[[], object], /) -> None:
@@ -88,7 +157,7 @@ async def until(condition: Callable[[], object], /) -> None:
     mailbox = current_mailbox.get() or Mailbox()
     while not condition():
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_POLL_SECONDS):
+            async with asyncio.timeout(POLL_SECONDS):
                 await mailbox.wait_for_change()
 
 

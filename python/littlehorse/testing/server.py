@@ -103,7 +103,7 @@ class Server:
         """Returns the log of the server."""
         return self._log.read_text(errors="replace")
 
-    def workers(self, *definitions: AnyDefinition) -> Workers:
+    def workers(self, *definitions: AnyDefinition | object) -> Workers:
         """Deploys decorated workflows and tasks, and returns their workers for an `async with` block.
 
         A listed task replaces the one with its name that a workflow uses, for example with a fake. Like clients, it
@@ -120,7 +120,19 @@ class Server:
             deployment.register(config)
         finally:
             config.close()
-        return Workers(deployment.task_functions())
+
+        class ReadyWorkers(Workers):
+            async def __aenter__(self) -> Self:
+                """Returns when the server knows the workers, so that `skip` waits for them."""
+                await super().__aenter__()
+                try:
+                    await self.ready()
+                except BaseException as error:
+                    await self.__aexit__(type(error), error, error.__traceback__)
+                    raise
+                return self
+
+        return ReadyWorkers(deployment.task_functions())
 
     def forget_everything(self) -> None:
         """Deletes all runs, events, schedules and definitions, leaving the server as good as new."""

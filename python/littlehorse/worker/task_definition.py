@@ -52,6 +52,12 @@ class DeclaredTask(ABC):
         """The function for workers and for the registration of the TaskDef."""
 
 
+def task_methods(value: object) -> list[Any]:
+    """Returns the methods of an object that have the decorator `durable.task`, bound to it."""
+    members = {name: it for cls in reversed(type(value).__mro__) for name, it in vars(cls).items()}
+    return [getattr(value, name) for name, it in members.items() if DeclaredTask in type(it).__mro__]
+
+
 def implementation_of(function: Callable[..., Any]) -> Callable[..., Any]:
     """Returns the function that a worker calls for a plain or a decorated one."""
     return function.implementation if isinstance(function, DeclaredTask) else function

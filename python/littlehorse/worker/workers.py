@@ -29,6 +29,7 @@ from littlehorse.worker.task_definition import (
     put_task_def_request,
     request_with_defaults,
     require_name,
+    task_methods,
 )
 from littlehorse.worker.task_registration import differences
 from littlehorse.worker.task_worker import HEARTBEAT_CHANNEL, LHTaskWorker
@@ -41,10 +42,10 @@ class Definition(Protocol):
         """Returns the functions that workers execute for it, by the names of their TaskDefs."""
 
 
-def functions_of(definitions: Iterable[Definition]) -> dict[str, Callable[..., Any]]:
+def functions_of(definitions: Iterable[Definition | object]) -> dict[str, Callable[..., Any]]:
     """Returns the functions of definitions. Of two with the same name, the later one applies. Raises TypeError."""
     functions = TaskFunctions()
-    for definition in definitions:
+    for definition in (it for each in definitions for it in task_methods(each) or [each]):
         if not hasattr(definition, "task_functions"):
             raise TypeError(f"{definition!r} has neither @task nor @workflow: add one, or give functions by name")
         functions |= definition.task_functions()
@@ -223,7 +224,7 @@ class Workers:
 
     def __init__(
         self,
-        functions: Iterable[Definition] | Mapping[str, Callable[..., Any]],
+        functions: Iterable[Definition | object] | Mapping[str, Callable[..., Any]],
         config: LHConfig | None = None,
         *,
         registers: bool = True,

@@ -163,9 +163,12 @@ def decorated_among(values: Iterable[Any], module: ModuleType, source: str) -> D
     """Compiles the values of a module that are decorated functions. Raises CliError."""
     from littlehorse.durable import TaskDefinition, WorkflowDefinition
     from littlehorse.durable.deployment import Deployment
+    from littlehorse.worker.task_definition import task_methods
 
     with _refusals(source, module):
-        return Deployment(value for value in values if isinstance(value, TaskDefinition | WorkflowDefinition))
+        return Deployment(
+            it for it in values if isinstance(it, TaskDefinition | WorkflowDefinition) or task_methods(it)
+        )
 
 
 @contextmanager

@@ -21,10 +21,10 @@ from littlehorse.client.errors import (
     TimedOut,
     Unreachable,
 )
-from littlehorse.client.events import Event, SentEvent
+from littlehorse.client.events import Event, SentEvent, read_reply
 from littlehorse.client.failures import failure_of, reasons
 from littlehorse.client.following import Progress, StepChange
-from littlehorse.client.keys import Key, id_of_key
+from littlehorse.client.keys import Key, id_of_key, new_id
 from littlehorse.client.migration import fetch_migration
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
@@ -44,6 +44,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     RerunWfRunRequest,
     SetVariableRequest,
 )
+from littlehorse.definitions.spec_extensions import REPLY_PREFIX, REQUEST_PREFIX
 from littlehorse.model import (
     COMPLETED,
     ApplyWorkflowMigrationPlanRequest,
@@ -94,6 +95,11 @@ _HOW_TO_READ = "Only tasks get its value: pass it to one that uses it, or that r
 def _order(event: WorkflowEvent) -> tuple[int, int]:
     """Returns the sort key of an event. A run can throw several within a millisecond."""
     return event.created_at.ToNanoseconds(), event.node_run_id.position
+
+
+def _identity(event: WorkflowEvent) -> bytes:
+    """Returns what tells an event from all others. A run that continues as new uses the ids again."""
+    return event.id.SerializeToString() + event.created_at.SerializeToString()
 
 
 class AsyncRun(Generic[R]):
@@ -249,6 +255,47 @@ class AsyncRun(Generic[R]):
         return SentEvent.to_run(event, is_new=True)
 
     @overload
+    async def request(
+        self, name: str, content: Any = None, *, reply: type[T], key: Key | None = None, timeout: float | None = None
+    ) -> T: ...
+
+    @overload
+    async def request(
+        self, name: str, content: Any = None, *, reply: Any = Any, key: Key | None = None, timeout: float | None = None
+    ) -> Any: ...
+
+    async def request(
+        self, name: str, content: Any = None, *, reply: Any = Any, key: Key | None = None, timeout: float | None = None
+    ) -> Any:
+        """Has the run's `@on_request(name)` handler called, and returns its result.
+
+        Raises RequestFailed for an exception of the handler, Conflict if the run ends or has ended without replying,
+        and TimedOut as `wait` does. The request then remains, and the run may still handle it.
+
+        Args:
+            name: Name of the request.
+            content: The argument of the handler.
+            reply: Type of the result, such as a dataclass; without it, the result consists of plain Python values.
+            key: Identifies this one request. A repeated call does not reach the handler, and gets the same reply.
+            timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
+        """
+        guid, end, began = new_id(key), deadline(timeout), time.monotonic()
+        definition = ExternalEventDefId(name=REQUEST_PREFIX + name)
+        id = ExternalEventId(wf_run_id=self.wf_run_id, external_event_def_id=definition, guid=REPLY_PREFIX + guid)
+        if (run := await self._fetch()).status not in ENDS:
+            await self.send_event(definition.name, {"id": guid, "content": content}, key=guid)
+        while True:  # a run that has ended before its reply is looked up gives none later
+            with suppress(NotFound):
+                stored = await self._connection.call(self._connection.rpcs.GetExternalEvent, id)
+                return read_reply(stored, reply, f"Run {self.id}", name)
+            if run.status in ENDS:
+                raise Conflict(f"Run {self.id} ended without replying to the request {name}")
+            if time.monotonic() >= end:
+                raise await self._timeout_error(run, f"has not replied to {name}", timeout)
+            await self._connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))
+            run = await self._fetch()
+
+    @overload
     async def event(self, name: str, annotation: type[T], *, timeout: float | None = None) -> T: ...
 
     @overload
@@ -300,9 +347,9 @@ class AsyncRun(Generic[R]):
         while True:
             # A run that has ended before the events are fetched throws no others.
             is_complete = not follow or (await self._fetch()).status in ENDS
-            new = [event for event in await self._thrown_events() if event.id.SerializeToString() not in seen]
+            new = [event for event in await self._thrown_events() if _identity(event) not in seen]
             for event in sorted(new, key=_order):
-                seen.add(event.id.SerializeToString())
+                seen.add(_identity(event))
                 if name in (None, event.id.workflow_event_def_id.name):
                     content = read(event.content, annotation)
                     yield Event(event.id.workflow_event_def_id.name, content, moment(event.created_at))

@@ -32,7 +32,7 @@ class AsyncWorkflowStarter(Generic[P, R]):
     def __init__(self, connection: AsyncConnection, workflow: WorkflowDefinition[P, R] | str, key: Key | None) -> None:
         self._connection = connection
         self._workflow = workflow
-        self._key = key
+        self._key = workflow.overrides.get("key") if key is None and not isinstance(workflow, str) else key
 
     async def __call__(self, /, *inputs: P.args, **named: P.kwargs) -> AsyncRun[R]:
         """Starts a run. Every argument is an input of the workflow, whatever its name. Raises as `start`."""

@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from types import CodeType, NoneType, TracebackType
 from typing import Any
 
+from littlehorse.definitions.spec_extensions import REPLY_PREFIX
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine.operations import (
@@ -22,7 +23,11 @@ from littlehorse.durable.machine.operations import (
     EMIT,
     HANDLE,
     RECEIVE,
+    RENEW,
+    REPLY,
+    SEND,
     SLEEP,
+    START,
     TASK,
     Call,
     Definition,
@@ -30,12 +35,16 @@ from littlehorse.durable.machine.operations import (
 from littlehorse.durable.machine.scope import Fault, Request
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.values.assignments import argument, literal
-from littlehorse.durable.values.contents import form_name, read_data
+from littlehorse.durable.values.assignments import call as server_call
+from littlehorse.durable.values.contents import form_name, read_data, recipient
+from littlehorse.durable.values.failures import failure_of
 from littlehorse.durable.values.losses import Unstorable
 from littlehorse.durable.values.passing import Passage, is_checked
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, UTActionTrigger, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.text.keys import id_of_key
+from littlehorse.text.run_ids import run_id_of
 from littlehorse.utils import extract_value
 from littlehorse.values.converter import codec_for, json_text
 from littlehorse.values.converter.json_values import to_json_value
@@ -114,11 +123,24 @@ def _text(value: Any, what: str) -> VariableValue:
     return VariableValue(str=str.__str__(value))
 
 
+def _addressed(address: VariableValue, content: VariableValue) -> Node:
+    return Node(throw_event={"content": server_call("to", literal(address), literal(content))})
+
+
+def _reply(kind: str = "", value: Any = None) -> VariableValue:
+    """Returns the reply with a result, with an exception, or with neither. A result that is no data is an exception."""
+    try:
+        return json_value({kind: failure_of(value) if kind == "failure" else value} if kind else {})
+    except (SerdeException, TypeError, ValueError, RecursionError) as error:
+        return _reply("failure", TypeError(f"The reply cannot be sent: {error}"))
+
+
 class Borders:
     """The `Host` of the machine for one activation."""
 
     def __init__(self, program: Program, masks: Masks) -> None:
         self._program, self._masks = program, masks
+        self.run_id = ""
         self.uses_context = bool(program.facts["uses_context"])
 
     def node_of(self, kind: str, target: str | None, place: int | None) -> str:
@@ -134,12 +156,17 @@ class Borders:
     def request(self, call: Call) -> Request:
         """Converts the arguments of a call. Raises what the call raises for wrong ones, and Fault."""
         target, given = call.target, call.args or ()
-        name = target.name if call.kind in (TASK, CHILD) else form_name(target) if call.kind == ASK else target
+        name = target.name if isinstance(target, Definition) else form_name(target) if call.kind == ASK else target
         node = self.node_of(call.kind, name, call.place)
         if call.kind == TASK:
-            arguments = Node(task={"variables": self._inputs(call, node).values(), "retries": -1})
-        elif call.kind == CHILD:
-            arguments = Node(run_child_wf={"inputs": self._inputs(call, node)})
+            arguments = Node(
+                task={"variables": self._inputs(call, node).values(), "retries": -1, **dict(target.options)}
+            )
+        elif call.kind in (CHILD, START, RENEW):
+            key = dict(target.options).get("key")
+            arguments = Node(run_child_wf={"inputs": self._inputs(call, node), "child_id": key and literal(VariableValue(str=key))})
+        elif call.kind == REPLY:
+            arguments = _addressed(VariableValue(str=REPLY_PREFIX + id_of_key(given[0])), _reply(*given[1:]))
         elif call.kind in (SLEEP, DEADLINE):
             due = math.ceil(min(given[0] * 1000, _LAST_MILLISECOND))
             arguments = Node(sleep={"timestamp": literal(VariableValue(int=max(due, 0)))})
@@ -148,11 +175,16 @@ class Borders:
             arguments = Node(external_event={"correlation_key": key})
         elif call.kind in (RECEIVE, HANDLE):
             arguments = Node(external_event={})
-        elif call.kind == EMIT:
+        elif call.kind in (EMIT, SEND):
             with _converting(f"the event {name} cannot be stored"):
                 is_native = isinstance(given[0], (bytes, datetime))
                 content = to_typed_value(given[0], TypeDefinition()) if is_native else json_value(given[0])
             arguments = Node(throw_event={"content": argument(content, self._masks.hides_argument(node, 1, given[0]))})
+            if call.kind == SEND:
+                id, text = recipient(*given[1:])
+                arguments = _addressed(
+                    VariableValue(str=text, wf_run_id=None if id is None else run_id_of(id)), content
+                )
         else:
             arguments = self._user_task(node, *given)
         return Request(node, arguments.SerializeToString())

@@ -16,17 +16,29 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     ActivationResult,
     BranchStep,
     OperationOutcome,
+    UnreadEvent,
 )
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
-from littlehorse.durable.activation.borders import Borders, json_data, read_value, result_value
+from littlehorse.durable.activation.borders import Borders, json_data, json_value, read_value, result_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, frames_of
 from littlehorse.durable.activation.unstorable import require_storable
 from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.machine.futures import Task
-from littlehorse.durable.machine.operations import ASK, CHILD, DEADLINE, HANDLE, RECEIVE, SLEEP, TASK, Operation
+from littlehorse.durable.machine.operations import (
+    ASK,
+    CHILD,
+    DEADLINE,
+    HANDLE,
+    RECEIVE,
+    SLEEP,
+    START,
+    TASK,
+    Operation,
+    Renewing,
+)
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.durable.values.assignments import argument
@@ -55,7 +67,7 @@ class _Activation:
         self._timers: list[Operation] | None = None
 
     def run(self) -> ActivationResult:
-        scope.host, scope.loop = self._borders, self._loop
+        scope.host, scope.loop, self._borders.run_id = self._borders, self._loop, self._request.run_id
         scope.now, scope.began = self._request.now_ms / 1000, time.monotonic()
         decimal.setcontext(self._program.decimal_context.copy())
         try:
@@ -106,7 +118,9 @@ class _Activation:
 
     def _error(self) -> BaseException | None:
         main = self._loop.main
-        return None if main is None or not main.done() else main.cancelled_error() if main.cancelled() else main.error
+        if main is None or not main.done() or isinstance(main.error, Renewing):
+            return None
+        return main.cancelled_error() if main.cancelled() else main.error
 
     def _continue(self) -> None:
         """Runs until every branch waits. Branches that remain after the workflow function clean up, unless it can be rescued."""
@@ -139,7 +153,9 @@ class _Activation:
     def _deliver_event(self, node: dict[str, Any], operation: Operation | None, outcome: OperationOutcome) -> None:
         """Delivers an event. Its operation may have been cancelled while the server had already claimed it."""
         content = json_data(outcome.value)
-        if node["kind"] == HANDLE:
+        if node["kind"] == HANDLE and self._loop.renewal is not None:
+            self._loop.put_back(node["target"], (None,), content)
+        elif node["kind"] == HANDLE:
             for each in list(self._loop.operations.values()):
                 if each.kind == HANDLE and each.target == node["target"]:
                     touch(each.detail[0])(content)
@@ -162,6 +178,8 @@ class _Activation:
             operation.set_result(
                 read_value(outcome.value, operation.target.result, f"the result of {operation.target.__name__}")
             )
+        elif operation.kind == START:
+            operation.set_result(outcome.value.wf_run_id.id)
         elif operation.kind in (SLEEP, DEADLINE):
             self._expire_until(operation)
         else:
@@ -225,6 +243,10 @@ class _Activation:
     def _last_step(self, main: Task, error: BaseException | None) -> BranchStep:
         if error is not None:
             return BranchStep(branch=MAIN_BRANCH, node_name=RAISE, arguments=self._raising(error)[0])
+        if main.error is not None and self._loop.renewal is not None:
+            name, arguments = self._loop.renewal
+            unread = [UnreadEvent(name=event, key=key, content=json_value(it)) for event, key, it in self._loop.unread]
+            return BranchStep(branch=MAIN_BRANCH, node_name=name, arguments=arguments, unread=unread)
         value = main.result()
         content = argument(result_value(value, self._program.signature), self._masks.hides_result(value))
         has_result = value is not None or self._program.signature.result not in (None, NoneType)

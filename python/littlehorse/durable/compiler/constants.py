@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from littlehorse.durable.compiler.origins import Global, defining
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import CHILD, TASK, Definition
+from littlehorse.durable.options import task_overrides
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.instances import INSTANCE
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable, Shape
@@ -69,7 +70,12 @@ def stand_in(definition: TaskDefinition[..., Any] | WorkflowDefinition[..., Any]
         and is_coroutine_function(definition.function)
     )
     signature = parameters, _plain(definition.signature.return_annotation)
-    return Definition(TASK if is_task else CHILD, (definition.name, definition.__name__), signature, is_interruptible)
+    found = Definition(TASK if is_task else CHILD, (definition.name, definition.__name__), signature, is_interruptible)
+    # A node without retries has no backoff, which a call with retries needs.
+    needs_backoff = isinstance(definition, TaskDefinition) and not definition.options.retries
+    backoff = task_overrides(backoff=definition.options.backoff) if needs_backoff else {}  # type: ignore[union-attr]
+    found.options = tuple((backoff | definition.overrides).items())
+    return found
 
 
 class ConstantTable(Table):

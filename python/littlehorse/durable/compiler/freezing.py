@@ -91,7 +91,7 @@ class Freezer:
         self.refusals = Refusals()
         self._package = str(function.__module__).partition(".")[0]
         source = sources.function_tree(inspect.unwrap(function))
-        self.has_handlers = source is not None and "on(" in "".join(source[0].lines)
+        self.has_handlers = source is not None and any(it in "".join(source[0].lines) for it in ("on(", "on_request("))
         self._known: dict[Any, Unit] = {}
         self._namespace_numbers: dict[int, int] = {}
 

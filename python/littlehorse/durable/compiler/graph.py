@@ -14,7 +14,20 @@ from littlehorse.durable.compiler.flow import ENTRY, Flow
 from littlehorse.durable.compiler.interfaces import Interfaces
 from littlehorse.durable.compiler.places import WAIT, Place
 from littlehorse.durable.definitions import WorkflowDefinition
-from littlehorse.durable.machine.operations import ASK, CHILD, DEADLINE, EMIT, HANDLE, RECEIVE, SLEEP, TASK
+from littlehorse.durable.machine.operations import (
+    ASK,
+    CHILD,
+    DEADLINE,
+    EMIT,
+    HANDLE,
+    RECEIVE,
+    RENEW,
+    REPLY,
+    SEND,
+    SLEEP,
+    TASK,
+)
+from littlehorse.durable.machine.operations import START as INDEPENDENT
 from littlehorse.durable.options import Backoff
 from littlehorse.durable.values.assignments import UNSET, call, literal
 from littlehorse.model import PutWfSpecRequest, TaskNode, VariableValue
@@ -27,6 +40,14 @@ _HAND_BACKS_MAX = 20
 """Number of retries of an activation after which the next one gets a NodeRun of its own."""
 
 _HAND_BACK_DELAY = Backoff(initial=0.05, multiplier=2, maximum=30)
+_MARKS = {
+    CHILD: [],
+    HANDLE: [names.AWAITED, names.REPEATED],
+    INDEPENDENT: [names.AWAITED, names.DETACHED],
+    RENEW: [names.AWAITED, names.RENEWING],
+    SEND: [names.AWAITED, names.SENDING],
+    REPLY: [names.AWAITED, names.REPLYING],
+}
 _LATEST = -1
 """Major version that the server replaces by the child's latest one when the parent is registered (03/E-481)."""
 
@@ -74,7 +95,7 @@ class Graph:
 
     def _add_step(self, place: Place, target: Any) -> None:
         label, node = self._node(place, target)
-        marks = [names.GUARDED] + [names.AWAITED] * (place.kind != CHILD) + [names.REPEATED] * (place.kind == HANDLE)
+        marks = [names.GUARDED, *_MARKS.get(place.kind, [names.AWAITED])]
         name = awaited = self._add_named(label, node, *marks)
         if place.kind == CHILD:
             waiting = {"child_wf_run_id": {"node_output": {"node_name": name}}, "child_wf_run_source_node": name}
@@ -86,7 +107,7 @@ class Graph:
         """Returns the label and the node. An activation supplies the arguments that are UNSET here."""
         if place.kind == TASK:
             return target.name, Node(task=target.node([UNSET] * len(target.signature.parameters)))
-        if place.kind == CHILD:
+        if place.kind in (CHILD, INDEPENDENT, RENEW):
             inputs = {input_name(each): UNSET for each in target.signature.parameters.values()}
             return target.name, Node(
                 run_child_wf={"wf_spec_name": target.name, "major_version": _LATEST, "inputs": inputs}
@@ -96,7 +117,7 @@ class Graph:
         if place.kind in (RECEIVE, HANDLE):
             key = {"correlation_key": UNSET} if self._interfaces.add_event(place, target) else {}
             return target, Node(external_event={"external_event_def_id": {"name": target}, **key})
-        if place.kind == EMIT:
+        if place.kind in (EMIT, SEND, REPLY):
             self._interfaces.add_emitted(target)
             return target, Node(throw_event={"event_def_id": {"name": target}, "content": UNSET})
         if place.kind == ASK:

@@ -13,6 +13,7 @@ from littlehorse.durable.compiler.places import Place
 from littlehorse.durable.compiler.refusal import Location
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import HANDLE
+from littlehorse.durable.primitives import on_request
 from littlehorse.durable.values.annotations import fields_of, type_of
 from littlehorse.durable.values.contents import form_name
 from littlehorse.durable.values.losses import Unstorable
@@ -85,7 +86,9 @@ class Interfaces:
         """Defines the event of a `receive` or a handler, and returns whether it may have a key."""
         assert place.call is not None and place.unit is not None
         request, given = PutExternalEventDefRequest(name=name), next(iter(place.call.args[1:]), None)
-        if place.kind == HANDLE:
+        if static_value(place.call.func) is on_request:
+            given = None  # its content has an id around it
+        elif place.kind == HANDLE:
             handler = next(
                 (it for it in ast.walk(place.unit.tree) if place.call in getattr(it, "decorator_list", ())), None
             )

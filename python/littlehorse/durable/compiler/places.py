@@ -10,13 +10,27 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.durable import primitives
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.templates import expression
 from littlehorse.durable.compiler.names import UNKNOWN, parameter_names, static_value
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.machine.operations import ASK, CHILD, DEADLINE, EMIT, HANDLE, RECEIVE, SLEEP, TASK
+from littlehorse.durable.machine.operations import (
+    ASK,
+    CHILD,
+    DEADLINE,
+    EMIT,
+    HANDLE,
+    RECEIVE,
+    RENEW,
+    REPLY,
+    SEND,
+    SLEEP,
+    START,
+    TASK,
+)
 
 WAIT = "wait"
 """The kind of a place at which a branch waits for other branches."""
@@ -28,9 +42,12 @@ _KINDS: dict[Any, str] = {
     ),
     primitives.receive: RECEIVE,
     primitives.on: HANDLE,
+    primitives.on_request: HANDLE,
     primitives.ask: ASK,
     primitives.emit: EMIT,
+    primitives.send_event: SEND,
 }
+_METHODS = {"start": START, "continue_as_new": RENEW}
 _EVENT_NAME = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")
 
 
@@ -62,8 +79,8 @@ class Places:
         called = set[ast.AST]()
         for unit in self.units:
             for node, function, statement in _walk(unit.tree, None, None):
-                if isinstance(node, ast.Call) and (kind := _kind_of(static_value(node.func))):
-                    called.add(node.func)
+                if isinstance(node, ast.Call) and (kind := _kind_of_call(node)):
+                    called.add(_callee(node))
                     self._add_call(unit, node, kind, function, statement or node)
         self._add_unplaced(called)
 
@@ -76,20 +93,25 @@ class Places:
         return place
 
     def _add_call(self, unit: Unit, call: ast.Call, kind: str, function: Any, statement: Any) -> None:
-        callee = static_value(call.func)
+        callee = static_value(_callee(call))
         has_timeout = callee not in (asyncio.wait, asyncio.as_completed) or any(
             it.arg == "timeout" for it in call.keywords
         )
         if not has_timeout:
             return
-        targets = [callee] if kind in (TASK, CHILD) else [None]
-        if kind in (RECEIVE, HANDLE, EMIT, ASK):
+        targets = [callee] if kind in (TASK, CHILD, START, RENEW) else [None]
+        if kind == RENEW and callee.function is not self._freezer.units[0].value:
+            return self._freezer.refuse("a run can continue as new only as its own workflow", unit, call.lineno)
+        if kind in (RECEIVE, HANDLE, EMIT, ASK, SEND):
             targets = list(dict.fromkeys(self._constants(call.args[0] if call.args else None, function, 0)))
             if kind == ASK and not all(isinstance(each, type) for each in targets or [None]):
                 return self._freezer.refuse("the form must be a dataclass: write its name", unit, call.lineno)
             if kind != ASK and not all(isinstance(it, str) and _EVENT_NAME.fullmatch(it) for it in targets or [None]):
                 reason = "an event needs a constant name of letters, digits and hyphens: put the rest in its key"
                 return self._freezer.refuse(reason, unit, call.lineno)
+        if callee is primitives.on_request:
+            targets = [REQUEST_PREFIX + each for each in targets]
+            self.add(unit, function, statement, kind=REPLY, targets=targets, call=call)
         vars(call)["place_"] = self.add(unit, function, statement, kind=kind, targets=targets, call=call)
 
     def _constants(self, node: ast.AST | None, function: Any, depth: int) -> Iterator[Any]:
@@ -146,10 +168,13 @@ class Places:
     def _add_unplaced(self, called: set[ast.AST]) -> None:
         """Adds places without a line, for calls whose callee only the run knows."""
         used = [static_value(node) for unit in self.units for node in ast.walk(unit.tree) if node not in called]
+        attributes = {getattr(node, "attr", None) for unit in self.units for node in ast.walk(unit.tree)}
         in_constants = {entry for unit in self._freezer.units if unit.tree is None for entry in unit.uses}
         for entry, definition in self._freezer.definitions.items():
             if entry in in_constants or any(each is definition for each in used):
                 self.add(None, None, None, kind=_kind_of(definition), targets=[definition])
+                if isinstance(definition, WorkflowDefinition) and "start" in attributes:
+                    self.add(None, None, None, kind=START, targets=[definition])
         for kind in (SLEEP, DEADLINE, WAIT):
             self.add(None, None, None, kind=kind, targets=[None])
 
@@ -158,7 +183,8 @@ class Places:
         operand = site.operand
         callee = static_value(operand.func) if isinstance(operand, ast.Call) else UNKNOWN
         is_own = inspect.iscoroutinefunction(callee) and not callee.__module__.startswith(("asyncio", "littlehorse"))
-        has_node = _kind_of(callee) not in ("", DEADLINE) or is_own or not site.is_await
+        kind = _kind_of_call(operand) if isinstance(operand, ast.Call) else ""
+        has_node = kind not in ("", DEADLINE) or is_own or not site.is_await
         label = getattr(callee, "__name__", None) or getattr(getattr(operand, "func", None), "attr", "wait").strip("_")
         if label == "aexit" and "TaskGroup" in ast.unparse(site.statement).partition("\n")[0]:
             label = "TaskGroup"
@@ -174,11 +200,24 @@ class Numbering(ast.NodeTransformer):
         """Returns a call that passes its number on."""
         self.generic_visit(node)
         place = vars(node).pop("place_", None)
-        if place is not None and place.kind in (TASK, CHILD):
+        if place is not None and place.kind in (TASK, CHILD, START, RENEW):
             return expression(f"_rt_.placed(V, {place.number})", node, V=node)
         if place is not None:
             node.keywords.append(ast.keyword("_place_", expression(str(place.number), node)))
         return node
+
+
+def _callee(call: ast.Call) -> ast.expr:
+    """Returns the function of a call; for `f.with_options(...).start(...)` and its like, that is `f`."""
+    at = call.func.value if isinstance(call.func, ast.Attribute) and call.func.attr in _METHODS else call.func
+    while isinstance(at, ast.Call) and isinstance(at.func, ast.Attribute) and at.func.attr == "with_options":
+        at = at.func.value
+    return at if _kind_of(static_value(at)) in (TASK, CHILD) else call.func
+
+
+def _kind_of_call(call: ast.Call) -> str:
+    kind, method = _kind_of(static_value(_callee(call))), getattr(call.func, "attr", "")
+    return (_METHODS.get(method, kind) if kind == CHILD else "") if _callee(call) is not call.func and method else kind
 
 
 def _kind_of(callee: Any) -> str:

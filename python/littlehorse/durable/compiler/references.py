@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from littlehorse.durable.compiler.names import UNKNOWN, Scoped, bound_names, is_lowered, own_nodes
 from littlehorse.durable.compiler.origins import Global, Origin, origin_of
 from littlehorse.durable.compiler.sources import changed_root
+from littlehorse.durable.definitions import TaskMethod
 from littlehorse.durable.library.substitutes import substitute
 
 if TYPE_CHECKING:
@@ -191,6 +192,8 @@ class References(Scoped):
         if outer is None or not isinstance(node, ast.Attribute):
             return None
         name, owner, variable = f"{outer[0]}__{node.attr}", outer[1], outer[2]
+        if isinstance(inspect.getattr_static(owner, node.attr, None), TaskMethod):
+            return name, getattr(owner, node.attr), None, True  # neither the class nor the instance is frozen
         if isinstance(owner, (ModuleType, type)) and hasattr(owner, node.attr):
             value = getattr(owner, node.attr)
             is_module = isinstance(owner, ModuleType)

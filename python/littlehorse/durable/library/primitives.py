@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import logging
+from asyncio import CancelledError
 from collections import abc
 from typing import Any
 
+from littlehorse.durable.direct import RunIdentity
 from littlehorse.durable.library.timeouts import TaskGroup
 from littlehorse.durable.machine.runtime import Call, Operation, Task, placed, scope
 
@@ -30,13 +32,37 @@ async def _handle(handler: Any, name: str, annotations: tuple[Any, ...], content
         raise  # nothing awaits this branch, but its thread shows the exception
 
 
+async def _answer(handler: Any, name: str, annotations: tuple[Any, ...], request: Any) -> None:
+    if not isinstance(request, dict) or not isinstance(request.get("id"), str) or not request["id"]:
+        logging.getLogger("littlehorse.workflow").error("The event %s has no id: send it with request()", name)
+        return
+    outcome: tuple[Any, ...] = ()
+    try:
+        what = f"The request {name.removeprefix('request-')}"
+        result = handler(*[scope.host.read_content(request.get("content"), each, what) for each in annotations])
+        outcome = ("result", await result if isinstance(result, abc.Awaitable) else result)
+    except Exception as error:
+        outcome = ("failure", error)
+    except CancelledError:
+        pass  # the reply says that there is no result
+    await _call("reply", name, (request["id"], *outcome), None)
+
+
 def on(name: str, /, *, _place_: Any = None) -> Any:
+    return _listener(name, _handle, _place_)
+
+
+def on_request(name: str, /, *, _place_: Any = None) -> Any:
+    return _listener(f"request-{name}", _answer, _place_)
+
+
+def _listener(name: str, serve: Any, place: Any) -> Any:
     def register(handler: Any) -> Any:
         annotations = scope.host.parameter_annotations(handler)[:1]
         for earlier in list(scope.loop.operations.values()):
             if earlier.kind == "handle" and earlier.target == name:
                 earlier.cancel()
-        Operation(_call("handle", name, (lambda it: Task(_handle(handler, name, annotations, it)),), _place_))
+        Operation(_call("handle", name, (lambda it: Task(serve(handler, name, annotations, it)),), place))
         return handler
 
     return register
@@ -66,6 +92,23 @@ async def ask(
 
 async def emit(name: str, content: object = None, /, *, _place_: Any = None) -> None:
     await _call("emit", name, (content,), _place_)
+
+
+async def send_event(
+    name: str,
+    content: object = None,
+    /,
+    *,
+    run_id: Any = None,
+    run_key: Any = None,
+    key: Any = None,
+    _place_: Any = None,
+) -> None:
+    await _call("send", name, (content, run_id, run_key, key), _place_)
+
+
+def current_run() -> Any:
+    return RunIdentity(scope.host.run_id)
 
 
 async def each(calls: Any, /, *, at_once: int) -> list[Any]:

@@ -9,7 +9,19 @@ from typing import Any
 from littlehorse.durable.machine import clock
 from littlehorse.durable.machine.frames import Frame, Resumable, throw
 from littlehorse.durable.machine.futures import Future, Task
-from littlehorse.durable.machine.operations import CHILD, DEADLINE, RECEIVE, SLEEP, TASK, Call, Operation
+from littlehorse.durable.machine.operations import (
+    CHILD,
+    DEADLINE,
+    EMIT,
+    RECEIVE,
+    REPLY,
+    SEND,
+    SLEEP,
+    START,
+    TASK,
+    Call,
+    Operation,
+)
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked, touch
 
@@ -34,6 +46,7 @@ class Loop(Tracked):
         "operations",
         "queued",
         "random",
+        "renewal",
         "tasks",
         "unread",
     )
@@ -55,6 +68,8 @@ class Loop(Tracked):
         self.neglected: dict[Any, None] = {}
         """Async generators inside a `try` statement, and tasks whose exceptions nothing has read."""
         self.random: random.Random | None = None
+        self.renewal: tuple[Any, ...] | None = None
+        """The node and the arguments with which the run continues as new."""
 
     def _changed(self, entries: dict[Any, Any]) -> dict[Any, Any]:
         scope.changed.add(id(entries))
@@ -145,11 +160,12 @@ class Loop(Tracked):
     def wind_down(self, spares_work: bool) -> None:
         """Cancels the tasks that remain after the workflow function, each once, and waits for their cleanup.
 
-        With `spares_work`, a task that waits for a worker or a child run continues until it waits for something else.
+        With `spares_work`, a task that waits for a worker or another run continues until it waits for something else.
         """
+        kinds = (TASK, CHILD, START, SEND, EMIT, REPLY) if spares_work else (REPLY,)
         while True:
             remaining = [task for task in self.tasks.values() if not task.cancels]
-            is_spared = [spares_work and getattr(task.waiter, "kind", None) in (TASK, CHILD) for task in remaining]
+            is_spared = [getattr(task.waiter, "kind", None) in kinds for task in remaining]
             waiting = [task for task, spared in zip(remaining, is_spared, strict=True) if not spared]
             if any(is_spared):  # the others may wait for those
                 waiting = [task for task in waiting if isinstance(task.waiter, Operation)]

@@ -3,29 +3,37 @@
 from __future__ import annotations
 
 from asyncio import CancelledError
-from typing import Any
+from typing import Any, NoReturn
 
 from littlehorse.durable.machine.frames import Resumable, throw
 from littlehorse.durable.machine.futures import CANCELLED, Future
-from littlehorse.durable.machine.scope import Request, scope
+from littlehorse.durable.machine.scope import Fault, Request, scope
 from littlehorse.durable.machine.tracking import Tracked, touch
+from littlehorse.durable.options import task_overrides, workflow_overrides
 
 TASK, CHILD, SLEEP, DEADLINE = "task", "child", "sleep", "deadline"
 RECEIVE, HANDLE, ASK, EMIT = "receive", "handle", "ask", "emit"
+START, RENEW, SEND, REPLY = "start", "renew", "send", "reply"
+
+
+class Renewing(SystemExit):
+    """Leaves a workflow that continues as new. A TaskGroup passes on this base class without wrapping it."""
 
 
 class Definition(Tracked):
     """What frozen code has in place of a task or a child workflow: its name and its signature.
 
     `parameters` has the name, the kind, the name of the input and the annotation of each one, and then its default.
+    `options` replace those of the node.
     """
 
-    __slots__ = ("__name__", "is_interruptible", "kind", "name", "parameters", "result")
+    __slots__ = ("__name__", "is_interruptible", "kind", "name", "options", "parameters", "result")
 
     def __init__(self, kind: str, names: tuple[str, str], signature: tuple[Any, Any], is_interruptible: bool) -> None:
         self.kind, self.is_interruptible = kind, is_interruptible
         self.name, self.__name__ = names
         self.parameters, self.result = signature
+        self.options: tuple[tuple[str, Any], ...] = ()
 
     def __repr__(self) -> str:
         return f"<{'Task' if self.kind == TASK else 'Workflow'}Definition {self.name}>"
@@ -38,6 +46,25 @@ class Definition(Tracked):
     def __call__(self, /, *args: Any, **kwargs: Any) -> Call:
         """Returns a call that starts when it is awaited."""
         return Call(self.kind, self, args, kwargs or None)
+
+    def with_options(self, **options: Any) -> Definition:
+        """Returns a copy with further options."""
+        names, signature = (self.name, self.__name__), (self.parameters, self.result)
+        variant = Definition(self.kind, names, signature, self.is_interruptible)
+        given = (task_overrides if self.kind == TASK else workflow_overrides)(**options)
+        variant.options = tuple((dict(self.options) | given).items())
+        return variant
+
+    def start(self, /, *args: Any, **kwargs: Any) -> Call:
+        """Returns a call that starts an independent run when it is awaited."""
+        return Call(START, self, args, kwargs or None)
+
+    def continue_as_new(self, /, *args: Any, **kwargs: Any) -> NoReturn:
+        """Leaves the workflow function, after which the run begins again. Handlers get no further events."""
+        if scope.task is not scope.loop.main:
+            raise Fault(f"Only {self.__name__} itself can continue as new, and not in a handler or another branch")
+        touch(scope.loop).renewal = tuple(scope.host.request(Call(RENEW, self, args, kwargs or None)))
+        raise Renewing
 
 
 class Call(Resumable):

@@ -35,6 +35,8 @@ class Host(Protocol):
     uses_context: bool
     """Whether the code reads context variables, so that each asyncio task needs a context."""
 
+    run_id: str
+
     def request(self, call: Call) -> Request:
         """Converts the arguments of a call. Raises what the call raises for wrong ones, and Fault."""
 

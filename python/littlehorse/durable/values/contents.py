@@ -10,6 +10,7 @@ from littlehorse.durable.values.annotations import type_of
 from littlehorse.durable.values.passing import passed
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.type_definition_pb2 import TypeDefinition
+from littlehorse.text.keys import Key, id_of_key, key_text
 from littlehorse.utils import extract_value
 from littlehorse.values.converter import codec_for
 from littlehorse.values.converter.json_values import to_json_value
@@ -32,6 +33,15 @@ def read_data(data: Any, annotation: Any, what: str) -> Any:
         return passed(value)  # the sender may have called the constructor, too
     except ValueError as error:
         raise SerdeException(f"{what} is not a valid {expected}: {error}") from error
+
+
+def recipient(run_id: str | None, run_key: Key | None, key: Key | None) -> tuple[str | None, str | None]:
+    """Returns the run's id or else the correlation key that an event is sent to. Raises TypeError or ValueError."""
+    if [run_id, run_key, key].count(None) != 2:
+        raise TypeError("send_event() needs exactly one of run_id, run_key and key")
+    if not isinstance(run_id, (str, type(None))):
+        raise TypeError(f"run_id is a str, not {type(run_id).__name__}")
+    return run_id if run_key is None else id_of_key(run_key), None if key is None else key_text(key)
 
 
 def form_name(form: type) -> str:
