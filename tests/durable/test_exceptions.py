@@ -57,6 +57,10 @@ class Declined(Exception):
     def is_final(self) -> bool:
         return True
 
+    @property
+    def code(self) -> int:
+        return getattr(self, "_code", 0)
+
 
 class Busy(Declined):
     """No workflow names this class."""
@@ -88,7 +92,7 @@ def throw(kind: str) -> None:
         request = httpx.Request("GET", "http://shop.invalid", headers={"Authorization": "open-sesame"})
         httpx.Response(404, request=request).raise_for_status()
     raise {
-        "values": Declined(1, "a", _items=values),
+        "values": Declined(1, "a", items=values, _code=7),
         "records": Declined(Reason.FUNDS, Point(1, 2), Line(Decimal(2)), Address(number=3)),
         "unnamed": Busy("busy", why=Unnamed.LATE),
         "cause": caused(),
@@ -132,7 +136,7 @@ def facts(error: Any, kind: str) -> Any:
     if kind == "large":
         return len(getattr(error, "body", ""))
     known = [isinstance(each, (Reason, Point, Line, Address)) for each in error.args]
-    return known, getattr(error, "_items", None), error.__cause__, getattr(error, "__notes__", None)
+    return known, getattr(error, "items", None), error.code, error.__cause__, getattr(error, "__notes__", None)
 
 
 @workflow
@@ -174,7 +178,7 @@ def test_what_has_not_arrived_fails_the_run_that_reads_it(client: Client, kind: 
 
 @pytest.mark.parametrize("kind", ["http", "large", "crowd"])
 def test_a_description_fits_and_has_no_texts_of_library_objects(kind: str) -> None:
-    with pytest.raises(Exception, match=".") as raised:
+    with pytest.raises((httpx.HTTPError, Declined, ExceptionGroup)) as raised:
         throw(kind)
     assert len(described := describe(raised.value)) <= 32 << 10
     assert b"open-sesame" not in described

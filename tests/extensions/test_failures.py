@@ -67,7 +67,8 @@ async def test_a_handler_gets_the_exception_of_the_last_attempt(place: Any) -> N
         business = await (await client.start("parent", inputs={"kind": "business"})).result(timeout=SECONDS)
     assert technical["name"] == ("TASK_FAILURE" if place is step else "CHILD_FAILURE")
     assert technical["classes"] == [class_name(Broken), "KeyError", "LookupError", "Exception", "BaseException"]
-    assert (technical["text"], technical["fields"]) == (str(Broken(2)), {"page": 2})
+    data = {"attributes": {"args": ["tuple", "page 2"], "socket": ["object", "object", {}], "_secret": ["missing"]}}
+    assert (technical["text"], technical["fields"]) == (str(Broken(2)), {"page": 2, "_@data": data})
     assert (business["name"], business["text"], business["content"]) == ("declined", "no money", {"missing": 5})
     assert business["classes"] == class_names(Declined)
 
@@ -244,7 +245,7 @@ def test_the_description_of_any_exception_is_small() -> None:
     error.small, error.nan = 1, float("nan")  # type: ignore[attr-defined]
     described = describe(error)
     assert len(described) < 20_000
-    assert json.dumps({"small": 1}).encode() in described
+    assert json.dumps({"small": 1, "_@data": {}}).encode()[:-2] in described
 
 
 def in_process() -> None:

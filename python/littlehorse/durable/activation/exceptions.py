@@ -85,8 +85,8 @@ class ExceptionReader:
         if isinstance(attributes.get("exceptions"), Copy) and "exceptions" in fields:
             del attributes["exceptions"]
         attributes = {"args": (text,) * bool(text)} | fields | attributes
-        if names[0] == _VALIDATION_ERROR in self._classes and type(attributes.get("_errors")) is tuple:
-            built: BaseException = self._program.shape_with("validation-error").make(*attributes["_errors"])
+        if names[0] == _VALIDATION_ERROR in self._classes and type(attributes.get("__errors__")) is tuple:
+            built: BaseException = self._program.shape_with("validation-error").make(*attributes["__errors__"])
             return built
         known = [self._classes[it] for it in names if it in self._classes and it != _VALIDATION_ERROR]
         known = [cls for cls in known if issubclass(cls, BaseException)] or [Exception]

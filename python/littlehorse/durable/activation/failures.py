@@ -68,6 +68,9 @@ def _own_failure(error: BaseException) -> dict[str, Any]:
     if isinstance(error, LHTaskException):
         given = {"name": sendable(str(error.exception_name)), "message": sendable(str(error.message))}
         return failure | given | {"content": json_data(error.content)}
+    if isinstance(error, BaseExceptionGroup):
+        first = error.exceptions[0]
+        failure["message"] = f"{text}: {classes_of(first)[0]}: {text_of(first)}"
     return failure | {"name": "cancelled"} if isinstance(error, CancelledError) else failure
 
 

@@ -43,6 +43,9 @@ RECEIVED = "_lh_received"
 
 MISSING = ["missing"]
 
+_WITHHELD = len
+"""Stands for a value that stays in the task. Like any function, it is missing."""
+
 TEXT_BYTES_MAX = 8 * 1024
 """Maximum size of the text of an exception."""
 
@@ -120,15 +123,24 @@ def _attributes(value: Any) -> dict[str, Any]:
     return {name: each for name, each in found.items() if isinstance(name, str) and name.isidentifier()}
 
 
+def _is_private(name: str) -> bool:
+    return name.startswith("_") and (not name.endswith("__") or name == "__pydantic_private__")
+
+
+def _public(attributes: dict[str, Any]) -> dict[str, Any]:
+    """Returns attributes with `_WITHHELD` for the private ones, which may be secrets."""
+    return {name: _WITHHELD if _is_private(name) and it is not None else it for name, it in attributes.items()}
+
+
 def _member(error: BaseException, cls: type, name: str) -> Any:
-    """Returns a constant or a property of the project's exception; a function for anything else."""
+    """Returns a constant or a property of the project's exception; `_WITHHELD` for anything else."""
     member = vars(cls)[name]
     if not hasattr(member, "__get__"):
         return member
     try:
-        return getattr(error, name) if isinstance(member, property) and not is_installed(cls) else _member
+        return getattr(error, name) if isinstance(member, property) and not is_installed(cls) else _WITHHELD
     except Exception:  # reading it fails in the workflow too
-        return _member
+        return _WITHHELD
 
 
 class _Writer:
@@ -142,9 +154,10 @@ class _Writer:
         """Returns the parts of an exception, apart from the attributes that are `sent` otherwise.
 
         `attributes` are those of the instance, with its cause and context, and its `args` unless they are its text.
-        `members` are those of each class, for a workflow that lacks it.
+        `members` are those of each class, for a workflow that lacks it. The class "" has the properties that may need
+        a private attribute.
         """
-        own, received = _attributes(error), vars(error).get(RECEIVED)
+        own, received = _public(_attributes(error)), vars(error).get(RECEIVED)
         skipped = {*sent, *(vars(type(error)) if received else ())}
         is_text = list(map(type, error.args)) == [str] and error.args[0] == text_of(error)
         attributes: dict[str, Any] = {} if is_text else {"args": error.args}
@@ -156,24 +169,27 @@ class _Writer:
         attributes |= {name: it for name, it in own.items() if name not in skipped and not name.startswith("_lh_")}
         if type(error).__module__.startswith("pydantic_core") and not received and hasattr(error, "errors"):
             found = [(it["type"], it["msg"], it["loc"], it["input"], it.get("ctx")) for it in error.errors()]
-            attributes = {"_errors": (getattr(error, "title", ""), *found)}
+            attributes = {"__errors__": (getattr(error, "title", ""), *found)}
         context = None if error.__context__ is error.__cause__ else error.__context__
         links = {"__cause__": error.__cause__, "__context__": context}
         attributes |= {name: link for name, link in links.items() if link is not None}
-        members = self._spend(json.loads(received)[1]) if received else self._members(error, own.keys())
+        members = self._spend(json.loads(received)[1]) if received else self._members(error, own)
         parts = self._spend(dict.fromkeys(("members", "attributes")))
         parts |= {"members": members, "attributes": self._fields(attributes)}
         return {key: part for key, part in parts.items() if part}
 
-    def _members(self, error: BaseException, hidden: Collection[str]) -> dict[str, Any]:
+    def _members(self, error: BaseException, own: dict[str, Any]) -> dict[str, Any]:
         found: dict[str, Any] = {}
-        seen = set(hidden)
+        seen = set(own)
+        has_private = any(it is _WITHHELD and not name.startswith("_lh_") for name, it in own.items())
         for cls in (each for each in type(error).__mro__ if each.__module__ != "builtins"):
             names = [it for it in vars(cls) if it not in seen and (it == "__repr__" or not it.startswith("_"))]
             seen.update(names)
             values = {it: text_of(error, repr) if it == "__repr__" else _member(error, cls, it) for it in names}
-            found |= {self._spend(class_name(cls)): self._fields(values)} if values else {}
-        return found
+            computed = [it for it in names if has_private and isinstance(vars(cls)[it], property)]
+            found.setdefault("", {}).update(self._fields({name: values.pop(name) for name in computed}))
+            found[self._spend(class_name(cls))] = self._fields(values)
+        return {owner: members for owner, members in found.items() if members}
 
     def _spend(self, data: Any) -> Any:
         self._remaining -= len(json.dumps(data)) + 4
@@ -229,15 +245,15 @@ class _Writer:
 
 
 def _sent_attributes(value: Any) -> dict[str, Any]:
-    """Returns the attributes of an object, with a function in place of those that stay in the task.
+    """Returns the attributes of an object, as far as they may leave the task.
 
     An object of a library may hold credentials, as a request does, so it gives only its numbers, flags and enums.
     """
     cls = type(value)
-    if is_record(cls):
-        return dict(zip(cls._fields, value, strict=True)) if isinstance(value, tuple) else _attributes(value)
-    if not is_installed(cls):
-        return {name: _member if name.startswith("_") else each for name, each in _attributes(value).items()}
+    if is_record(cls) and isinstance(value, tuple):
+        return dict(zip(cls._fields, value, strict=True))
+    if is_record(cls) or not is_installed(cls):
+        return _public(_attributes(value))
     simple = (int, float, enum.Enum, type(None))
     return {name: it for name, it in _attributes(value).items() if not name.startswith("_") and isinstance(it, simple)}
 
