@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 from dataclasses import dataclass
 from datetime import timedelta
 from decimal import Decimal
@@ -194,3 +195,10 @@ def test_a_wrong_start_says_what_to_do(lh_server: Server) -> None:
             client.start(review.function, "a", 1)
         with pytest.raises(InvalidRequest, match=r"item cannot be sent.*price"):
             client.start(buy, {"name": "tea"})
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="earlier versions evaluate annotations at once")
+def test_an_annotation_may_name_a_later_class_without_quotes() -> None:
+    namespace: dict[str, Any] = {"task": task}
+    exec("@task\ndef charge(order: Order) -> int: ...\nclass Order: ...", namespace)
+    assert namespace["charge"].signature.parameters["order"].annotation is namespace["Order"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import sys
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from dataclasses import replace
 from functools import cached_property, partial, update_wrapper
@@ -146,6 +147,15 @@ class _Definition:
         return Any if annotation in (Signature.empty, None, type(None)) else annotation
 
 
+def _parameter_names(function: Callable[..., Any]) -> list[str]:
+    """Returns the names without evaluating annotations, which may name later classes from Python 3.14 on."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return list(inspect.signature(function, annotation_format=Format.FORWARDREF).parameters)
+    return list(inspect.signature(function).parameters)
+
+
 def _masked(annotation: Any, name: str) -> Any:
     if annotation in (Signature.empty, None, type(None)) or isinstance(annotation, str):
         return annotation  # there is no value, or the registration reports the missing type
@@ -175,7 +185,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         masked = name_set(options.get("masked", ()))
         super().__init__(function, options.get("name"), "task", masked)
         _require_known(options, _TaskArguments.__annotations__, "task")
-        if unknown := sorted(masked - {RESULT, *inspect.signature(function).parameters}):
+        if unknown := sorted(masked - {RESULT, *_parameter_names(function)}):
             raise ValueError(f"masked names {', '.join(unknown)}, but {function_name(function)} has no such parameter")
         timeout = options.get("timeout")
         self.options = TaskOptions(
@@ -283,7 +293,7 @@ class _BoundTask(TaskDefinition[P, R]):
 def _define_task(function: Any, options: _TaskArguments, is_external: bool) -> TaskDefinition[..., Any]:
     owner = function.__qualname__.rpartition(".")[0] if inspect.isfunction(function) else ""
     is_method = (
-        owner and not owner.endswith("<locals>") and list(inspect.signature(function).parameters)[:1] == ["self"]
+        owner and not owner.endswith("<locals>") and _parameter_names(function)[:1] == ["self"]
     )
     return (TaskMethod if is_method else TaskDefinition)(function, options, is_external)
 
