@@ -1,5 +1,6 @@
 # Three servers on this machine, of which one may fail: docker compose -f deploy/compose-three.yaml up --detach
 # Clients may use any of them, at ports 2023 to 2025. On three machines: docs/operating/cluster.md.
+# Python workflows: give deployments and workers one LHC_CODE_KEY, but never the server ("Stored code" in SECURITY.md).
 x-server: &server
   image: littlehorse-engine
   # With the host's network the servers listen on 127.0.0.1 only, and are not reachable from outside.

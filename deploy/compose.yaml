@@ -1,4 +1,5 @@
 # One server on this machine: docker compose -f deploy/compose.yaml up --detach
+# Python workflows: give deployments and workers one LHC_CODE_KEY, but never the server ("Stored code" in SECURITY.md).
 services:
   littlehorse:
     image: littlehorse-engine

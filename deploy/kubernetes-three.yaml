@@ -5,6 +5,7 @@
 # servers also use it as clients when they join, so the principal of its common name must stay an admin.
 # Clients need a certificate of that authority (LHC_API_PROTOCOL=TLS, LHC_CA_CERT, LHC_CLIENT_CERT, LHC_CLIENT_KEY).
 # All of them have all permissions until you restrict them: see SECURITY.md.
+# Python workflows: give deployments and workers one LHC_CODE_KEY, but never the server ("Stored code" in SECURITY.md).
 # Generated from deploy/helm by tools/render_chart.py.
 # Only servers may connect to the peer port. Networks that ignore policies still have the certificates.
 apiVersion: networking.k8s.io/v1

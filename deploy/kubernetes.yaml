@@ -2,6 +2,7 @@
 # First: kubectl create secret generic littlehorse-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
 # tls.crt must be valid for the name littlehorse. Clients need a certificate of that authority (LHC_API_PROTOCOL=TLS,
 # LHC_CA_CERT, LHC_CLIENT_CERT, LHC_CLIENT_KEY). All of them have all permissions until you restrict them: see SECURITY.md.
+# Python workflows: give deployments and workers one LHC_CODE_KEY, but never the server ("Stored code" in SECURITY.md).
 # The dashboard: `lh dashboard` on your machine, with the same settings
 apiVersion: v1
 kind: Service

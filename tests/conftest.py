@@ -1,5 +1,7 @@
 """Configures all tests, in both virtual environments: imports only pytest and the standard library."""
 
+import os
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -13,6 +15,13 @@ SLOW_TEST_SECONDS = 600
 def repository() -> Path:
     """The root folder of this checkout."""
     return ROOT
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Keeps the key that deployments create out of the user's own configuration folder."""
+    folder = tempfile.TemporaryDirectory(prefix="lh-configuration-")
+    config.add_cleanup(folder.cleanup)
+    os.environ["XDG_CONFIG_HOME"] = folder.name
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -1,4 +1,5 @@
 # Settings of `helm install NAME deploy/helm`. docs/operating/kubernetes.md describes the installation.
+# Python workflows: give deployments and workers one LHC_CODE_KEY, but never the server ("Stored code" in SECURITY.md).
 
 # Prefix of all objects, and name of the service for clients. Empty = the name of the release.
 name: ""

@@ -97,7 +97,7 @@ class LHConfig:
 
     def __str__(self) -> str:
         return "\n".join(
-            f"{key}={'******' if 'SECRET' in key or 'PASSWORD' in key else value}"
+            f"{key}={'******' if 'SECRET' in key or 'PASSWORD' in key or 'CODE_KEY' in key else value}"
             for key, value in self._settings.items()
         )
 
@@ -167,6 +167,11 @@ class LHConfig:
     def tenant_id(self) -> str | None:
         """Tenant of all calls. None or empty means the server's default tenant."""
         return self.get(TENANT_ID)
+
+    @property
+    def code_keys(self) -> tuple[str, ...]:
+        """Keys for the stored code of workflows: the first one signs, and all are accepted. Raises ValueError."""
+        return self._settings.code_keys()
 
     def is_secure(self) -> bool:
         """Returns whether TLS is used; raises ValueError for an unknown protocol."""

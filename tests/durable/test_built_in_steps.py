@@ -1,20 +1,32 @@
-"""The hidden steps of a workflow run only for its own runs, and on its own workers."""
+"""The hidden steps of WfSpecs that earlier releases compiled run only for their own runs, and on their own workers."""
 
+import json
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 import grpc
 import pytest
+from google.protobuf.json_format import ParseDict
 
+from littlehorse import create_task_def
 from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import Limit
 from littlehorse.connection.admin.client import rpc_on
-from littlehorse.durable import deploy, task, workflow
+from littlehorse.durable import DeploymentError, deploy, task, workflow
 from littlehorse.durable.compat import BUILT_IN_STEPS
-from littlehorse.model import CountTaskRunRequest, PutPrincipalRequest, ServerACL, ServerACLs, TaskDefId, TaskStatus
+from littlehorse.model import (
+    CountTaskRunRequest,
+    PutPrincipalRequest,
+    PutWfSpecRequest,
+    ServerACL,
+    ServerACLs,
+    TaskDefId,
+    TaskStatus,
+)
 from littlehorse.testing import Server
 from littlehorse.testing.plugin import set_environment
 from littlehorse.worker import Workers
@@ -69,6 +81,15 @@ async def unserved(text: str) -> str:
     return text.upper()
 
 
+def deploy_released(*definitions: Any) -> None:
+    """Registers the WfSpecs that af9c8fda has compiled from these functions."""
+    requests = json.loads(Path(__file__).with_name("built_in_steps_af9c8fda.json").read_text())
+    with LHConfig() as config:
+        create_task_def(BUILT_IN_STEPS["python-step"], "python-step", config)
+        for definition in definitions:
+            config.stub().PutWfSpec(ParseDict(requests[definition.name], PutWfSpecRequest()))
+
+
 def waiting_steps() -> int:
     request = CountTaskRunRequest(task_def_name="python-step", status=TaskStatus.TASK_SCHEDULED)
     return LHConfig().stub().CountTaskRun(request).value
@@ -76,7 +97,7 @@ def waiting_steps() -> int:
 
 async def test_a_worker_gets_only_the_steps_of_its_workflows() -> None:
     """04/TW-79"""
-    deploy(title, shout)
+    deploy_released(title, shout)
     calls: list[Any] = []
 
     @contextmanager
@@ -96,7 +117,7 @@ async def test_a_worker_gets_only_the_steps_of_its_workflows() -> None:
 
 async def test_a_worker_that_names_no_workflow_gets_the_steps_of_all() -> None:
     """04/TW-79: as those of earlier releases do."""
-    deploy(title, shout)
+    deploy_released(title, shout)
     async with AsyncClient() as client:
         runs = [await client.start(each, "ab") for each in (title, shout) * 10]
         async with Workers(BUILT_IN_STEPS, concurrency=1):
@@ -106,7 +127,7 @@ async def test_a_worker_that_names_no_workflow_gets_the_steps_of_all() -> None:
 
 async def test_a_version_without_steps_serves_those_of_open_runs() -> None:
     """04/TW-79"""
-    deploy(shout)
+    deploy_released(shout)
     async with AsyncClient() as client:
         run = await client.start(shout, "ab")
         deploy(shout_by_task)
@@ -116,7 +137,7 @@ async def test_a_version_without_steps_serves_those_of_open_runs() -> None:
 
 async def test_the_children_of_an_earlier_version_are_served() -> None:
     """04/TW-82: although the stopped workers of that version are still listed."""
-    deploy(order)
+    deploy_released(net, price, order)
     async with Workers([order]) as earlier:
         await earlier.ready()
     async with AsyncClient() as client:
@@ -132,7 +153,7 @@ async def test_the_children_of_a_withdrawn_version_are_served(monkeypatch: pytes
     deploy(order_without_child)
     async with AsyncClient() as client, Workers([order_without_child]):
         assert await (await client.start(order_without_child, "AB")).result(timeout=DEADLINE_SECONDS) == "ab"
-        deploy(order)
+        deploy_released(net, price, order)
         run = await client.start(order, " ab ")
         deploy(order_without_child)
         assert await run.result(timeout=DEADLINE_SECONDS) == "Ab"
@@ -147,7 +168,7 @@ async def test_the_rights_of_a_worker_suffice_for_former_children(
     of_worker = ServerACL(resources=["ACL_TASK"], allowed_actions=["READ", "RUN"], **names)
     with Server() as server:
         set_environment(server, monkeypatch)
-        deploy(order)
+        deploy_released(net, price, order)
         deploy(order_without_child)
         config = LHConfig()
         for name, acl in (("admin", everything), ("anonymous", of_worker)):
@@ -164,14 +185,14 @@ async def test_the_rights_of_a_worker_suffice_for_former_children(
 
 async def test_steps_run_in_processes() -> None:
     """Another process can import the function of `python-step`."""
-    deploy(title)
+    deploy_released(title)
     async with AsyncClient() as client, Workers([title], in_processes=["python-step"]):
         assert await (await client.start(title, "ab")).result(timeout=DEADLINE_SECONDS) == "Ab"
 
 
 async def test_a_former_child_with_its_own_workers_is_left_to_them() -> None:
     """04/TW-82"""
-    deploy(order)
+    deploy_released(net, price, order)
     deploy(order_without_child)
     config = LHConfig()
     children = FormerChildren(["order"], config)
@@ -184,7 +205,7 @@ async def test_a_former_child_with_its_own_workers_is_left_to_them() -> None:
 
 async def test_a_former_child_is_not_left_to_the_workers_of_another_parent() -> None:
     """04/TW-82: they may leave it for the same reason, or stop."""
-    deploy(order)
+    deploy_released(net, price, order)
     config = LHConfig()
     async with AsyncClient() as client:
         run = await client.start(order, " ab ")
@@ -198,7 +219,7 @@ async def test_a_former_child_is_not_left_to_the_workers_of_another_parent() -> 
 
 async def test_absent_workers_do_not_use_up_a_limit_for_other_workflows() -> None:
     """04/TW-79"""
-    deploy(title, shout)
+    deploy_released(title, shout)
     rpc_on(LHConfig().channel(), "PutLimit")(Limit(name="steps", task="python-step", running=1))
     async with AsyncClient() as client, Workers([title]):
         blocked = [await client.start(shout, "ab") for _ in range(2)]
@@ -208,7 +229,7 @@ async def test_absent_workers_do_not_use_up_a_limit_for_other_workflows() -> Non
 
 async def test_a_run_says_that_its_workflow_has_no_worker(caplog: pytest.LogCaptureFixture) -> None:
     """04/TW-81: the workers of other workflows do not count, but those that serve all do."""
-    deploy(title, unserved)
+    deploy_released(title, unserved)
     caplog.set_level("INFO")
     async with AsyncClient() as client, Workers([title]) as workers:
         await workers.ready()
@@ -222,13 +243,15 @@ async def test_a_run_says_that_its_workflow_has_no_worker(caplog: pytest.LogCapt
 
 def test_the_command_refuses_to_start_a_step(capsys: pytest.CaptureFixture[str]) -> None:
     """04/TW-78"""
-    deploy(title)
+    deploy_released(title)
     assert main(["tasks", "start", "python-step", "--var", "operation=x", "--var", "values=[]"]) == 1
     assert "only its own Python workflow can schedule" in capsys.readouterr().err
 
 
-async def test_rights_for_the_names_of_the_task_defs_are_enough(monkeypatch: pytest.MonkeyPatch) -> None:
-    """04/TW-79: for the present version, and for open runs of an earlier one."""
+async def test_rights_for_the_names_of_the_task_defs_are_enough(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """04/TW-79: for a version that stays in force, and for open runs of an earlier one."""
     everything = ServerACL(resources=["ACL_ALL_RESOURCES"], allowed_actions=["ALL_ACTIONS"])
     rights = [ServerACL(resources=["ACL_WORKFLOW"], allowed_actions=["ALL_ACTIONS"])]
     rights += [
@@ -236,21 +259,41 @@ async def test_rights_for_the_names_of_the_task_defs_are_enough(monkeypatch: pyt
     ]
     with Server() as server:
         set_environment(server, monkeypatch)
-        deploy(title, shout)
+        deploy_released(title, shout)
         async with AsyncClient() as client:
             runs = [await client.start(each, "ab") for each in (title, shout)]
             deploy(shout_by_task)
             for name, acls in (("admin", [everything]), ("anonymous", rights)):
                 request = PutPrincipalRequest(id=name, global_acls=ServerACLs(acls=acls), overwrite=True)
                 LHConfig().stub().PutPrincipal(request)
-            async with Workers([title]), Workers([shout_by_task]):
+            deploy(title)
+            assert "0.0 stays in force, because this principal and the workers need rights for" in caplog.text
+            async with Workers([title]) as workers, Workers([shout_by_task]):
+                await workers.ready()
+                assert workers.health().healthy
                 assert [await run.result(timeout=DEADLINE_SECONDS) for run in runs] == ["Ab", "AB"]
 
 
 async def test_a_job_cannot_schedule_a_step() -> None:
     """04/TW-78"""
-    deploy(title)
+    deploy_released(title)
     async with Workers(BUILT_IN_STEPS), AsyncClient() as client:
         job = await client.run_task("python-step", "{}", [1])
         with pytest.raises(RunFailed, match="only its own Python workflow can schedule"):
             await job.result(timeout=DEADLINE_SECONDS)
+
+
+def test_a_deployment_keeps_the_stored_version_until_all_servers_are_upgraded(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """03/E-1123"""
+    deploy_released(title)
+    with monkeypatch.context() as earlier:
+        earlier.setattr(
+            "littlehorse.durable.stored_code.rpc_on",
+            lambda channel, _: channel.unary_unary("/lhadmin.Admin/Unknown", request_serializer=lambda _: b""),
+        )
+        deploy(title)
+        with pytest.raises(DeploymentError, match="shout cannot run yet, because a server runs an earlier release"):
+            deploy(shout)
+    assert "Workflow title: version 0.0 stays in force, because a server runs an earlier release" in caplog.text

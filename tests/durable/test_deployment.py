@@ -10,7 +10,17 @@ from littlehorse import create_task_def
 from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient, Client
 from littlehorse.config import LHConfig
-from littlehorse.durable import DeploymentError, Limit, ask, deploy, external_task, receive, task, workflow
+from littlehorse.durable import (
+    CompileError,
+    DeploymentError,
+    Limit,
+    ask,
+    deploy,
+    external_task,
+    receive,
+    task,
+    workflow,
+)
 from littlehorse.model import GetLatestWfSpecRequest, SearchTaskDefRequest
 from littlehorse.testing import Server
 from littlehorse.testing.plugin import lh_server, lh_server_of_session
@@ -99,6 +109,14 @@ def test_an_external_task_must_match_the_other_program(lh_server: Server) -> Non
 def test_two_functions_cannot_have_one_name() -> None:
     with pytest.raises(DeploymentError, match="both named pay"):
         deploy(order, workflow(name="pay")(bill.function))
+
+
+def test_code_that_cannot_be_loaded_is_refused(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("littlehorse.durable.activation.program.Program._load", lambda _: 1 / 0)
+    with pytest.raises(CompileError, match=r"test_deployment.py:\d+: workers of later versions .*ZeroDivisionError"):
+        deploy(pay)
+    with LHConfig() as config:
+        assert not config.stub().SearchTaskDef(SearchTaskDefRequest()).results
 
 
 SOURCE = """

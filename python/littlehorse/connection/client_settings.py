@@ -26,6 +26,10 @@ API_PROTOCOL = "LHC_API_PROTOCOL"
 TENANT_ID = "LHC_TENANT_ID"
 OAUTH_SCOPE = "LHC_OAUTH_SCOPE"
 OAUTH_AUDIENCE = "LHC_OAUTH_AUDIENCE"
+CODE_KEY = "LHC_CODE_KEY"
+
+# Shorter keys could be guessed from the signatures, which the server stores.
+CODE_KEY_LENGTH_MIN = 16
 
 # The settings of all published clients, which may share one file, and those of this package.
 NAMES = frozenset([
@@ -34,7 +38,7 @@ NAMES = frozenset([
     "LHC_OAUTH_CALLBACK_PORT", "LHC_OAUTH_CREDENTIALS_LOCATION", "LHC_GRPC_KEEPALIVE_TIME_MS",
     "LHC_GRPC_KEEPALIVE_TIMEOUT_MS", "LHC_GRPC_RESOURCE_EXHAUSTED_RETRY", "LHC_GRPC_MAX_RECEIVE_MESSAGE_LENGTH",
     "LHC_INFLIGHT_TASKS", "LHC_WORKFLOW_RELEASE", "LHW_TASK_WORKER_ID", "LHW_TASK_WORKER_VERSION",
-    "LHW_NUM_WORKER_THREADS", OAUTH_SCOPE, OAUTH_AUDIENCE,
+    "LHW_NUM_WORKER_THREADS", OAUTH_SCOPE, OAUTH_AUDIENCE, CODE_KEY,
 ])  # fmt: skip
 
 # Share of equal characters from which a name is taken for a misspelt setting.
@@ -156,6 +160,14 @@ class ClientSettings:
         if tenant is not None and not (tenant.isascii() and tenant.isprintable()):
             raise self.wrong(TENANT_ID, "the name of a tenant consists of letters from a to z, digits and hyphens")
         return tenant
+
+    def code_keys(self) -> tuple[str, ...]:
+        """Returns the keys that LHC_CODE_KEY lists, separated by commas. Raises ValueError, without quoting them."""
+        keys = tuple(key.strip() for key in text.split(",")) if (text := self.get(CODE_KEY)) else ()
+        if any(len(key) < CODE_KEY_LENGTH_MIN for key in keys):
+            advice = "create one with `openssl rand -hex 32`"
+            raise ValueError(f"Each key in {CODE_KEY} needs at least {CODE_KEY_LENGTH_MIN} characters: {advice}")
+        return keys
 
     def whole_number(self, key: str, default: int) -> int:
         """Returns a setting that is a whole number. Raises ValueError."""

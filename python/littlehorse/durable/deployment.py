@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any
 
 import grpc
@@ -10,16 +12,20 @@ from google.protobuf.message import Message
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
-from littlehorse.definitions.spec_extensions import PYTHON_RULES
+from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable
 from littlehorse.definitions.workflow_release import set_release
-from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK
+from littlehorse.durable.activation.program import Program
+from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, task_of_workflow
 from littlehorse.durable.compiler import CompiledWorkflow
+from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.limit import Limit
+from littlehorse.durable.stored_code import put_with_code, waiting_runs
 from littlehorse.durable.values.unions import require_distinct_members
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (
     ExternalEventDefId,
+    GetLatestWfSpecRequest,
     PutExternalEventDefRequest,
     PutUserTaskDefRequest,
     PutWfSpecRequest,
@@ -29,10 +35,12 @@ from littlehorse.model import (
     WorkflowEventDefId,
 )
 from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.step_workers import TaskFunctions
 from littlehorse.worker.task import check_declaration
 from littlehorse.worker.task_definition import task_methods
 from littlehorse.workflow import Workflow, create_task_def, create_workflow_spec
+from littlehorse.workflow.registration import register_workflow
 
 AnyTask = TaskDefinition[..., Any]
 AnyDefinition = AnyTask | WorkflowDefinition[..., Any]
@@ -66,11 +74,55 @@ class _Registration(Workflow):
     def compile_repeatably(self) -> PutWfSpecRequest:
         return self.compile()
 
+    def check(self, config: LHConfig) -> None:
+        """Raises CompileError unless a worker of a later version can load the code. Warns of runs that will wait."""
+        if (code := self.compiled.code) is None:
+            return
+        try:
+            Program(code.bundle, code, shares_classes=False)
+        except CannotExecute as error:
+            function = inspect.unwrap(self.definition.function).__code__
+            reason = f"workers of later versions could not continue the runs of this workflow. {error}"
+            raise CompileError(reason, Location(function.co_filename, function.co_firstlineno)) from error
+        for text in waiting_runs(self.name, code.bundle, config, _CALL_SECONDS):
+            self.warn(f"Workflow {self.name}: {text}")
+
+    def register(self, config: LHConfig) -> None:
+        """Registers the version with its code. Keeps the stored one while the servers or the rights are too old."""
+        try:
+            for name, function in self.compiled.steps.items():
+                create_task_def(function, name, config, _CALL_SECONDS)
+        except grpc.RpcError as error:
+            advice = f"this principal and the workers need rights for the TaskDef {task_of_workflow(self.name)}"
+            if error.code() is grpc.StatusCode.PERMISSION_DENIED and self._keeps_earlier_release(config, advice):
+                return None
+            raise
+        if (code := self.compiled.code) is None:
+            return create_workflow_spec(self, config, _CALL_SECONDS)
+        try:
+            put = partial(put_with_code, bundle=code.bundle, config=config, timeout=_CALL_SECONDS)
+            register_workflow(self, config, _CALL_SECONDS, put)
+        except grpc.RpcError as error:
+            if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
+                raise
+            advice = "a server runs an earlier release. Deploy again after all servers are upgraded"
+            if not self._keeps_earlier_release(config, advice):
+                raise DeploymentError(f"Workflow {self.name} cannot run yet, because {advice}") from error
+
+    def _keeps_earlier_release(self, config: LHConfig, reason: str) -> bool:
+        """Returns whether a version of an earlier release is in force, and warns if so."""
+        stored = _find(config.stub().GetLatestWfSpec, GetLatestWfSpecRequest(name=self.name))
+        if stored is None or is_resumable(stored):
+            return False
+        number = f"{stored.id.major_version}.{stored.id.revision}"
+        self.warn(f"Workflow {self.name}: version {number} stays in force, because {reason}")
+        return True
+
 
 class Deployment:
     """Compiled workflows with everything they use. A listed task replaces one with the same name that they use.
 
-    Raises CompileError for a function that has no exact translation, and DeploymentError if two have the same name.
+    Raises CompileError for a function that cannot be deployed, and DeploymentError if two have the same name.
     """
 
     def __init__(self, definitions: Iterable[AnyDefinition | object]) -> None:
@@ -130,18 +182,21 @@ class Deployment:
         return TaskFunctions(built_in | self._steps | tasks, dict.fromkeys(served, BUILT_IN_STEPS[BUILT_IN_TASK]))
 
     def register(self, config: LHConfig) -> None:
-        """Registers everything. Unchanged definitions get no new version. Raises DeploymentError and grpc.RpcError."""
-        for task in self.tasks.values():
+        """Registers everything. Unchanged definitions get no new version.
+
+        Raises CompileError, DeploymentError and grpc.RpcError.
+        """
+        for workflow in self._workflows.values():
+            workflow.check(config)
+        for task in sorted(self.tasks.values(), key=lambda task: not task.is_external):
             if task.is_external:
                 _check_external(task, config)
-            elif isinstance(task, TaskMethod):  # a worker that has an instance executes it
+            else:
                 create_task_def(task.implementation, task.name, config, _CALL_SECONDS)
-        for name, function in self.task_functions().items():
-            create_task_def(function, name, config, _CALL_SECONDS)
         for workflow in self._workflows.values():
             for request in workflow.compiled.definitions:
                 _register_event_or_form(request, config)
-            create_workflow_spec(workflow, config, _CALL_SECONDS)
+            workflow.register(config)
         for limit in self.limits:
             rpc_on(config.channel(), "PutLimit")(limit.to_message(), timeout=_CALL_SECONDS)
 

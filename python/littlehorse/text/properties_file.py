@@ -84,7 +84,11 @@ def _value(key: str, text: str, path: str | Path) -> str:
         return trimmed(text[1:-1])
     comment = _COMMENT.search(text)
     # A secret may contain any character. An earlier release may have created a data directory with the comment's name.
-    if comment and "SECRET" not in key and "PASSWORD" not in key and not os.path.exists(os.path.expanduser(text)):
+    if (
+        comment
+        and not any(word in key for word in ("SECRET", "PASSWORD", "CODE_KEY"))
+        and not os.path.exists(os.path.expanduser(text))
+    ):
         text = trimmed(text[: comment.start()])
     if _HASH.search(text):
         _log.warning(

@@ -22,7 +22,8 @@ from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, Rep
 from littlehorse.model.task_run_pb2 import TaskRun
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch
-from littlehorse.worker.execution import run_task, send_report
+from littlehorse.worker.calling.activations import ActivationHost
+from littlehorse.worker.execution import run_activation, run_task, send_report
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
 from littlehorse.worker.progress import ProgressSender
@@ -78,6 +79,7 @@ class LHConnection:
         self._watch = AttemptWatch(server, config, f"watch {task.task_name}", self._running, others)
         self._is_handing_back = self._is_closed = False
         self._executor: ThreadPoolExecutor | None = None
+        self._activations = ActivationHost(config, self._servers, task.hooks) if task.activate else None
         self._client: LittleHorseAsyncStub | None = None
         self._transport: Transport | None = None
         self._session_transport: SessionTransport | None = None
@@ -92,6 +94,9 @@ class LHConnection:
             task_def_id=self._task.task_def.id,
         )
         return for_workflow(poll, self._task.workflow)
+
+    def _servers(self) -> list[str]:
+        return list(dict.fromkeys((self.server, *self._others())))
 
     def _threads(self) -> Executor:
         """Returns the thread pool for plain functions. It has one thread for each task that may run."""
@@ -152,6 +157,8 @@ class LHConnection:
                 self._watch.session.release()
             if self._executor is not None:
                 self._executor.shutdown(wait=False, cancel_futures=True)
+            if self._activations is not None:
+                self._activations.threads.shutdown(wait=False, cancel_futures=True)
 
     def _open_transport(self, client: LittleHorseAsyncStub, progress: ProgressSender) -> Transport:
         """Returns the transport, and lets watches, progress and heartbeats share its session."""
@@ -274,7 +281,10 @@ class LHConnection:
                 began = await self._prefetch.wait_for_turn(attempt, is_extra)
             if self._watch.needs_confirmation(attempt):
                 await attempt.confirm()
-            report = await run_task(self._task, attempt, self._client, self._threads)
+            if self._activations is not None and len(attempt.task.variables) > len(self._task.task_def.input_vars):
+                report = await run_activation(self._task, attempt, self._activations)
+            else:
+                report = await run_task(self._task, attempt, self._client, self._threads)
         except GeneratorExit:  # the event loop was closed
             raise
         except BaseException:  # after a cancellation, functions may raise anything
@@ -300,7 +310,7 @@ class LHConnection:
             client = self._config.stub(server, name=self._task.task_name, async_channel=True)
             return await client.GetTaskRun(report.task_run_id, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
 
-        reads = [partial(read, server) for server in dict.fromkeys((self.server, *self._others()))]
+        reads = [partial(read, server) for server in self._servers()]
         await self._report(await limit_hand_backs(attempt, report, partial(first_response, reads)))
 
     async def _report(self, report: ReportTaskRun) -> None:

@@ -9,6 +9,7 @@ import time
 import traceback
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -25,6 +26,7 @@ from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.utils import sendable
 from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling.activations import ActivationHost, CannotExecute
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.context import WorkerContext
@@ -57,8 +59,6 @@ async def run_task(
     """
     scheduled_task = attempt.task
     current_task.set(scheduled_task)
-    if task.activate is not None and len(scheduled_task.variables) > len(task.task_def.input_vars):
-        return await _activate(task.activate(scheduled_task, client, threads), scheduled_task)
     if task.inputs.may_need_newer_function(scheduled_task.variables) and (
         returned := await task.inputs.hand_back_if_newer(scheduled_task, client)
     ):
@@ -75,16 +75,22 @@ async def run_task(
     return report
 
 
-async def _activate(activation: Awaitable[bytes], scheduled_task: ScheduledTask) -> ReportTaskRun:
-    """Returns the report of an activation. After an error, the server offers it to workers again."""
-    report = new_report(scheduled_task)
+async def run_activation(task: LHTask, attempt: RunningAttempt, host: ActivationHost) -> ReportTaskRun:
+    """Does the same for an activation. After an error, the server offers it to workers again (03/E-1108)."""
+    assert task.activate is not None
+    scheduled_task, report = attempt.task, new_report(attempt.task)
+    current_task.set(scheduled_task)
+    attempt.begin()
     try:
-        report.output.bytes, report.status = await activation, TaskStatus.TASK_SUCCESS
-    except Exception as error:
-        if type(error).__name__ != "CannotExecute":
-            return _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR)
-        _log.about(scheduled_task).warning("%s", error)
-        set_error(report, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, str(error))
+        with continue_trace(headers) if (headers := task_headers(scheduled_task)) else nullcontext():
+            report.output.bytes = await task.activate(host.call_for(scheduled_task))
+        report.status = TaskStatus.TASK_SUCCESS
+    except CannotExecute as error:
+        host.warn(scheduled_task, str(error))
+        text = truncate_text(sendable(str(error)), text_limit(settings.ERROR_MAX_BYTES, scheduled_task.attempt_number))
+        set_error(report, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, text)
+    except Exception:  # every error must be reported
+        return _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR)
     return report
 
 

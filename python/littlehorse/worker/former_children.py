@@ -1,13 +1,13 @@
 """Finds the child workflows that only other versions of a program's workflows start (04/TW-82).
 
-Open runs of those versions still start them, so some worker must execute their built-in steps.
+Open runs of those versions still start them, so some worker must execute their built-in steps or their stored code.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
 import grpc
@@ -38,21 +38,26 @@ class FormerChildren:
     def __init__(self, workflows: Collection[str], config: LHConfig) -> None:
         self._workflows = workflows
         self._config = config
+        self._resumable: set[str] = set()
         self._refused_until: dict[tuple[type[Message], bytes], float] = {}
 
-    async def serve(self, start: Callable[[str], LHTaskWorker]) -> None:
-        """Starts a worker for each child, and stops it once the child has its own. Runs until it is cancelled."""
-        serving: dict[str, LHTaskWorker] = {}
+    async def serve(self, start: Callable[[str, bool], Sequence[LHTaskWorker]]) -> None:
+        """Starts workers for each child, and stops them once the child has its own. Runs until it is cancelled.
+
+        `start` also gets whether the child has stored code.
+        """
+        serving: dict[tuple[str, bool], Sequence[LHTaskWorker]] = {}
         while self._workflows:
             try:
-                wanted = await self.without_workers()
+                wanted = {(child, child in self._resumable) for child in await self.without_workers()}
             except grpc.aio.AioRpcError as error:
                 # The other workers report an unavailable server. One without the RPC has one queue for all workflows.
                 _log.debug("The former child workflows cannot be read: %s", describe(error))
             else:
                 for child in serving.keys() - wanted:
-                    serving.pop(child).stop()
-                serving |= {child: start(child) for child in wanted - serving.keys()}
+                    for worker in serving.pop(child):
+                        worker.stop()
+                serving |= {child: start(*child) for child in wanted - serving.keys()}
             await asyncio.sleep(settings.RECONNECT_MAX_SECONDS)
 
     async def without_workers(self) -> set[str]:
@@ -63,6 +68,7 @@ class FormerChildren:
         channel = self._config.channel(name=HEARTBEAT_CHANNEL, async_channel=True)
         request = ListChildWorkflowsRequest(workflows=self._workflows)
         listed = await self._find(rpc_on(channel, "ListChildWorkflows"), request) or ListChildWorkflowsResponse()
+        self._resumable = set(listed.resumable)
 
         def children_of(workflow: str) -> set[str]:
             return set(listed.children[workflow].names).difference(self._workflows)

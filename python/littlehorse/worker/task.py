@@ -72,6 +72,7 @@ class LHTask:
         self._write_result: Callable[[Any], VariableValue] = writer(task_def.return_type.return_type)
         self.activate: Callable[..., Awaitable[bytes]] | None = getattr(callable, "_lh_activate", None)
         """Executes an activation of a Python workflow, whose task has a further input (03/E-1102)."""
+        self.hooks = hooks
         self._function = TaskFunction(callable, parameters, hooks, processes)
         remember_task(task_def.id.name, KnownTask(callable, min(len(inputs), len(task_def.input_vars))))
 

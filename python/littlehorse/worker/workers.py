@@ -3,36 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Protocol, Self
 
-import grpc
-import grpc.aio
-
-import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
-from littlehorse.definitions.spec_extensions import COMPUTING_TASK, step_queue
-from littlehorse.model.object_id_pb2 import TaskDefId
-from littlehorse.model.service_pb2 import RegisterTaskWorkerResponse
-from littlehorse.model.task_def_pb2 import TaskDef
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout, heartbeat_timeout_of
 from littlehorse.worker.calling.hooks import Hook, check_hooks
-from littlehorse.worker.calling.processes import ProcessPool, check_for_process
-from littlehorse.worker.connection import describe
-from littlehorse.worker.former_children import STAND_IN, FormerChildren
+from littlehorse.worker.calling.processes import ProcessPool
+from littlehorse.worker.former_children import FormerChildren
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
+from littlehorse.worker.retrying_workers import ActivationWorker, EarlierStepsWorker, FormerChildWorker, RetryingWorker
 from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
-from littlehorse.worker.task import LHTask
-from littlehorse.worker.task_definition import (
-    implementation_of,
-    put_task_def_request,
-    request_with_defaults,
-    require_name,
-    task_methods,
-)
-from littlehorse.worker.task_registration import differences
-from littlehorse.worker.task_worker import HEARTBEAT_CHANNEL, LHTaskWorker
+from littlehorse.worker.task_definition import implementation_of, task_methods
+from littlehorse.worker.task_worker import LHTaskWorker
 
 
 class Definition(Protocol):
@@ -66,132 +51,6 @@ def _heartbeat_timeouts(
         name: heartbeat_timeout_of(implementation_of(function), name in in_processes, default)
         for name, function in functions.items()
     } | {name: checked_heartbeat_timeout(seconds) for name, seconds in by_name.items()}
-
-
-class _RetryingWorker(LHTaskWorker):
-    """A worker that waits until its server is available, and optionally registers its TaskDef."""
-
-    def __init__(
-        self,
-        function: Callable[..., Any],
-        name: str,
-        config: LHConfig,
-        registers: bool,
-        drain_seconds: float,
-        concurrency: int | None,
-        hooks: Sequence[Hook],
-        processes: ProcessPool | None,
-        heartbeat_timeout: float,
-        workflow: str,
-    ) -> None:
-        require_name(name)
-        if processes is not None:
-            check_for_process(function, hooks)
-            # The timeout of a task runs while it waits for a process, and no other worker can take it.
-            concurrency = concurrency or min(config.num_worker_threads, processes.size)
-        super().__init__(function, name, config)
-        self._request = put_task_def_request(function, name)
-        self._registers = registers
-        self._seconds = drain_seconds
-        self._concurrency = concurrency
-        self._heartbeat_timeout = heartbeat_timeout
-        self._hooks = hooks
-        self._workflow = workflow
-        self._log = self._log.of(name, workflow)
-        self._processes = processes
-        self._liveness.notify_worker_failure()  # until the first successful heartbeat
-
-    def _create_task(self, task_def: TaskDef) -> LHTask:
-        task = LHTask(self._callable, task_def, self._hooks, self._processes)
-        task.workflow = self._workflow
-        return task
-
-    def _drain_seconds(self) -> float:
-        return self._seconds
-
-    async def _fetch_task_def(self) -> TaskDef | None:
-        """Returns the TaskDef as `_await_task_def` does, with the optional parameters of the function if it may."""
-        task_def = await self._await_task_def()
-        if task_def is None or not self._registers:
-            return task_def
-        request = request_with_defaults(self._callable, self._task_def_name, task_def)
-        if request is None:
-            return task_def
-        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
-        try:
-            return await client.PutTaskDef(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
-        except grpc.aio.AioRpcError as error:  # the function may match the TaskDef nevertheless
-            if found := differences(task_def, request):
-                self._log.warning("its TaskDef stays as it is. %s. %s", "; ".join(found), describe(error))
-            return task_def
-
-    async def _await_task_def(self) -> TaskDef | None:
-        """Returns the TaskDef, after any number of retries; None after `stop()`.
-
-        Raises AioRpcError if the server rejects the definition.
-        """
-        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
-        delay, timeout = settings.RECONNECT_MIN_SECONDS, settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
-        while self.is_running:
-            try:
-                return await client.GetTaskDef(TaskDefId(name=self._task_def_name), timeout=timeout)
-            except grpc.aio.AioRpcError as error:
-                is_missing = error.code() is grpc.StatusCode.NOT_FOUND
-                problem = describe(error)
-            if is_missing and self._registers:
-                try:
-                    return await client.PutTaskDef(self._request, timeout=timeout)
-                except grpc.aio.AioRpcError as error:
-                    if error.code() is grpc.StatusCode.INVALID_ARGUMENT:
-                        raise  # no retry can succeed
-                    problem = describe(error)
-            if problem != self.problem:  # logged once for each reason, not for each attempt
-                self.problem = problem
-                self._log.warning("waiting for its server and its TaskDef: %s", problem)
-            await self._sleep(delay)
-            delay = min(delay * 2, settings.RECONNECT_MAX_SECONDS)
-        return None
-
-
-class _EarlierStepsWorker(_RetryingWorker):
-    """Executes the built-in steps that only open runs of a workflow's earlier versions can have, if it has the right.
-
-    It polls the queue of the workflow by name, so it gets nothing from a server that has one queue for all workflows.
-    If its rights cover only certain names, it polls `python-step` like the workers of the present version.
-    """
-
-    async def _fetch_task_def(self) -> TaskDef | None:
-        queue = TaskDefId(name=step_queue(self._workflow))
-        while self.is_running:
-            task_def = await self._read(TaskDefId(name=COMPUTING_TASK))
-            if task_def in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
-                return None
-            if isinstance(task_def, TaskDef):
-                if await self._read(queue) is not grpc.StatusCode.PERMISSION_DENIED:
-                    task_def.id.CopyFrom(queue)
-                return None if differences(task_def, self._request) else task_def  # the user's task may have this name
-            await self._sleep(settings.RECONNECT_MAX_SECONDS)
-        return None
-
-    async def _read(self, id: TaskDefId) -> TaskDef | grpc.StatusCode:
-        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
-        try:
-            return await client.GetTaskDef(id, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
-        except grpc.aio.AioRpcError as error:
-            return error.code()
-
-    def _connect(self, reply: RegisterTaskWorkerResponse, task: LHTask) -> None:
-        if any(connection.is_denied for connection in self._connections.values()):
-            self.stop()
-        else:
-            super()._connect(reply, task)
-
-
-class _FormerChildWorker(_EarlierStepsWorker):
-    """Executes the built-in steps of a child that this program no longer has."""
-
-    def _registered_id(self) -> str:
-        return super()._registered_id() + STAND_IN
 
 
 class Workers:
@@ -249,10 +108,9 @@ class Workers:
         self._processes = ProcessPool()
         effective_config = config or self._own_config
         assert effective_config is not None
+        _ = effective_config.code_keys  # an invalid one is reported now, and not by each activation
 
-        def create(
-            cls: type[_RetryingWorker], name: str, function: Callable[..., Any], workflow: str
-        ) -> _RetryingWorker:
+        def create(cls: type[RetryingWorker], name: str, function: Callable[..., Any], workflow: str) -> RetryingWorker:
             return cls(
                 implementation_of(function),
                 name,
@@ -267,26 +125,32 @@ class Workers:
             )
 
         steps = built_in_steps_of(functions)
+        owners = {f"{workflow}-{COMPUTING_TASK}": workflow for workflow in steps}
         self._workers = {
-            f"{name}/{workflow}" if workflow else name: create(_RetryingWorker, name, function, workflow)
+            name: create(ActivationWorker if name in owners else RetryingWorker, name, function, "")
             for name, function in functions.items()
-            for workflow in (steps if steps and name == COMPUTING_TASK else [""])
+            if not (steps and name == COMPUTING_TASK)
         }
-        # The present code does not depend on these, so they count neither for readiness nor for health.
-        earlier = {} if COMPUTING_TASK in functions else steps
         self._all = list(self._workers.values())
-        self._all += [create(_EarlierStepsWorker, COMPUTING_TASK, step, name) for name, step in earlier.items()]
+        self._all += [create(EarlierStepsWorker, COMPUTING_TASK, step, name) for name, step in steps.items()]
         self._running: list[asyncio.Task[None]] = []
         self._former_children = FormerChildren(steps, effective_config)
-        self._create_for_child: Callable[[str], _RetryingWorker] = lambda child: create(
-            _FormerChildWorker, COMPUTING_TASK, next(iter(steps.values())), child
-        )
+        # The function of any workflow can execute the stored code of another one.
+        activating = next((name for name in owners if hasattr(functions.get(name), "_lh_activate")), None)
 
-    def _start_for_child(self, child: str) -> LHTaskWorker:
-        worker = self._create_for_child(child)
-        self._all.append(worker)
-        self._running.append(asyncio.create_task(worker.start()))
-        return worker
+        def create_for_child(child: str, is_resumable: bool) -> Iterator[RetryingWorker]:
+            yield create(FormerChildWorker, COMPUTING_TASK, next(iter(steps.values())), child)
+            if is_resumable and activating is not None:
+                timeouts[name := f"{child}-{COMPUTING_TASK}"] = timeouts[activating]
+                yield create(FormerChildWorker, name, functions[activating], "")
+
+        self._create_for_child = create_for_child
+
+    def _start_for_child(self, child: str, is_resumable: bool) -> Sequence[LHTaskWorker]:
+        workers = list(self._create_for_child(child, is_resumable))
+        self._all += workers
+        self._running += [asyncio.create_task(worker.start()) for worker in workers]
+        return workers
 
     async def __aenter__(self) -> Self:
         self._running = [asyncio.create_task(worker.start()) for worker in self._all]
@@ -311,7 +175,7 @@ class Workers:
         """Returns when every worker is registered. Raises the error of a worker that can never work."""
 
         async def all_registered() -> None:
-            for worker in self._workers.values():
+            for worker in list(self._all):
                 await worker.registered.wait()
 
         registration = asyncio.create_task(all_registered())
@@ -326,11 +190,11 @@ class Workers:
 
     def health(self) -> LHTaskWorkerHealth:
         """Returns a healthy state if all workers are registered and their latest heartbeats succeeded."""
-        healths = [worker.health() for worker in self._workers.values()]
+        healths = [worker.health() for worker in self._workers.values() if worker.is_needed]
         healthy = LHTaskWorkerHealth(True, TaskWorkerHealthReason.HEALTHY)
         return next((health for health in healths if not health.healthy), healthy)
 
     def problems(self) -> dict[str, str]:
         """Returns the problem of each unhealthy worker, by the name of its TaskDef."""
-        healths = [(name.partition("/")[0], it.problem, it.health()) for name, it in self._workers.items()]
+        healths = [(name, it.problem, it.health()) for name, it in self._workers.items() if it.is_needed]
         return {name: problem or health.reason.value for name, problem, health in healths if not health.healthy}

@@ -25,6 +25,7 @@ from littlehorse.model.external_event_pb2 import CorrelatedEventConfig
 from littlehorse.model.object_id_pb2 import WfSpecId
 from littlehorse.model.service_pb2 import (
     PutExternalEventDefRequest,
+    PutWfSpecRequest,
     PutWorkflowEventDefRequest,
     SearchWfSpecRequest,
     StructDefCompatibilityType,
@@ -57,6 +58,13 @@ def create_workflow_spec(workflow: Workflow, config: LHConfig, timeout: int | No
     value, or the contract changes a value (PY-54). Raises ValueError if the workflow function does not build the same
     steps each time.
     """
+    register_workflow(workflow, config, timeout, lambda request: config.stub().PutWfSpec(request, timeout=timeout))
+
+
+def register_workflow(
+    workflow: Workflow, config: LHConfig, timeout: int | None, put: Callable[[PutWfSpecRequest], WfSpec]
+) -> None:
+    """Does the same with `put` in place of PutWfSpec."""
     request = workflow.compile_repeatably()
     stub = config.stub()
     for external_event in workflow.external_events_to_register:
@@ -70,13 +78,13 @@ def create_workflow_spec(workflow: Workflow, config: LHConfig, timeout: int | No
     if _log.isEnabledFor(logging.DEBUG):
         _log.debug("Registering WfSpec %s:\n%s", workflow.name, to_json(request))
     try:
-        stored = stub.PutWfSpec(request, timeout=timeout)
+        stored = put(request)
     except grpc.RpcError as rpc_error:
         error: Any = rpc_error
         get = _definitions(stub, timeout, _raise_unless_missing)
         if error.code() is not grpc.StatusCode.INVALID_ARGUMENT or not adapt_containers(request, get):
             raise
-        stored = stub.PutWfSpec(request, timeout=timeout)
+        stored = put(request)
     _log.info("Registered WfSpec %s", workflow.name)
     if workflow.source is not None and not is_outdated(workflow.release, stored):
         put_source(config, stored.id, workflow.source, timeout)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import hashlib
 import json
+import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
@@ -12,6 +13,9 @@ from typing import Any
 
 FUNCTION_LINE = 1_000_000
 """The first line of a frozen function is this plus its number, by which its code object is found."""
+
+_BUNDLE_BYTES_MAX = 128 << 20
+"""Size of the JSON at which decompression ends."""
 
 _LISTS = frozenset((
     "args", "bases", "body", "cases", "comparators", "decorator_list", "defaults", "elts", "finalbody", "generators",
@@ -41,6 +45,32 @@ class Bundle:
     def data_digest(self) -> str:
         """Identifies the computed constants."""
         return _digest(self.data)
+
+    @cached_property
+    def header(self) -> str:
+        """The first input of the version's activations."""
+        return json.dumps({"code": self.code_digest, "data": self.data_digest})
+
+    def to_bytes(self) -> bytes:
+        """Returns the form that the server stores."""
+        return zlib.compress(json.dumps([self.code, self.data, self.lines], separators=(",", ":")).encode())
+
+    @classmethod
+    def from_bytes(cls, stored: bytes) -> Bundle:
+        """Reverses `to_bytes`. Raises ValueError."""
+        try:
+            return cls(*json.loads(zlib.decompressobj().decompress(stored, _BUNDLE_BYTES_MAX)))
+        except (zlib.error, TypeError, RecursionError) as error:
+            raise ValueError(str(error)) from error
+
+
+def digests_in(header: str) -> tuple[str, str]:
+    """Returns the digests of the code and of the data; empty ones for a text that is no header."""
+    try:
+        digests = json.loads(header)
+        return digests["code"], digests["data"]
+    except (ValueError, LookupError, TypeError):
+        return "", ""
 
 
 def tree_data(node: Any, lines: list[int]) -> Any:

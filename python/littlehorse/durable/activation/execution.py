@@ -22,7 +22,7 @@ from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import Borders, json_data, json_value, read_value, result_value
 from littlehorse.durable.activation.masks import Masks
-from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, frames_of
 from littlehorse.durable.activation.unstorable import require_storable
 from littlehorse.durable.activation.variables import Variables
@@ -230,6 +230,11 @@ class _Activation:
         result.variables.extend(self._variables.changed(self._cells(), shown, not kinds & {TASK, CHILD}, is_over))
         if not is_over:
             result.change.CopyFrom(self._state.change(rows))
+        if result.ByteSize() > RESULT_BYTES_MAX:
+            raise Fault(
+                f"The changed variables and the arguments of the calls that start here take more than "
+                f"{RESULT_BYTES_MAX >> 20} MiB: have tasks store the data, or start fewer calls at once"
+            )
         return result
 
     def _needs_cleanup(self) -> bool:

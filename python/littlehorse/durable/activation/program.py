@@ -14,6 +14,7 @@ import itertools
 import json
 import operator
 import sys
+import weakref
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from types import CodeType, FunctionType, ModuleType
@@ -27,13 +28,12 @@ from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.state import loading
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.table import Table
+from littlehorse.worker.calling.activations import CannotExecute
 
 _ATOMS = (type(None), bool, int, float, str, bytes, tuple)
 _programs = itertools.count(1)
-
-
-class CannotExecute(Exception):
-    """This worker cannot execute a run, but another one may. The text says why."""
+_unused_modules: list[str] = []
+"""Modules of collected programs. A finalizer must not remove them, because it may interrupt a loop over all modules."""
 
 
 @dataclass(frozen=True)
@@ -126,6 +126,10 @@ class Program(Table):
             ) from error
 
     def _new_module(self, name: str, stored: dict[str, Any]) -> ModuleType:
+        with contextlib.suppress(IndexError):  # other threads take from the list, too
+            while True:
+                sys.modules.pop(_unused_modules.pop(), None)
+        weakref.finalize(self, _unused_modules.append, name)
         module = sys.modules[name] = ModuleType(name)
         vars(module).update(
             {FROZEN_MODULE: stored["module"], "_rt_": runtime, "_live_": self._live, "__builtins__": builtins}

@@ -9,20 +9,26 @@ from collections.abc import Sequence
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import StateChange
-from littlehorse.durable.activation.program import CannotExecute, Program
+from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.state import loading
 from littlehorse.durable.state.heap import Heap, Rows
+from littlehorse.worker.calling.activations import CannotExecute
 
-STATE_BYTES_MAX = 256 << 20
-"""Maximum size of the rows of a run as JSON, which is that of about two million small records."""
+STATE_BYTES_MAX = 64 << 20
+"""Maximum size of the rows of a run as JSON, which is that of about a million small records (03/E-1122)."""
+
+RESULT_BYTES_MAX = 46 << 20
+"""Maximum size of the compressed rows, the variables and the steps of one activation, which the server must stage."""
 
 _PLAIN, _COMPRESSED = b"j", b"z"
 _PLAIN_BYTES_MAX = 512
 _CHAIN_BYTES_MIN = 8 << 10
 """Size of the changes up to which a small state is not written whole again."""
+_CHANGE_BYTES = 512
+"""What a change counts beside its rows, because a worker that loads the run must fetch each one."""
 
 _encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 
@@ -36,6 +42,10 @@ def _decoded(change: StateChange) -> tuple[dict[str, Any], Rows, int]:
         header, rows = json.loads(text)
         if header["machine"] > runtime.VERSION:
             raise CannotExecute("A worker with a newer release of littlehorse has stored this run: upgrade this one")
+        if type(header["count"]) is not int or type(header["notes"]) is not dict:
+            raise TypeError("its header is invalid")
+        if not all(type(row) is list and type(row[0]) is str for row in rows.values()):
+            raise TypeError("a row has no tag")
         return header, {int(number): row for number, row in rows.items()}, len(text)
     except (zlib.error, ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         raise loading.DamagedRows(f"a change cannot be read: {error}") from error
@@ -51,6 +61,7 @@ class RunState:
         self.reach: dict[str, set[int]] = {}
         """The rows of each variable's value, as far as they are known."""
         self.whole_bytes = self.chain_bytes = 0
+        self.must_write_whole = False
         self.is_program_changed = False
         """Whether the run has changed a constant, so that the program must be loaded anew."""
 
@@ -61,7 +72,7 @@ class RunState:
         state.loop = loading.load(state.heap, loading.merge(rows for _, rows, _ in decoded))
         if type(state.loop) is not Loop:
             raise loading.DamagedRows("the first row is no loop")
-        state.whole_bytes, state.chain_bytes = decoded[0][2], sum(size for _, _, size in decoded[1:])
+        state.whole_bytes, state.chain_bytes = decoded[0][2], sum(_CHANGE_BYTES + it[2] for it in decoded[1:])
         state._adopt(changes[-1], decoded[-1][0])
         return state
 
@@ -74,7 +85,7 @@ class RunState:
                     return False
             except loading.DamagedRows:  # a row that it needs was garbage when the run was loaded
                 return False
-            self.chain_bytes += size
+            self.chain_bytes += _CHANGE_BYTES + size
             self.reach = {name: known for name, known in self.reach.items() if known.isdisjoint(rows)}
             self._adopt(change, header)
         return True
@@ -87,18 +98,27 @@ class RunState:
         return self.heap.write_changes() if self.id else self.heap.write_all(self.loop)
 
     def change(self, rows: Rows) -> StateChange:
-        """Returns rows as the next state. Once the changes outweigh the state, it is written whole, without garbage."""
-        base = self.id
-        if base and self.chain_bytes > max(2 * self.whole_bytes, _CHAIN_BYTES_MIN):
-            base, rows, self.reach = b"", self.heap.write_all(self.loop), {}
-        text = _encode([{"machine": runtime.VERSION, "count": self.heap.count, "notes": self.notes}, rows]).encode()
+        """Returns rows as the next state, or the whole state without garbage if that is due. Raises Fault."""
+        base, text = self.id, self._text(rows)
+        if base and self._is_whole_due(len(text)):
+            base, text, self.reach = b"", self._text(self.heap.write_all(self.loop)), {}
         if len(text) > STATE_BYTES_MAX:
             raise Fault(
-                f"The variables of this run take more than {STATE_BYTES_MAX >> 20} MiB: have tasks store the data, or split the work among child workflows"
+                f"The variables of this run take more than {STATE_BYTES_MAX >> 20} MiB: have tasks store the data, or "
+                "split the work among child workflows"
             )
-        self.whole_bytes, self.chain_bytes = (
-            (self.whole_bytes, self.chain_bytes + len(text)) if base else (len(text), 0)
-        )
+        if base:
+            self.chain_bytes += _CHANGE_BYTES + len(text)
+        else:
+            self.whole_bytes, self.chain_bytes, self.must_write_whole = len(text), 0, False
         self.id = os.urandom(12)
         stored = _PLAIN + text if len(text) <= _PLAIN_BYTES_MAX else _COMPRESSED + zlib.compress(text, 1)
         return StateChange(id=self.id, base=base, rows=stored)
+
+    def _text(self, rows: Rows) -> bytes:
+        return _encode([{"machine": runtime.VERSION, "count": self.heap.count, "notes": self.notes}, rows]).encode()
+
+    def _is_whole_due(self, change_bytes: int) -> bool:
+        """Returns whether the changes outweigh the state twice, or may have taken it well beyond its limit."""
+        is_too_large = self.whole_bytes + self.chain_bytes + change_bytes > 1.25 * STATE_BYTES_MAX
+        return self.must_write_whole or is_too_large or self.chain_bytes > max(2 * self.whole_bytes, _CHAIN_BYTES_MIN)

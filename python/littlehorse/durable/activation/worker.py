@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import json
-import threading
 import time
 from collections import OrderedDict
 from collections.abc import Callable
-from concurrent.futures import Executor
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, StateChange
+from littlehorse.connection.client_settings import CODE_KEY
 from littlehorse.durable import compat
 from littlehorse.durable.activation.execution import activate
-from littlehorse.durable.activation.program import CannotExecute, OwnCode, Program
+from littlehorse.durable.activation.program import OwnCode, Program
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.transfer import read_changes, report_of
+from littlehorse.durable.activation.trust import Trust
+from littlehorse.durable.activation.versions import Versions
 from littlehorse.durable.state.loading import DamagedRows
-from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
 
 if TYPE_CHECKING:
     from littlehorse.durable.definitions import WorkflowDefinition
@@ -45,7 +46,8 @@ class _Cache:
 
     def put(self, key: bytes, state: RunState) -> None:
         self.take(key)
-        self._runs[key] = state, time.monotonic() + CACHED_SECONDS, (size := state.whole_bytes + state.chain_bytes)
+        size = state.whole_bytes + state.chain_bytes
+        self._runs[key] = state, time.monotonic() + CACHED_SECONDS, size
         self._bytes += size
         while len(self._runs) > _CACHED_RUNS_MAX or self._bytes - size > _CACHED_BYTES_MAX:
             self.take(next(iter(self._runs)))
@@ -62,59 +64,67 @@ class Activations:
     """Executes the activations of one workflow, in any of its versions."""
 
     def __init__(self, own: OwnCode) -> None:
-        self._own, self._cache = own, _Cache()
-        self._programs: dict[str, Program] = {}
-        self._loading = threading.Lock()
+        self.versions, self._cache = Versions(own), _Cache()
 
-    async def __call__(self, task: ScheduledTask, server: Any, threads: Callable[[], Executor]) -> bytes:
-        """Returns the serialized result. Raises CannotExecute, after which the server offers the task again."""
-        header, request = task.variables[0].value.str, ActivationRequest.FromString(task.variables[-1].value.bytes)
-        program = self._programs.get(header) or await self._program(header, task, server)
+    async def __call__(self, call: ActivationCall) -> bytes:
+        """Returns the output of the report. Raises CannotExecute, after which the server offers the task again."""
+        task = call.task
+        request = ActivationRequest.FromString(task.variables[-1].value.bytes)
+        program = await self.versions.program(call, task.source.wf_spec_id, task.variables[0].value.str)
         key = task.task_run_id.wf_run_id.SerializeToString()
-        state = self._cache.take(key)
-        state = state if state is not None and state.program is program else None
-        changes = await self._changes(request, state, task, server)
-        loop = asyncio.get_running_loop()
-        state, result = await loop.run_in_executor(threads(), self._execute, program, state, changes, request)
+        state = await self.state(call, program, request, self._cache.take(key))
+        result = await call.in_hooks(activate, state, request)
         if state.is_program_changed:
-            self._programs.pop(header, None)
+            self.versions.forget(program)
         elif result.HasField("change"):
+            _trust(call).sign_rows(state.program.bundle.code_digest, result.change)
             self._cache.put(key, state)
-        return result.SerializeToString()
+        return await report_of(call, result)
 
-    async def _program(self, header: str, task: ScheduledTask, server: Any) -> Program:
-        bundle, digests = self._own.bundle, json.loads(header)
-        if (digests["code"], digests["data"]) != (bundle.code_digest, bundle.data_digest):
-            raise CannotExecute("This worker has another version of the workflow")
-        return self._programs.setdefault(header, Program(bundle, self._own))
+    async def state(
+        self, call: ActivationCall, program: Program, request: ActivationRequest, kept: RunState | None
+    ) -> RunState:
+        """Returns the requested state, which `program` has written. `kept` may be an earlier one of the run."""
+        if not request.state:
+            return RunState(program)
+        if kept is not None and kept.program is program:
+            if kept.id == request.state:
+                return kept
+            changes = await read_changes(call, request, kept.id)
+            if (state := await call.in_thread(self._build, _trust(call), program, changes, kept)) is not None:
+                return state
+        state = await call.in_thread(self._build, _trust(call), program, await read_changes(call, request, b""), None)
+        assert state is not None
+        return state
 
-    async def _changes(
-        self, request: ActivationRequest, state: RunState | None, task: ScheduledTask, server: Any
-    ) -> list[StateChange]:
-        """Returns the changes, oldest first, that lead from the kept state or from nothing to the requested one."""
-        if not request.state or (state is not None and state.id == request.state):
-            return []
-        if request.HasField("older") and not any(state is not None and it.base == state.id for it in request.changes):
-            raise CannotExecute("This worker does not have the state of the run")
-        return list(reversed(request.changes))
-
-    def _execute(
-        self, program: Program, state: RunState | None, changes: list[StateChange], request: ActivationRequest
-    ) -> tuple[RunState, ActivationResult]:
+    def _build(
+        self, trust: Trust, program: Program, changes: list[StateChange], kept: RunState | None
+    ) -> RunState | None:
+        """Loads a whole state with its changes, or applies changes to the kept one. Returns None if that fails."""
+        signers = {trust.remove_signature(program.bundle.code_digest, change) for change in changes}
+        if trust.keys and None in signers and not self.versions.is_own(program):
+            raise CannotExecute(
+                f"The run has another version than this worker, and its state is not signed with {CODE_KEY}. Let a "
+                f"worker of its version continue it with that key, or add the earlier key: {CODE_KEY}=NEW,OLD"
+            )
         try:
-            if state is not None and state.id != request.state:
-                later = [index for index, change in enumerate(changes) if change.base == state.id]
-                state = state if later and state.catch_up(changes[later[0] :]) else None
-            if state is None and changes and changes[0].base:
-                raise CannotExecute("This worker does not have the state of the run")
-            state = state or (RunState.load(program, changes) if changes else RunState(program))
+            if kept is not None and changes[0].base:
+                state = kept if kept.catch_up(changes) else None
+            else:
+                state = RunState.load(program, changes)
         except DamagedRows as error:
             raise CannotExecute(f"The state of the run cannot be loaded here: {error}") from error
-        return state, activate(state, request)
+        if state is not None and trust.keys and signers != {trust.keys[0]}:
+            state.must_write_whole = True  # so that the present key has signed all of it
+        return state
+
+
+def _trust(call: ActivationCall) -> Trust:
+    return Trust.of(call.config, call.task.source.wf_spec_id.name)
 
 
 def step_functions(definition: WorkflowDefinition[..., Any], own: OwnCode) -> dict[str, Callable[..., Any]]:
-    """Returns the task functions of a workflow by the names of their TaskDefs. They also serve runs of earlier releases."""
+    """Returns the task function of a workflow by the name of its TaskDef. It also serves runs of earlier releases."""
     function = compat.step_function(definition)
     vars(function)["_lh_activate"] = Activations(own)
     return {compat.task_of_workflow(definition.name): function}

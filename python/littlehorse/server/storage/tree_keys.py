@@ -10,12 +10,22 @@ PERMITS, PERMITS_END = b"P", b"Q"
 TEXT_END = b"\0\1"
 POOL_ROOT = b"//"
 """What a permit pool has instead of a root id begins with it."""
+KIND_RUN, KIND_LARGE_VALUE = 2, 6
+"""Kinds of the records of a run. Its archived parts precede its own record, and all others follow it."""
 
 
 def tree_of(key: bytes) -> bytes:
     """Returns the common prefix of all records of the tree that this record belongs to."""
     end_of_tenant = key.index(TEXT_END) + len(TEXT_END)
     return key[: key.index(TEXT_END, end_of_tenant) + len(TEXT_END)]
+
+
+def run_and_kind(key: bytes) -> tuple[bytes, int]:
+    """Returns the common prefix of the records of one run in a tree, and the kind of this one."""
+    end = len(tree_of(key))
+    while key[end] > KIND_LARGE_VALUE:  # the id of a child run
+        end = key.index(TEXT_END, end) + len(TEXT_END)
+    return key[:end], key[end]
 
 
 def tree_of_pool(key: bytes) -> bytes:

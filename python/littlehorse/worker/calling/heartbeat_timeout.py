@@ -24,11 +24,12 @@ def checked_heartbeat_timeout(seconds: float) -> float:
 def heartbeat_timeout_of(function: Callable[..., Any], is_in_process: bool, default: float | None) -> float:
     """Returns the heartbeat timeout that a function has declared, or else the default; 0 = none.
 
-    A function in a thread gets no default: it would continue while another worker repeats its task.
+    A function in a thread gets no default: it would continue while another worker repeats its task. That
+    does no harm to an activation, which takes effect only with its report.
     """
     declared: float | None = getattr(function, "_lh_heartbeat_timeout", None)  # set by `littlehorse.durable.task`
     if declared is not None:
         return declared
-    if not (is_in_process or is_coroutine_function(function)):
+    if not (is_in_process or is_coroutine_function(function) or hasattr(function, "_lh_activate")):
         return 0
     return settings.SESSION_TIMEOUT_SECONDS if default is None else default

@@ -24,6 +24,7 @@ from littlehorse.server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
 from littlehorse.server.cluster.membership.groups import shard_name
 from littlehorse.server.cluster.placement.slot_plan import SLOTS, next_move, owners_of, settled, switched
 from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
+from littlehorse.server.cluster.resharding.large_trees import PIECES_SINCE, pieces_of
 from littlehorse.server.cluster.resharding.shard_needs import GrowthPolicy
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, StoredDefinition
@@ -263,17 +264,20 @@ class SlotMover:
         self._propose(move.source, Command(freeze_trees=FreezeTrees(move=move.number, until=end)))
         with self._view(move.source) as view:
             found = list(self._records(view, move, start, end))
-            last_stamp_ms = read_applied(view).last_stamp_ms
+            applied = read_applied(view)
             feeds = list(self._feeds(view, {tree_id(tree)[0] for tree, *_ in found}))
             # The trees must not move before their messages have arrived.
             self._cluster.await_delivery(move.source, TIMEOUT_MS)
-            records = [StoredRecord(key=key, value=value) for _, key, value in found]
-            part = ImportTrees(move=move.number, until=end, records=records, feeds=feeds, last_stamp_ms=last_stamp_ms)
-            self._propose(move.target, Command(import_trees=part))
-            released = ReleaseTrees(move=move.number, until=end, keys=[record.key for record in records])
-            self._propose(move.source, Command(release_trees=released))
+            records = {key: value for _, key, value in found}
+            has_pieces = applied.machine_version >= PIECES_SINCE
+            for keys, is_partial in pieces_of(self._services.keys, records) if has_pieces else [(list(records), False)]:
+                part = ImportTrees(move=move.number, until=end, feeds=feeds, last_stamp_ms=applied.last_stamp_ms)
+                part.records.extend(StoredRecord(key=key, value=records[key]) for key in keys)
+                part.is_partial = is_partial
+                self._propose(move.target, Command(import_trees=part))
+            self._propose(move.source, Command(release_trees=ReleaseTrees(move=move.number, until=end, keys=records)))
             if self.run_move:
-                self.run_move.moved_bytes += sum(len(record.value) for record in records)
+                self.run_move.moved_bytes += sum(map(len, records.values()))
             # No tree is frozen while the next part is measured.
             return end, TREES_END if end >= TREES_END else self._end_of_part(view, move, end)
 

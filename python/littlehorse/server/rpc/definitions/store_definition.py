@@ -30,13 +30,15 @@ def store_once(services: Services, tenant: str, key: bytes, definition: Definiti
     return change
 
 
-def require_upgraded_members(services: Services, machine_version: int, refusal: str) -> None:
-    """Raises FAILED_PRECONDITION, beginning with `refusal`, while a server has an earlier machine version."""
+def require_upgraded_members(
+    services: Services, machine_version: int, refusal: str, code: Code = Code.FAILED_PRECONDITION
+) -> None:
+    """Raises RpcError, beginning with `refusal`, while a server has an earlier machine version."""
     members = {} if services.cluster is None else services.cluster.members.all()
     for number, entry in members.items():
         if entry.state != SERVER_REMOVED and entry.machine_version < machine_version:
             text = f"{refusal} yet: server {number} runs an earlier release. Upgrade all servers first."
-            raise RpcError(Code.FAILED_PRECONDITION, text)
+            raise RpcError(code, text)
 
 
 def expect_struct_defs(services: Services, tenant: str, definition: Message, change: MetadataChange[Any]) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.connection.admin.admin_pb2 import ListChildWorkflowsRequest, ListChildWorkflowsResponse
-from littlehorse.definitions.spec_extensions import has_extensions, is_resumable
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK, has_extensions, is_resumable
 from littlehorse.definitions.workflow_release import release_of, set_release
 from littlehorse.model import (
     DeleteWfSpecRequest,
@@ -122,8 +122,11 @@ def list_children(services: Services, call: Call, request: ListChildWorkflowsReq
             pending += children - seen
             seen |= children
     for child in sorted(seen.difference(request.workflows)):
-        latest = services.definitions.latest(Kind.WF_SPEC, call.tenant, child)
-        if latest is not None and is_resumable(WfSpec.FromString(latest.value)):
+        versions = [
+            WfSpec.FromString(it.value) for it in services.definitions.versions(Kind.WF_SPEC, call.tenant, child)
+        ]
+        with_steps = [it for it in versions if f"{child}-{COMPUTING_TASK}" in _static_task_defs(it)]
+        if with_steps and all(map(is_resumable, with_steps)):
             response.resumable.append(child)
     return response
 

@@ -16,9 +16,10 @@ from littlehorse.definitions.workflow_release import is_outdated, release_of
 from littlehorse.model import WfSpec, WfSpecId
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
-from littlehorse.server.errors import invalid, not_found
+from littlehorse.server.errors import Code, invalid, not_found
 from littlehorse.server.permissions import may_deploy_code
 from littlehorse.server.rpc.definitions import wf_spec
+from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse.server.services import Services
 
 BUNDLE_BYTES_MAX = 2 << 20
@@ -33,6 +34,9 @@ SIGNATURE_BYTES_MAX = 64
 def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> WfSpec:
     """Stores a version like PutWfSpec, and its code in the same write."""
     _check(request)
+    # Clients get the same status as from a server of an earlier release.
+    refusal = f"WfSpec '{request.name}' cannot run"
+    require_upgraded_members(services, wf_spec.ACTIVATIONS_SINCE, refusal, Code.UNIMPLEMENTED)
     release = release_of(request.wf_spec)
 
     def add_code(change: MetadataChange[WfSpec]) -> None:
@@ -42,7 +46,7 @@ def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> Wf
         stored = _find(services, call, Kind.WF_SPEC_CODE, id)
         if not is_new:
             version = _find(services, call, Kind.WF_SPEC, id)
-            if version is None or WfSpec.FromString(version.value) != change.response:
+            if version is None:
                 change.is_stale = True
                 return
             change.expects[version.key] = version.version

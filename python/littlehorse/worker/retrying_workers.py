@@ -1,0 +1,187 @@
+"""Defines the workers that `Workers` runs: they wait for their server, and some serve the steps of workflows."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import grpc
+import grpc.aio
+
+import littlehorse.worker as settings  # read at use, so that tests can patch them
+from littlehorse.config import LHConfig
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK, is_resumable
+from littlehorse.model.object_id_pb2 import TaskDefId
+from littlehorse.model.service_pb2 import GetLatestWfSpecRequest, RegisterTaskWorkerResponse
+from littlehorse.model.task_def_pb2 import TaskDef
+from littlehorse.worker.calling.hooks import Hook
+from littlehorse.worker.calling.processes import ProcessPool, check_for_process
+from littlehorse.worker.connection import describe
+from littlehorse.worker.former_children import STAND_IN
+from littlehorse.worker.task import LHTask
+from littlehorse.worker.task_definition import put_task_def_request, request_with_defaults, require_name
+from littlehorse.worker.task_registration import differences
+from littlehorse.worker.task_worker import HEARTBEAT_CHANNEL, LHTaskWorker
+
+_ABSENT_CODES = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED)
+"""Codes of a TaskDef that does not exist for this worker."""
+
+
+class RetryingWorker(LHTaskWorker):
+    """A worker that waits until its server is available, and optionally registers its TaskDef."""
+
+    is_needed = True
+    """Whether it counts for the health of its program."""
+
+    def __init__(
+        self,
+        function: Callable[..., Any],
+        name: str,
+        config: LHConfig,
+        registers: bool,
+        drain_seconds: float,
+        concurrency: int | None,
+        hooks: Sequence[Hook],
+        processes: ProcessPool | None,
+        heartbeat_timeout: float,
+        workflow: str,
+    ) -> None:
+        require_name(name)
+        if processes is not None:
+            check_for_process(function, hooks)
+            # The timeout of a task runs while it waits for a process, and no other worker can take it.
+            concurrency = concurrency or min(config.num_worker_threads, processes.size)
+        super().__init__(function, name, config)
+        self._request = put_task_def_request(function, name)
+        self._registers = registers
+        self._seconds = drain_seconds
+        self._concurrency = concurrency
+        self._heartbeat_timeout = heartbeat_timeout
+        self._hooks = hooks
+        self._workflow = workflow
+        self._log = self._log.of(name, workflow)
+        self._processes = processes
+        self._liveness.notify_worker_failure()  # until the first successful heartbeat
+
+    def _create_task(self, task_def: TaskDef) -> LHTask:
+        task = LHTask(self._callable, task_def, self._hooks, self._processes)
+        task.workflow = self._workflow
+        return task
+
+    def _drain_seconds(self) -> float:
+        return self._seconds
+
+    async def _fetch_task_def(self) -> TaskDef | None:
+        """Returns the TaskDef as `_await_task_def` does, with the optional parameters of the function if it may."""
+        task_def = await self._await_task_def()
+        if task_def is None or not self._registers:
+            return task_def
+        request = request_with_defaults(self._callable, self._task_def_name, task_def)
+        if request is None:
+            return task_def
+        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
+        try:
+            return await client.PutTaskDef(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
+        except grpc.aio.AioRpcError as error:  # the function may match the TaskDef nevertheless
+            if found := differences(task_def, request):
+                self._log.warning("its TaskDef stays as it is. %s. %s", "; ".join(found), describe(error))
+            return task_def
+
+    async def _await_task_def(self) -> TaskDef | None:
+        """Returns the TaskDef, after any number of retries; None after `stop()`.
+
+        Raises AioRpcError if the server rejects the definition.
+        """
+        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
+        delay, timeout = settings.RECONNECT_MIN_SECONDS, settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
+        while self.is_running:
+            try:
+                return await client.GetTaskDef(TaskDefId(name=self._task_def_name), timeout=timeout)
+            except grpc.aio.AioRpcError as error:
+                problem, code = describe(error), error.code()
+            if code is grpc.StatusCode.NOT_FOUND and self._registers:
+                try:
+                    return await client.PutTaskDef(self._request, timeout=timeout)
+                except grpc.aio.AioRpcError as error:
+                    if error.code() is grpc.StatusCode.INVALID_ARGUMENT:
+                        raise  # no retry can succeed
+                    problem, code = describe(error), error.code()
+            await self._on_waiting(problem, code)
+            await self._sleep(delay)
+            delay = min(delay * 2, settings.RECONNECT_MAX_SECONDS)
+        return None
+
+    async def _on_waiting(self, problem: str, code: grpc.StatusCode) -> None:
+        if problem != self.problem:  # logged once for each reason, not for each attempt
+            self.problem = problem
+            self._log.warning("waiting for its server and its TaskDef: %s", problem)
+
+
+class ActivationWorker(RetryingWorker):
+    """Serves `WORKFLOW-python-step`. Versions of earlier releases may have run without that TaskDef and its rights."""
+
+    async def _fetch_task_def(self) -> TaskDef | None:
+        task_def = await super()._fetch_task_def()
+        if not self.is_needed and task_def is not None:
+            self.registered.clear()
+            self.is_needed = True
+        return task_def
+
+    async def _on_waiting(self, problem: str, code: grpc.StatusCode) -> None:
+        await super()._on_waiting(problem, code)
+        if code in _ABSENT_CODES:
+            self.is_needed = not await self._has_earlier_release()
+            if not self.is_needed:
+                self.registered.set()
+
+    async def _has_earlier_release(self) -> bool:
+        """Returns whether the version in force has no activations. That is assumed without the right to read it."""
+        client = self._config.stub(name=HEARTBEAT_CHANNEL, async_channel=True)
+        request = GetLatestWfSpecRequest(name=self._task_def_name.removesuffix(f"-{COMPUTING_TASK}"))
+        try:
+            return not is_resumable(
+                await client.GetLatestWfSpec(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
+            )
+        except grpc.aio.AioRpcError as error:
+            return error.code() is grpc.StatusCode.PERMISSION_DENIED
+
+
+class EarlierStepsWorker(RetryingWorker):
+    """Executes the built-in steps of a workflow's runs of earlier releases, if it has the right (04/TW-79).
+
+    The present code does not depend on it, so it sets `registered` also when it cannot work.
+    """
+
+    async def start(self) -> None:
+        """Works until `stop()`, or until a right turns out to be missing."""
+        try:
+            await super().start()
+        finally:
+            self.registered.set()
+
+    async def _fetch_task_def(self) -> TaskDef | None:
+        task_def = await self._await_task_def()
+        return None if task_def is None or differences(task_def, self._request) else task_def  # it may be a user's task
+
+    async def _on_waiting(self, problem: str, code: grpc.StatusCode) -> None:
+        if code in _ABSENT_CODES:
+            self.registered.set()
+        if code is grpc.StatusCode.PERMISSION_DENIED:
+            self.stop()
+
+    def _report_problem(self, problem: str, error: BaseException | None = None) -> None:
+        self.registered.set()
+        super()._report_problem(problem, error)
+
+    def _connect(self, reply: RegisterTaskWorkerResponse, task: LHTask) -> None:
+        if any(connection.is_denied for connection in self._connections.values()):
+            self.stop()
+        else:
+            super()._connect(reply, task)
+
+
+class FormerChildWorker(EarlierStepsWorker):
+    """Executes the steps of a child that this program no longer has (04/TW-82)."""
+
+    def _registered_id(self) -> str:
+        return super()._registered_id() + STAND_IN
