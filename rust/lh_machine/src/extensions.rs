@@ -59,6 +59,21 @@ pub const REPLYING: &str = "@replying";
 /// Marks a RUN_CHILD_WF node at which the run itself continues as new (03/E-1165).
 pub const RENEWING: &str = "@renewing";
 
+/// Returns whether activations decide what the runs of a WfSpec do (03/E-1101).
+pub fn is_resumable(wf_spec: &pb::WfSpec) -> bool {
+    let entrypoint = wf_spec.thread_specs.get(&wf_spec.entrypoint_thread_name);
+    wf_spec.thread_specs.contains_key(PYTHON_RULES)
+        && entrypoint.is_some_and(|it| it.nodes.contains_key(ACTIVATION_NODE))
+}
+
+/// Returns the name of a node without the number before it and the kind behind it, which SDKs add.
+pub fn title_of(node_name: &str) -> &str {
+    let without_number = node_name.split_once('-').filter(|(number, _)| number.bytes().all(|it| it.is_ascii_digit()));
+    let is_kind = |kind: &str| kind.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
+    let title = without_number.and_then(|(_, rest)| rest.rsplit_once('-')).filter(|(_, kind)| is_kind(kind));
+    title.map_or(node_name, |(title, _)| title)
+}
+
 fn mark_of(handler: &pb::FailureHandlerDef) -> Option<&str> {
     match &handler.failure_to_catch {
         Some(FailureToCatch::SpecificFailure(name)) => Some(name.as_str()),

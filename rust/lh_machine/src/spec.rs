@@ -103,9 +103,7 @@ impl CompiledWfSpec {
         let inherits_variables =
             access_levels.values().any(|level| *level == pb::WfRunVariableAccessLevel::InheritedVar);
         let has_python_rules = wf_spec.thread_specs.contains_key(extensions::PYTHON_RULES);
-        let entrypoint = wf_spec.thread_specs.get(&wf_spec.entrypoint_thread_name);
-        let is_resumable =
-            has_python_rules && entrypoint.is_some_and(|thread| thread.nodes.contains_key(extensions::ACTIVATION_NODE));
+        let is_resumable = extensions::is_resumable(&wf_spec);
         let reads_failures =
             has_python_rules || variable_types.keys().any(|name| name.starts_with(extensions::FAILURE_VARIABLE));
         Self {

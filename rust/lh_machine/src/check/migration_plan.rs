@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pb::node::Node as Kind;
 
 use super::{DefinitionLookup, shape, timestamp, view::declarations};
-use crate::{Rejection, RejectionCode, pb};
+use crate::{Rejection, RejectionCode, extensions, pb, run::migration::whole};
 
 type Threads = BTreeMap<String, pb::ThreadSpec>;
 
@@ -30,6 +30,9 @@ pub fn put_workflow_migration_plan(
     };
     let destination = find("Destination", request.major_version, request.revision)?;
     let source = find("Source", old.major_version, old.revision)?;
+    if extensions::is_resumable(&source) != extensions::is_resumable(&destination) {
+        return Err(Rejection::new(RejectionCode::FailedPrecondition, whole::OTHER_KIND));
+    }
     if request.thread_migrations.is_empty() {
         return Err(Rejection::invalid("A migration plan needs at least one thread migration."));
     }

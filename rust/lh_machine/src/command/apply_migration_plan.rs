@@ -10,7 +10,7 @@ use crate::{
     pb::{self, LhStatus, variable_assignment::Source},
     read::public_wf_run,
     run::{
-        NodeRunRef, Run, advance, is_terminal,
+        NodeRunRef, Run, activation, advance, is_terminal,
         migration::{self, Migration},
     },
     spec::CompiledWfSpec,
@@ -28,7 +28,7 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
 
     fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
         let mut keys = ancestor_records(tenant, self.wf_run_id.as_ref());
-        if let Some(run) = keys.first().and_then(|key| state.run(key)) {
+        if let Some(run) = keys.first().and_then(|key| state.run(key)).filter(|run| !run.spec.is_resumable) {
             // Another version of the WfSpec may refer to the outputs of these NodeRuns.
             let spilled = migration::searched_node_runs(run).filter(|node_ref| !run.nodes.contains_key(node_ref));
             keys.extend(spilled.map(|node_ref| run.node_key(node_ref)));
@@ -53,7 +53,9 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
             attach(&mut run, (self, migration), state, version);
         }
         let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
-        if version.preserves_migrated_runs() && has_not_begun(&run) {
+        if run.spec.is_resumable {
+            activation::migration::move_if_not_begun(&mut run, &mut context);
+        } else if version.preserves_migrated_runs() && has_not_begun(&run) {
             migration::migrate_at_current_node(&mut run, NodeRunRef::default(), &mut context);
         }
         let run = advance::advance(run, &mut context);
@@ -77,7 +79,10 @@ fn attach(
     run.wf_run.workflow_migration_plan_id.clone_from(&request.id);
     run.wf_run.migration_variables.clone_from(&request.migration_vars_by_thread);
     run.migration.get_or_insert_default().migration = Some(migration);
-    migration::recall(run, version, &state.definitions, |key| state.spilled(key));
+    run.history.migration_refusal.clear();
+    if !run.spec.is_resumable {
+        migration::recall(run, version, &state.definitions, |key| state.spilled(key));
+    }
 }
 
 /// Returns whether a new run waits for a permit. It executes no step meanwhile, so the command itself migrates it.
@@ -93,7 +98,9 @@ fn check_past(
     (request, migration): (&pb::ApplyWorkflowMigrationPlanRequest, &Migration),
     version: MachineVersion,
 ) -> Result<(), Rejection> {
-    let reason = if run.thread(0).is_some_and(|thread| is_terminal(thread.status())) {
+    let reason = if run.spec.is_resumable || migration.destination.is_resumable {
+        migration::whole::refusal(run, request, migration)
+    } else if run.thread(0).is_some_and(|thread| is_terminal(thread.status())) {
         Some("It has failed, and its rescue waits for a limit.".to_owned())
     } else {
         let mut copy = run.clone();
@@ -121,7 +128,7 @@ fn check(
     let id_text = key::path(id).join("_");
     let run = state.run(&key::run(tenant, id)).filter(|run| !run.is_being_deleted());
     let run = run.ok_or_else(|| Rejection::not_found(format!("Couldn't find WfRun {id_text}.")))?;
-    if run.is_terminal() {
+    if run.is_terminal() && !activation::rescue::applies(run) {
         return Err(failed_precondition(format!(
             "WfRun {id_text} has ended: it is {}.",
             run.wf_run.status().as_str_name()

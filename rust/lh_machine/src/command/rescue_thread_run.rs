@@ -11,7 +11,12 @@ use crate::{
     missing_records::ancestor_records,
     pb::{self, LhStatus, node_run::NodeType, wait_for_threads_run::WaitingThreadStatus},
     read::public_wf_run,
-    run::{NodeRunRef, Run, activation, advance, edge, halt, handler, is_terminal, related_runs::RelatedRuns},
+    run::{
+        NodeRunRef, Run,
+        activation::{self, rescue::ChildRescue},
+        advance, edge, halt, handler, is_terminal,
+        related_runs::RelatedRuns,
+    },
     state::Context,
 };
 
@@ -132,6 +137,9 @@ fn rescue_copy(
     let RescuedThread { thread_run_number: number, skip_current_node: skip, is_alone, .. } = *request;
     check(run, number)?;
     if activation::rescue::applies(run) {
+        if !skip {
+            activation::rescue::check_children(run).map_err(failed_precondition)?;
+        }
         let above = if is_alone { None } else { rescue_waiting_parent(run, ancestors, context)? };
         let mut rescued = Box::new(run.clone());
         revive(&mut rescued, 0);
@@ -195,10 +203,14 @@ fn waiting_parent<'a>(run: &Run, related_runs: &'a RelatedRuns) -> Result<Option
     let Some((parent, waiting)) = found else { return Ok(None) };
     let node_ref = NodeRunRef::new(waiting.thread_run_number, waiting.position);
     if parent.threads.get(&node_ref.thread).is_some_and(|thread| thread.branch.is_some()) {
-        if !activation::rescue::retries(parent, node_ref) {
-            return Err(failed_precondition("The failure of the WfRun was handled by its parent WfRun."));
-        }
-        return check(parent, 0).map(|()| Some((parent, 0)));
+        return match activation::rescue::of_child(parent, node_ref) {
+            ChildRescue::WithParent => check(parent, 0).map(|()| Some((parent, 0))),
+            ChildRescue::Alone => Ok(None),
+            ChildRescue::TooLate => {
+                let reason = activation::rescue::check(parent).err().map(|it| format!(" {it}")).unwrap_or_default();
+                Err(failed_precondition(format!("The failure of the WfRun was handled by its parent WfRun.{reason}")))
+            }
+        };
     }
     let failure = parent.node_run(node_ref).and_then(|node_run| node_run.failures.last());
     let is_handled = failure.is_some_and(|failure| failure.was_properly_handled)

@@ -55,7 +55,7 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
     use pb::{node::Node, node_run::NodeType};
     let spec = run.spec_of(node_ref.thread).clone();
     let is_abandoned = abandonment::on_arrival(run, node_ref, context);
-    let chosen = activation::arguments::on_arrival(run, node_ref);
+    let chosen = activation::arguments::chosen_node(run, node_ref);
     let Some(node_run) = run.nodes.get_mut(&node_ref).and_then(|record| record.node_run.as_mut()) else {
         return Ok(());
     };

@@ -87,6 +87,7 @@ fn public_history<'a>(
         reruns: history.reruns.clone(),
         has_masked_output: entrypoint.is_some_and(|thread| thread.has_masked_output),
         exception: entrypoint.and_then(|thread| thread.cause.as_deref()).cloned().map(public_exception),
+        migration_refusal: history.migration_refusal.clone(),
         trace_id: history.trace.as_deref().map(trace::trace_id_text).unwrap_or_default(),
         trace_url: String::new(),
     }

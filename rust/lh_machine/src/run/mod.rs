@@ -231,7 +231,9 @@ impl Run {
         let threads = &self.wf_run.thread_runs;
         // Until then they are equal.
         let direct = usize::try_from(number).ok().filter(|&at| threads.get(at).is_some_and(|it| it.number == number));
-        direct.or_else(|| threads.iter().position(|thread| thread.number == number))
+        // Only a queued thread that was halted starts after one with a higher number.
+        let sorted = || threads.binary_search_by_key(&number, |thread| thread.number).ok();
+        direct.or_else(sorted).or_else(|| threads.iter().position(|thread| thread.number == number))
     }
 
     /// Returns whether the NodeRun has been moved from the run's record to a record of its own.
@@ -292,7 +294,8 @@ impl Run {
         let numbers = children.first().copied().unwrap_or(0)..children.last().map_or(0, |last| last + 1);
         let queued = self.queued_threads.range(numbers).filter_map(|(_, queued)| queued.thread.as_ref());
         let is_child = move |thread: &&pb::ThreadRun| thread.parent_thread_id == Some(number);
-        self.wf_run.thread_runs.iter().chain(queued).filter(is_child)
+        let active = if children.is_empty() { &[] } else { self.wf_run.thread_runs.as_slice() };
+        active.iter().chain(queued).filter(is_child)
     }
 
     /// Returns all active and archived ThreadRuns, in no particular order.

@@ -293,7 +293,7 @@ fn spill(
     if !has_reason {
         return 0;
     }
-    let current: Vec<NodeRunRef> = run.wf_run.thread_runs.iter().map(NodeRunRef::current).collect();
+    let current: BTreeSet<NodeRunRef> = run.wf_run.thread_runs.iter().map(NodeRunRef::current).collect();
     let closed: Vec<NodeRunRef> = run
         .nodes
         .iter()

@@ -7,13 +7,14 @@ use super::set_variable::accept;
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command, tree_has_moved},
+    extensions,
     internal::{self, NodeRecord, RerunOrigin},
     key,
     limits::run_start,
     pb,
     read::public_wf_run,
     run::{
-        NodeRunRef, Run, StoreState, VariableRef, advance, edge,
+        NodeRunRef, Run, StoreState, VariableRef, activation, advance, edge,
         history::{
             self, VariableWriter,
             moment::{self, Moment},
@@ -85,7 +86,8 @@ impl CommandBehavior for internal::RerunWfRun {
         let mut context = state.context(stamp, effects);
         for (variable, value) in values {
             let writer = VariableWriter::Client(self.principal.clone());
-            edge::write(&mut run, writer, (0, variable.thread, variable.name), value, &mut context);
+            edge::write(&mut run, writer, (0, variable.thread, variable.name.clone()), value, &mut context);
+            activation::control::on_corrected(&mut run, variable.thread, &variable.name);
         }
         run_start::schedule(&mut run, None, &mut context);
         let run = advance::advance(run, &mut context);
@@ -157,16 +159,19 @@ fn restore(state: &State, run: &Run, command: &internal::RerunWfRun) -> Result<(
         let latest = named.max_by_key(|(node_ref, record)| history::arrival(**node_ref, record));
         *latest.ok_or_else(|| refused(run, &format!("It has no step {name}.")))?.0
     };
-    Ok((step, moment::restore(run, nodes, step).map_err(|reason| refused(run, &reason))?))
+    let chosen_name = nodes.get(&step).and_then(|record| Some(record.node_run.as_ref()?.node_name.clone()));
+    let first = activation::rerun::first_node(&nodes, step);
+    let mut moment = moment::restore(run, nodes, first, &state.definitions).map_err(|reason| refused(run, &reason))?;
+    if moment.node_name == extensions::ACTIVATION_NODE {
+        moment.node_name = chosen_name.unwrap_or_default();
+    }
+    Ok((first, moment))
 }
 
 /// Returns whether a NodeRun has this name. The SDK adds a number before, and the kind of the node behind it.
 fn is_named(record: &NodeRecord, name: &str) -> bool {
     let node_name = record.node_run.as_ref().map_or("", |node_run| node_run.node_name.as_str());
-    let without_number = node_name.split_once('-').filter(|(number, _)| number.bytes().all(|it| it.is_ascii_digit()));
-    let is_kind = |kind: &str| kind.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
-    let title = without_number.and_then(|(_, rest)| rest.rsplit_once('-')).filter(|(_, kind)| is_kind(kind));
-    node_name == name || title.is_some_and(|(title, _)| title == name)
+    node_name == name || extensions::title_of(node_name) == name
 }
 
 fn refused(run: &Run, reason: &str) -> Rejection {

@@ -16,13 +16,16 @@ pub fn chosen_node(run: &Run, node_ref: NodeRunRef) -> Option<Node> {
     combine(run.node_of(node_ref)?, &step.arguments)
 }
 
-/// Does the same when the node is entered. The arguments of a task are dropped, because its TaskRun gets them.
-pub fn on_arrival(run: &mut Run, node_ref: NodeRunRef) -> Option<Node> {
-    let node = run.spec.is_resumable.then(|| chosen_node(run, node_ref)).flatten()?;
-    if let (Node::Task(_), Some(step)) = (&node, run.nodes.get_mut(&node_ref).and_then(|it| it.step.as_mut())) {
+/// Drops the inputs of a task from the step of its NodeRun, once its TaskRun has them.
+pub(super) fn drop_inputs(run: &mut Run, node_ref: NodeRunRef) {
+    let Some(record) = run.nodes.get_mut(&node_ref).filter(|record| record.task_run.is_some()) else { return };
+    let Some(step) = record.step.as_deref_mut() else { return };
+    if let Ok(pb::Node { node: Some(Node::Task(task)), .. }) = pb::Node::decode(step.arguments.as_slice()) {
+        step.arguments = encode(Node::Task(pb::TaskNode { variables: Vec::new(), ..task }));
+    }
+    if let Some(step) = super::branch_mut(run, node_ref.thread).and_then(|branch| branch.step.as_mut()) {
         step.arguments = Vec::new();
     }
-    Some(node)
 }
 
 /// Returns `None` unless the arguments are a node of the same kind. A task keeps the options that they lack; for

@@ -3,13 +3,13 @@
 use prost::Message;
 
 use super::{
-    MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, branch, has_timed_out, outcomes, position_of, request,
-    rescue, steps,
+    MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, has_timed_out, migration, outcomes, position_of, request,
+    rerun, rescue, retries, steps,
 };
 use crate::{
     admin::{ActivationFailure, ActivationResult, ActivationVariable, BranchStep, branch_step::Action},
-    extensions::{ACTIVATION_NODE, END_NODE, RAISE},
-    internal::{ActivationRecord, StoredState},
+    extensions::{ACTIVATION_NODE, RAISE},
+    internal::{ActivationRecord, Decision, StoredState},
     node::{self, NodeProgress},
     pb::{self, LhStatus, node::Node, variable_value::Value},
     run::{
@@ -104,8 +104,10 @@ pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failu
     end(run, node_ref);
     outcomes::set_handled(run, node_ref);
     let Some(record) = run.nodes.get(&node_ref) else { return };
+    let is_migration = record.activation.as_ref().is_some_and(|activation| activation.is_migration);
     let message = match (has_timed_out(record), &record.task_run) {
         (false, Some(_)) => return activations_mut(run).is_due = true,
+        (true, _) if is_migration => return migration::refuse(run, "Its workers did not answer in time."),
         (false, None) => failure.message.clone(),
         (true, _) => "The code of the workflow did not reach an await in time, or its workers died.".to_owned(),
     };
@@ -126,33 +128,62 @@ fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     }
     let mut activation = record.activation.replace(Box::default()).unwrap_or_default();
     let result = activation.result.take().and_then(|result| ActivationResult::decode(result.as_slice()).ok());
-    let Some(mut result) = result.filter(|_| !activation.is_outdated) else {
-        return activations_mut(run).is_due = true;
+    let result = result.filter(|_| !activation.is_outdated && !retries::has_void(run, activation.outcomes as usize));
+    let assignments = result.as_ref().map(|result| result.assignments.clone()).unwrap_or_default();
+    let arrivals_before = run.history.arrivals;
+    let is_committed = match result {
+        None => {
+            activations_mut(run).is_due = true;
+            false
+        }
+        Some(result) if activation.is_migration => migration::finish(run, node_ref, *activation, result, context),
+        Some(result) => apply(run, node_ref, *activation, result, context),
     };
+    steps::end(run, SPARE_BRANCH, context);
+    rerun::record_decision(
+        run,
+        node_ref,
+        Decision { arrivals_before, assignments, ..Default::default() },
+        is_committed,
+    );
+}
+
+/// Applies the result of an activation. Returns false if it fails the run.
+fn apply(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    activation: ActivationRecord,
+    mut result: ActivationResult,
+    context: &mut Context<'_>,
+) -> bool {
     let corrected = |name: &str| run.history.activations.as_deref().and_then(|it| it.written.get(name)) == Some(&true);
     let variables = activation.variables.iter().map(|name| request::variable(run, name, corrected(name))).collect();
     if let Some(failure) = result.failure.take() {
         rescue::keep_variables(run, variables);
-        activations_mut(run).failure = Some(failure);
-        return write_variables(run, node_ref, result.variables, context);
+        let activations = activations_mut(run);
+        (activations.failure, activations.assignments) = (Some(failure), result.assignments);
+        write_variables(run, node_ref, result.variables, context);
+        return false;
     }
-    rescue::consume(run, activation.outcomes as usize, variables);
-    store(run, node_ref, *activation, &result);
+    rescue::consume(run, activation.outcomes as usize, variables, &result);
+    store(run, node_ref, activation, &result);
     write_variables(run, node_ref, result.variables, context);
+    retries::forget_moved(run, &result.steps);
     result.steps.into_iter().for_each(|step| steps::apply(run, step, context));
-    if branch(run, node_ref.thread).is_some_and(|branch| branch.id == SPARE_BRANCH) {
-        steps::apply(run, BranchStep { node_name: END_NODE.to_owned(), ..Default::default() }, context);
-    }
+    true
 }
 
 /// Makes the rows of an activation the state of the run.
-fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: ActivationRecord, result: &ActivationResult) {
+pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: ActivationRecord, result: &ActivationResult) {
     let activations = activations_mut(run);
     for name in std::mem::take(&mut activation.variables) {
         activations.written.remove(&name);
     }
     activations.is_due = !activations.written.is_empty();
     activations.is_rescued &= activation.outcomes == 0 && activations.is_due;
+    if activation.outcomes > 0 {
+        activations.assignments.clear();
+    }
     activations.allows_shortcuts = result.allows_shortcuts;
     activations.has_conditions = result.has_conditions;
     activations.needs_cleanup = result.needs_cleanup;
@@ -168,6 +199,10 @@ fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: ActivationRecord, 
 
 fn write_variables(run: &mut Run, node_ref: NodeRunRef, variables: Vec<ActivationVariable>, context: &mut Context<'_>) {
     for ActivationVariable { name, value, is_masked, .. } in variables {
+        // The request had no room for what a client or a shortcut has written.
+        if activations_mut(run).written.contains_key(&name) {
+            continue;
+        }
         let value = ComputedValue { value: value.unwrap_or_default(), is_masked };
         edge::write(run, VariableWriter::Edge(node_ref), (0, 0, name), value, context);
     }

@@ -6,24 +6,29 @@
 //!
 //! `outcomes` fills the inbox · `request` builds the task · `commit` applies its result · `steps` moves threads ·
 //! `arguments` combines a step with its node · `control` cancels and corrects · `rescue` returns to a savepoint ·
+//! `retries` starts operations again · `rerun` restores an earlier moment · `migration` moves to another version ·
 //! `staging` takes large rows before the result ·
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one.
 
 pub mod arguments;
 pub mod commit;
 pub mod control;
+pub mod migration;
 pub(crate) mod node_request;
 pub mod outcomes;
 pub mod renewal;
 pub mod request;
+pub mod rerun;
 pub mod rescue;
+mod retries;
 pub mod staging;
 mod steps;
 
 use super::{NodeRunRef, Run, TaskRunRef, advance, is_terminal};
 use crate::{
+    admin::BranchStep,
     extensions::{self, ACTIVATION_NODE},
-    internal::{Activations, Branch, NodeRecord, NodeRunPosition},
+    internal::{Activations, Branch, NodeRecord, NodeRunPosition, OperationRecord},
     pb::{self, LhStatus, TaskStatus, node_run::NodeType, variable_assignment::Source, variable_value::Value},
     state::Context,
 };
@@ -59,6 +64,15 @@ fn branch_mut(run: &mut Run, thread: i32) -> Option<&mut Branch> {
 /// Returns the state of the activations of a run for which [`begin`] was called.
 fn activations_mut(run: &mut Run) -> &mut Activations {
     run.history.activations.get_or_insert_default()
+}
+
+fn operation_mut(run: &mut Run, node_ref: NodeRunRef) -> Option<&mut OperationRecord> {
+    Some(run.nodes.get_mut(&node_ref)?.operation.get_or_insert_default())
+}
+
+/// Returns the type-specific part of a NodeRun in the run's record.
+fn node_type(run: &Run, node_ref: NodeRunRef) -> Option<&NodeType> {
+    run.node_run(node_ref)?.node_type.as_ref()
 }
 
 fn node_ref_of(position: NodeRunPosition) -> NodeRunRef {
@@ -99,9 +113,17 @@ pub(super) fn record_arrival(run: &Run, thread: i32, record: &mut NodeRecord) {
     let node_name = record.node_run.as_ref().map_or("", |node_run| &node_run.node_name);
     if node_name == ACTIVATION_NODE {
         record.activation = Some(Box::default());
-    } else if !branch.follows_shortcuts {
-        record.step = branch.step.clone().filter(|step| step.node_name == node_name).map(Box::new);
+        return;
     }
+    let (number, follows_shortcuts) = (branch.step.as_ref().map_or(0, |step| step.operation), branch.follows_shortcuts);
+    if number != 0 || follows_shortcuts {
+        record.operation = Some(Box::new(OperationRecord { number, follows_shortcuts, ..Default::default() }));
+    }
+    // The node that waits for a child run has the call path of the one that has started it.
+    record.step = branch.step.as_ref().filter(|step| !step.node_name.is_empty()).map(|step| {
+        let arguments = if step.node_name == node_name { step.arguments.clone() } else { Vec::new() };
+        Box::new(BranchStep { arguments, node_name: node_name.to_owned(), ..step.clone() })
+    });
 }
 
 /// Executes one step of a thread that is idle or at an activation, and returns whether anything has changed. Returns
@@ -117,7 +139,7 @@ pub(super) fn step(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_
 
 /// Returns whether a NodeRun only shows where its branch waits for other branches.
 fn is_parked(run: &Run, node_ref: NodeRunRef) -> bool {
-    run.node_run(node_ref).is_some_and(|node_run| matches!(node_run.node_type, Some(NodeType::WaitForCondition(_))))
+    matches!(node_type(run, node_ref), Some(NodeType::WaitForCondition(_)))
 }
 
 /// Begins an activation if one is due and none is running, or ends a run whose activation has failed (03/E-1102).
@@ -129,19 +151,30 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     if activations.failure.is_some() {
         return commit::fail_run(run, context);
     }
-    let is_ending = run.node_run(main).is_some_and(|it| matches!(it.node_type, Some(NodeType::Exit(_))));
+    // After a rescue, thread 0 is idle at the node at which it had failed.
+    let is_ending =
+        matches!(node_type(run, main), Some(NodeType::Exit(_))) && branch(run, 0).is_some_and(|it| !it.is_idle);
+    if activations.current.is_some() || is_ending {
+        return false;
+    }
+    if retries::retry_void(run, context) || migration::move_if_not_begun(run, context) {
+        return true;
+    }
+    let Some(activations) = run.history.activations.as_deref() else { return false };
     let is_free = |thread: i32| {
         let running = run.thread(thread).filter(|thread| thread.status() == LhStatus::Running);
         running.is_some_and(|it| {
             branch(run, thread).is_some_and(|it| it.is_idle) || is_parked(run, NodeRunRef::current(it))
         })
     };
-    let is_due = activations.is_due || !activations.inbox.is_empty();
-    if activations.current.is_some() || !is_due || !is_free(0) && (is_ending || control::is_in_shortcut(run)) {
-        return false;
+    let is_due = (activations.is_due || !activations.inbox.is_empty()) && (is_free(0) || !control::is_in_shortcut(run));
+    let spare = activations.threads.get(&SPARE_BRANCH).copied();
+    if !is_due && !migration::is_due(run) {
+        steps::end(run, SPARE_BRANCH, context);
+        return spare.is_some();
     }
-    let waiting = activations.inbox.first().and_then(|pending| pending.outcome.as_ref());
-    let free = waiting.map(|outcome| outcome.thread_run_number).into_iter().chain([0]).find(|thread| is_free(*thread));
+    let waiting = activations.inbox.first().and_then(|pending| Some(pending.outcome.as_ref()?.thread_run_number));
+    let free = spare.or_else(|| waiting.into_iter().chain([0]).find(|thread| is_free(*thread)));
     let thread = free.unwrap_or_else(|| steps::thread_of(run, SPARE_BRANCH, context));
     steps::leave(run, thread, context);
     if let Some(branch) = branch_mut(run, thread) {

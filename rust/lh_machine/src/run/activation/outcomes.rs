@@ -1,6 +1,6 @@
 //! Handles the end of an operation: takes a shortcut, or adds the outcome to the inbox (03/E-1103 to E-1106).
 
-use super::{activations_mut, arguments, branch, branch_mut, has_mark};
+use super::{activations_mut, arguments, branch, branch_mut, has_mark, node_type, operation_mut};
 use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, operation_outcome::Kind},
     extensions::{GUARDED, REPEATED},
@@ -9,17 +9,18 @@ use crate::{
     run::{
         NodeRunRef, Run, advance, cause,
         control::{abandonment, cancellation::CANCELLED},
-        edge, finish,
+        edge, finish, migration,
         scope::masking,
     },
-    state::Context,
+    state::{Context, Definitions},
     value::{self, mask},
 };
 
 /// Returns whether the server may continue after a NodeRun without an activation.
 pub(super) fn may_continue(run: &Run, node_ref: NodeRunRef) -> bool {
     let is_quiet = run.history.activations.as_deref().is_some_and(|activations| {
-        activations.allows_shortcuts && activations.inbox.is_empty() && activations.current.is_none()
+        let is_busy = activations.current.is_some() || activations.failure.is_some();
+        activations.allows_shortcuts && activations.inbox.is_empty() && !is_busy
     });
     is_quiet && node_ref.thread == 0 && run.history.cancellation.is_none()
 }
@@ -32,20 +33,50 @@ pub(in crate::run) fn on_finished(
     context: &mut Context<'_>,
 ) {
     let node_name = run.node_run(node_ref).map(|node_run| node_run.node_name.clone()).unwrap_or_default();
-    if may_continue(run, node_ref) {
+    if may_continue(run, node_ref) && migration::whole::pending(run).is_none() {
         finish::store_output(run, node_ref.thread, &node_name, output.clone(), context);
         if edge::take_shortcut(run, node_ref, context) {
             return;
         }
     }
-    let is_masked = output.as_ref().is_some_and(mask::has_masked_fields)
-        || run.nodes.get(&node_ref).is_some_and(|it| masking::has_masked_output(run, it, context.definitions));
-    let outcome = OperationOutcome { value: output, is_masked, ..outcome(run, node_ref, Kind::Finished) };
-    activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
+    let pending = finished(run, node_ref, output, context.definitions);
+    add(run, node_ref, pending);
     if has_mark(run, node_ref, REPEATED) {
         advance::activate(run, node_ref.thread, &node_name, context);
     } else {
         set_idle(run, node_ref.thread);
+    }
+}
+
+/// Returns the outcome of a NodeRun that has completed.
+pub(super) fn finished(
+    run: &Run,
+    node_ref: NodeRunRef,
+    output: Option<pb::VariableValue>,
+    definitions: &Definitions,
+) -> PendingOutcome {
+    let is_masked = output.as_ref().is_some_and(mask::has_masked_fields)
+        || run.nodes.get(&node_ref).is_some_and(|it| masking::has_masked_output(run, it, definitions));
+    let outcome = OperationOutcome { value: output, is_masked, ..outcome(run, node_ref, Kind::Finished) };
+    PendingOutcome { outcome: Some(outcome), retry: None }
+}
+
+/// Returns the outcome of a NodeRun that has failed.
+pub(super) fn failed(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure, kind: Kind) -> PendingOutcome {
+    let value = cause::node_failure_value(run, node_ref, failure);
+    let outcome =
+        OperationOutcome { value: Some(value.value), is_masked: value.is_masked, ..outcome(run, node_ref, kind) };
+    PendingOutcome { outcome: Some(outcome), retry: Some(retry_step(run, node_ref)) }
+}
+
+/// Appends the outcome of a NodeRun to the inbox.
+fn add(run: &mut Run, node_ref: NodeRunRef, pending: PendingOutcome) {
+    let (kind, activations) = (pending.outcome.as_ref().map_or(0, |outcome| outcome.kind), activations_mut(run));
+    activations.inbox.push(pending);
+    activations.outcomes += 1;
+    let order = activations.outcomes;
+    if let Some(operation) = operation_mut(run, node_ref) {
+        (operation.outcome_order, operation.outcome_kind) = (order, kind);
     }
 }
 
@@ -87,12 +118,10 @@ pub(in crate::run) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &p
         }
         _ => Kind::Failed,
     };
-    let value = cause::node_failure_value(run, node_ref, failure);
-    let outcome =
-        OperationOutcome { value: Some(value.value), is_masked: value.is_masked, ..outcome(run, node_ref, kind) };
     let is_uncaught = kind == Kind::Failed && may_continue(run, node_ref) && !has_mark(run, node_ref, GUARDED);
-    let (operations, retry) = (vec![outcome.operation], Some(retry_step(run, node_ref)));
-    activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry });
+    let pending = failed(run, node_ref, failure, kind);
+    let operations = pending.outcome.iter().map(|outcome| outcome.operation).collect();
+    add(run, node_ref, pending);
     if is_uncaught {
         activations_mut(run).failure = Some(ActivationFailure { operations, ..Default::default() });
         return false;
@@ -114,40 +143,34 @@ pub(super) fn set_idle(run: &mut Run, thread: i32) {
     }
 }
 
-/// Returns the outcome of the operation at the current NodeRun of a thread, without a value.
+/// Returns the outcome of the operation at a NodeRun, without a value.
 pub(super) fn outcome(run: &Run, node_ref: NodeRunRef, kind: Kind) -> OperationOutcome {
-    let (branch, node_run) = (branch(run, node_ref.thread), run.node_run(node_ref));
-    let key = match node_run.and_then(|node_run| node_run.node_type.as_ref()) {
+    let operation = run.nodes.get(&node_ref).and_then(|record| record.operation.as_deref());
+    let key = match node_type(run, node_ref) {
         Some(NodeType::ExternalEvent(waiting)) => waiting.correlation_key.clone(),
         _ => None,
     };
     OperationOutcome {
         kind: kind as i32,
-        branch: branch.map_or(0, |branch| branch.id),
-        operation: branch.and_then(|branch| branch.step.as_ref()).map_or(0, |step| step.operation),
-        node_name: node_run.map(|node_run| node_run.node_name.clone()).unwrap_or_default(),
+        branch: branch(run, node_ref.thread).map_or(0, |branch| branch.id),
+        operation: operation.map_or(0, |operation| operation.number),
+        node_name: run.node_run(node_ref).map(|node_run| node_run.node_name.clone()).unwrap_or_default(),
         thread_run_number: node_ref.thread,
         position: node_ref.position,
         key: key.unwrap_or_default(),
-        follows_shortcuts: branch.is_some_and(|branch| branch.follows_shortcuts),
+        follows_shortcuts: operation.is_some_and(|operation| operation.follows_shortcuts),
         ..Default::default()
     }
 }
 
 /// Returns the step that starts the operation of a NodeRun again. For a child run, it waits for the same one.
 pub(super) fn retry_step(run: &Run, node_ref: NodeRunRef) -> BranchStep {
-    let (Some(branch), Some(record)) = (branch(run, node_ref.thread), run.nodes.get(&node_ref)) else {
-        return BranchStep::default();
-    };
-    let Some(node_run) = &record.node_run else { return BranchStep::default() };
-    let mut step = BranchStep {
-        branch: branch.id,
-        node_name: node_run.node_name.clone(),
-        ..branch.step.clone().unwrap_or_default()
-    };
+    let Some(record) = run.nodes.get(&node_ref) else { return BranchStep::default() };
+    let OperationOutcome { branch, operation, node_name, .. } = outcome(run, node_ref, Kind::Cancelled);
+    let mut step = BranchStep { branch, operation, node_name, ..record.step.as_deref().cloned().unwrap_or_default() };
     let declared = run.node_of(node_ref);
     let chosen = declared.and_then(|declared| arguments::combine(declared, &step.arguments));
-    match (chosen.as_ref().or(declared.and_then(|it| it.node.as_ref())), &record.task_run, &node_run.node_type) {
+    match (chosen.as_ref().or(declared.and_then(|it| it.node.as_ref())), &record.task_run, node_type(run, node_ref)) {
         (Some(Node::Task(node)), Some(task_run), _) => {
             step.arguments = arguments::encode(Node::Task(arguments::with_inputs(node, task_run, &[])));
         }

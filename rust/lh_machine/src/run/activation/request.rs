@@ -30,14 +30,17 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
         now_ms,
         run_id: crate::key::path(&run.id()).join("_"),
         is_rescued: activations.is_rescued,
+        assignments: activations.assignments.clone(),
         ..Default::default()
     };
     add_values(&mut request, run, activations);
+    super::migration::add_to(&mut request, run);
     add_changes(&mut request, run, activations.state.as_ref());
     if let Some(record) = run.nodes.get_mut(&node_ref) {
         let variables = request.variables.iter().map(|variable| variable.name.clone()).collect();
-        let outcomes = request.outcomes.len() as u32;
-        record.activation = Some(Box::new(ActivationRecord { outcomes, variables, ..Default::default() }));
+        let (outcomes, is_migration) = (request.outcomes.len() as u32, request.migration.is_some());
+        record.activation =
+            Some(Box::new(ActivationRecord { outcomes, variables, is_migration, ..Default::default() }));
     }
     let value = Some(value::of(Value::Bytes(request.encode_to_vec())));
     task.variables.push(pb::VarNameAndVal { var_name: "activation".to_owned(), value, masked: true });

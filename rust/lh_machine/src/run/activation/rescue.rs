@@ -3,19 +3,19 @@
 //! The *savepoint* has that state and everything that was delivered since. It is given up when an operation begins,
 //! because the workflow would start that again.
 
-use super::{MAIN_BRANCH, activations_mut, arguments, branch_mut, outcomes, steps};
+use super::{activations_mut, branch, branch_mut, node_type, outcomes, rerun, retries, steps};
 use crate::{
-    admin::{ActivationVariable, BranchStep, OperationOutcome, operation_outcome::Kind},
+    admin::{ActivationResult, ActivationVariable, BranchStep, OperationOutcome, operation_outcome::Kind},
+    extensions::title_of,
     internal::{Activations, PendingOutcome, Savepoint},
-    pb::{LhStatus, node::Node},
+    pb::{LhStatus, node_run::NodeType},
     run::{
         NodeRunRef, Run, edge, finish,
-        history::VariableWriter,
-        scope::{ComputedValue, RunScope},
+        history::{self, VariableWriter},
+        is_terminal,
+        scope::ComputedValue,
     },
-    spec::variables_of,
     state::Context,
-    value,
 };
 
 /// Maximum number of nodes that a refusal names.
@@ -24,24 +24,36 @@ const LATER_NODES_MAX: usize = 5;
 /// Maximum number of outcomes in a savepoint. A handler may receive events for years after a failure was caught.
 const OUTCOMES_MAX: usize = 2_048;
 
-fn is_failure(pending: &PendingOutcome) -> bool {
-    pending.outcome.as_ref().is_some_and(|outcome| outcome.kind() == Kind::Failed)
+fn failure_of(pending: &PendingOutcome) -> Option<&OperationOutcome> {
+    pending.outcome.as_ref().filter(|outcome| outcome.kind() == Kind::Failed)
 }
 
 /// Returns the savepoint, which is the current state if there was none.
-fn savepoint_now(activations: &mut Activations) -> &mut Savepoint {
-    let state = &activations.state;
-    activations.savepoint.get_or_insert_with(|| Savepoint { state: state.clone(), ..Default::default() })
+fn savepoint_now(run: &mut Run) -> &mut Savepoint {
+    let greatest_thread = run.wf_run.greatest_threadrun_number;
+    let Activations { state, savepoint, .. } = activations_mut(run);
+    savepoint.get_or_insert_with(|| Savepoint { state: state.clone(), greatest_thread, ..Default::default() })
 }
 
-/// Removes the outcomes that an activation has committed from the inbox, before its state is stored.
-pub(super) fn consume(run: &mut Run, outcomes: usize, variables: Vec<ActivationVariable>) {
+/// Removes the outcomes that an activation has committed from the inbox, before its state is stored. Failures that it
+/// no longer postpones return to the inbox (03/E-1151).
+pub(super) fn consume(run: &mut Run, outcomes: usize, variables: Vec<ActivationVariable>, result: &ActivationResult) {
     let activations = activations_mut(run);
-    let delivered: Vec<PendingOutcome> = activations.inbox.drain(..outcomes.min(activations.inbox.len())).collect();
-    if delivered.iter().any(is_failure) {
-        savepoint_now(activations);
-        activations.later_nodes.clear();
+    let is_postponed = |it: &PendingOutcome| failure_of(it).is_some_and(|it| result.postponed.contains(&it.operation));
+    let (postponed, delivered): (Vec<_>, Vec<_>) =
+        activations.inbox.drain(..outcomes.min(activations.inbox.len())).partition(is_postponed);
+    let released: Vec<_> = activations.postponed.extract_if(.., |pending| !is_postponed(pending)).collect();
+    activations.inbox.splice(..0, released);
+    activations.postponed.extend(postponed);
+    let mut failed = delivered.iter().filter_map(failure_of).map(|outcome| &outcome.node_name).peekable();
+    if result.has_timed_out || failed.peek().is_some() {
+        // The steps that handle an earlier failure may fail themselves.
+        if !failed.any(|name| activations.later_nodes.contains(name)) {
+            activations.later_nodes.clear();
+        }
+        savepoint_now(run);
     }
+    let activations = activations_mut(run);
     let Some(savepoint) = &mut activations.savepoint else { return };
     savepoint.outcomes.extend(delivered);
     savepoint.variables.extend(variables);
@@ -56,7 +68,7 @@ pub(super) fn keep_variables(run: &mut Run, variables: Vec<ActivationVariable>) 
     for variable in &variables {
         activations.written.remove(&variable.name);
     }
-    savepoint_now(activations).variables.extend(variables);
+    savepoint_now(run).variables.extend(variables);
 }
 
 /// Gives the savepoint up, because a node has done something that cannot be undone.
@@ -68,41 +80,68 @@ pub(super) fn record_effect(run: &mut Run, node_name: &str) {
     }
 }
 
+/// Records that a step has asked an operation to stop.
+pub(super) fn record_cancellation(run: &mut Run, operation: u64) {
+    activations_mut(run).savepoint.iter_mut().for_each(|savepoint| savepoint.cancelled.push(operation));
+}
+
 /// Records an operation that was cancelled without an outcome, which a rescue starts again.
-pub(super) fn record_cancelled(run: &mut Run, cancelled: PendingOutcome) {
-    let activations = activations_mut(run);
-    if activations.failure.is_some() {
-        activations.inbox.push(cancelled);
-    } else if let Some(savepoint) = &mut activations.savepoint {
+pub(super) fn record_left(run: &mut Run, cancelled: PendingOutcome) {
+    if activations_mut(run).failure.is_some() {
+        savepoint_now(run);
+    }
+    if let Some(savepoint) = &mut activations_mut(run).savepoint {
+        savepoint.cancelled.extend(cancelled.outcome.as_ref().map(|outcome| outcome.operation));
         savepoint.outcomes.push(cancelled);
     }
 }
 
 /// Returns whether the run has failed in a way that [`rescue`] reverts.
 pub fn applies(run: &Run) -> bool {
-    run.wf_run.status() == LhStatus::Error && run.history.activations.as_ref().is_some_and(|it| it.failure.is_some())
+    run.thread(0).is_some_and(|main| main.status() == LhStatus::Error)
+        && run.history.activations.as_ref().is_some_and(|it| it.failure.is_some())
 }
 
-/// Returns the outcomes that a rescue would deliver again or retry.
-fn undone(activations: &Activations) -> impl Iterator<Item = &PendingOutcome> {
-    activations.savepoint.iter().flat_map(|savepoint| &savepoint.outcomes).chain(&activations.inbox)
+/// Returns the outcomes that the workflow has not got, or will not have got after a rescue.
+fn undone(run: &Run) -> impl Iterator<Item = &PendingOutcome> {
+    run.history.activations.as_deref().into_iter().flat_map(move |activations| {
+        let saved = activations.savepoint.iter().filter(move |_| applies(run)).flat_map(|it| &it.outcomes);
+        saved.chain(&activations.inbox).chain(&activations.postponed)
+    })
 }
 
-/// Returns the failure of an operation that has caused that of the run, unless a rescue cannot undo its delivery.
-fn cause(activations: &Activations, operation: u64) -> Option<&OperationOutcome> {
-    let failures = undone(activations).filter(|pending| is_failure(pending));
-    failures.filter_map(|pending| pending.outcome.as_ref()).find(|outcome| outcome.operation == operation)
+/// Returns the outcomes that have caused the failure of the run; `None` for one whose delivery a rescue cannot undo.
+fn causes(run: &Run) -> impl Iterator<Item = Option<&PendingOutcome>> {
+    let failure = run.history.activations.as_deref().and_then(|activations| activations.failure.as_ref());
+    failure.into_iter().flat_map(|failure| &failure.operations).map(move |operation| {
+        undone(run).find(|pending| pending.outcome.as_ref().is_some_and(|outcome| outcome.operation == *operation))
+    })
 }
 
-fn causes(activations: &Activations) -> impl Iterator<Item = Option<&OperationOutcome>> {
-    let operations = activations.failure.iter().flat_map(|failure| &failure.operations);
-    operations.map(|operation| cause(activations, *operation))
+/// What the rescue of a child run means for its parent (03/E-1152).
+pub enum ChildRescue {
+    /// The parent has failed because of the child, and is rescued with it.
+    WithParent,
+    /// The workflow has not got the failure, and never will.
+    Alone,
+    /// It has got it for good.
+    TooLate,
 }
 
-/// Returns whether a rescue of the run retries this NodeRun.
-pub fn retries(run: &Run, node_ref: NodeRunRef) -> bool {
-    let mut causes = run.history.activations.as_deref().filter(|_| applies(run)).into_iter().flat_map(causes).flatten();
-    causes.any(|outcome| NodeRunRef::new(outcome.thread_run_number, outcome.position) == node_ref)
+/// Returns what the rescue of a child means for a run that waits or has waited for it at this NodeRun.
+pub fn of_child(run: &Run, waiting: NodeRunRef) -> ChildRescue {
+    let is_it = |pending: &PendingOutcome| {
+        pending.outcome.as_ref().is_some_and(|it| NodeRunRef::new(it.thread_run_number, it.position) == waiting)
+    };
+    let is_open = run.current_node_ref(waiting.thread) == Some(waiting)
+        && run.node_run(waiting).is_some_and(|node_run| !is_terminal(node_run.status()));
+    if applies(run) && causes(run).flatten().any(is_it) {
+        ChildRescue::WithParent
+    } else if (applies(run) || !run.is_terminal()) && (is_open || undone(run).any(is_it)) {
+        ChildRescue::Alone
+    } else {
+        ChildRescue::TooLate
+    }
 }
 
 /// Checks that a rescue would be exact.
@@ -111,49 +150,86 @@ pub fn retries(run: &Run, node_ref: NodeRunRef) -> bool {
 /// Why it would not.
 pub fn check(run: &Run) -> Result<(), String> {
     let Some(activations) = run.history.activations.as_deref() else { return Ok(()) };
-    if causes(activations).all(|outcome| outcome.is_some()) {
+    if causes(run).all(|outcome| outcome.is_some()) {
         return Ok(());
     }
-    let later = activations.later_nodes.join(", ");
-    let steps = if later.is_empty() { String::new() } else { format!(" ({later})") };
+    let mut later: Vec<&str> = activations.later_nodes.iter().map(|name| title_of(name)).collect();
+    later.dedup();
+    let later = if later.is_empty() { "further steps".to_owned() } else { later.join(", ") };
+    let origin = run.threads.get(&0).and_then(|main| main.origin.as_deref());
+    let failed = origin.map_or("the step that failed", |origin| title_of(&origin.node_name));
     Err(format!(
-        "The workflow has executed further steps since the failure{steps}, which a rescue cannot undo. Start a rerun \
-         from the failed step instead."
+        "Since its failure, the workflow has begun or cancelled {later}, which a rescue cannot undo. Start a rerun \
+         from {failed} or an earlier step instead."
     ))
+}
+
+/// Checks that the child runs still exist for which a rescue would wait again.
+///
+/// # Errors
+/// One of them was deleted.
+pub fn check_children(run: &Run) -> Result<(), String> {
+    let is_gone = |pending: &&PendingOutcome| {
+        retries::awaited_child(pending).is_some_and(|id| history::child_result(run, &id).is_none())
+    };
+    let gone = causes(run).flatten().find(is_gone).and_then(|pending| pending.outcome.as_ref());
+    gone.map(|outcome| title_of(&outcome.node_name)).map_or(Ok(()), |step| {
+        Err(format!("The child WfRun of {step} has been deleted. Start a rerun from {step}, or skip that step."))
+    })
 }
 
 /// Returns to the savepoint, and retries or skips the failed operations. Thread 0 must have been revived.
 pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
-    let activations = activations_mut(run);
-    let failure = activations.failure.take().unwrap_or_default();
-    let is_from_worker = !failure.arguments.is_empty();
-    let mut undone = Vec::new();
-    if let Some(savepoint) = activations.savepoint.take().filter(|_| is_from_worker) {
-        (activations.state, undone) = (savepoint.state, savepoint.outcomes);
-        restore_variables(run, savepoint.variables, context);
+    let (main, arrivals) = (run.current_node_ref(0).unwrap_or_default(), run.history.arrivals);
+    let failure = activations_mut(run).failure.take().unwrap_or_default();
+    let is_from_worker = matches!(node_type(run, main), Some(NodeType::Exit(_)));
+    let savepoint = activations_mut(run).savepoint.take().filter(|_| is_from_worker);
+    // Otherwise the code that has failed may not be executed again.
+    if !failure.operations.is_empty() || savepoint.as_ref().is_some_and(|it| it.outcomes.iter().any(was_delivered)) {
+        activations_mut(run).assignments.clear();
     }
+    let mut undone = savepoint.map(|savepoint| return_to(run, savepoint, context)).unwrap_or_default();
     let activations = activations_mut(run);
     undone.append(&mut activations.inbox);
+    activations.later_nodes.clear();
     if is_from_worker {
         (activations.is_rescued, activations.allows_shortcuts, activations.needs_cleanup) = (true, false, true);
     }
     outcomes::set_idle(run, 0);
-    let mut retries = Vec::new();
-    for PendingOutcome { outcome, retry } in undone {
-        let Some(mut outcome) = outcome else { continue };
-        let is_cause = outcome.kind() == Kind::Failed && failure.operations.contains(&outcome.operation);
-        match retry {
-            _ if is_cause && skips => {
-                outcome.set_kind(Kind::Skipped);
-                skip(run, outcome, context);
-            }
-            Some(step) if is_cause || outcome.kind() == Kind::Cancelled => retries.push((outcome, step)),
-            retry => activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry }),
+    let mut retried = Vec::new();
+    for pending in undone {
+        let Some(outcome) = &pending.outcome else { continue };
+        let is_cause = failure.operations.contains(&outcome.operation);
+        let is_further = !skips && failure.further_operations.contains(&outcome.operation);
+        match outcome.kind() {
+            Kind::Finished if is_cause => retries::set_outdated(run, outcome.clone()),
+            Kind::Failed if is_cause && skips => skip(run, outcome.clone(), context),
+            Kind::Failed if is_cause || is_further => retried.push(pending),
+            _ if retries::is_void(run, &pending) => retried.push(pending),
+            _ => activations_mut(run).inbox.push(pending),
         }
     }
-    retries.into_iter().for_each(|(outcome, step)| retry(run, outcome, step, context));
+    retried.into_iter().for_each(|pending| retries::retry(run, pending, context));
     // The workflow function says where it waits.
-    activations_mut(run).is_due |= super::branch(run, 0).is_some_and(|main| main.is_idle);
+    activations_mut(run).is_due |= branch(run, 0).is_some_and(|main| main.is_idle);
+    rerun::record_retries(run, main, arrivals);
+}
+
+fn was_delivered(pending: &PendingOutcome) -> bool {
+    pending.outcome.as_ref().is_some_and(|outcome| outcome.kind() != Kind::Cancelled)
+}
+
+/// Makes the state of a savepoint the current one, and returns the outcomes since then.
+fn return_to(run: &mut Run, savepoint: Savepoint, context: &mut Context<'_>) -> Vec<PendingOutcome> {
+    let activations = activations_mut(run);
+    activations.state = savepoint.state;
+    activations.uncancelled.extend(savepoint.cancelled);
+    let later = activations.threads.iter().filter(|(_, thread)| **thread > savepoint.greatest_thread);
+    for branch in later.map(|(branch, _)| *branch).collect::<Vec<_>>() {
+        steps::end(run, branch, context);
+    }
+    restore_variables(run, savepoint.variables, context);
+    savepoint.outcomes
 }
 
 /// Restores the variables that the undone activations had got, unless a client has corrected them since.
@@ -167,7 +243,8 @@ fn restore_variables(run: &mut Run, variables: Vec<ActivationVariable>, context:
     }
 }
 
-fn skip(run: &mut Run, outcome: OperationOutcome, context: &mut Context<'_>) {
+fn skip(run: &mut Run, mut outcome: OperationOutcome, context: &mut Context<'_>) {
+    outcome.set_kind(Kind::Skipped);
     let node_ref = NodeRunRef::new(outcome.thread_run_number, outcome.position);
     if outcomes::may_continue(run, node_ref) {
         finish::store_output(run, 0, &outcome.node_name, None, context);
@@ -181,36 +258,4 @@ fn skip(run: &mut Run, outcome: OperationOutcome, context: &mut Context<'_>) {
         outcomes::set_idle(run, 0);
     }
     activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
-}
-
-fn retry(run: &mut Run, mut outcome: OperationOutcome, mut step: BranchStep, context: &mut Context<'_>) {
-    if correct_inputs(run, &mut step, context).is_none() {
-        outcome.set_kind(Kind::Outdated);
-        return activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
-    }
-    let is_main = step.branch == MAIN_BRANCH;
-    steps::apply(run, step, context);
-    if let Some(main) = branch_mut(run, 0).filter(|_| is_main) {
-        main.follows_shortcuts = outcome.follows_shortcuts;
-    }
-}
-
-/// Evaluates the inputs of a task again that read a corrected variable. Returns `None` if only a worker can do that.
-fn correct_inputs(run: &Run, step: &mut BranchStep, context: &Context<'_>) -> Option<()> {
-    let declared = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name)?;
-    let (Some(Node::Task(node)), Some(Node::Task(mut chosen))) =
-        (&declared.node, arguments::combine(declared, &step.arguments))
-    else {
-        return Some(());
-    };
-    let written = &run.history.activations.as_deref()?.written;
-    let scope = RunScope::of(run, 0, context);
-    for (assignment, input) in node.variables.iter().zip(&mut chosen.variables) {
-        if variables_of(assignment).iter().any(|name| written.get(name) == Some(&true)) {
-            let computed = scope.track(|| value::resolve::resolve(assignment, &scope)).ok()?;
-            *input = arguments::literal(computed.value, computed.is_masked);
-        }
-    }
-    step.arguments = arguments::encode(Node::Task(chosen));
-    Some(())
 }

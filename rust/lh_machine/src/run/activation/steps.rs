@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{MAIN_BRANCH, activations_mut, branch, branch_mut, is_parked, outcomes, rescue};
+use super::{MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, is_parked, operation_mut, outcomes, rescue};
 use crate::{
     admin::{BranchStep, branch_step::Action, operation_outcome::Kind},
     extensions::END_NODE,
@@ -13,7 +13,7 @@ use crate::{
     state::Context,
 };
 
-/// Executes a step of a committed activation, or one that a rescue repeats.
+/// Executes a step of a committed activation.
 pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) {
     let known = activations_mut(run).threads.get(&step.branch).copied();
     if step.action() == Action::Cancel {
@@ -21,10 +21,19 @@ pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) 
             branch(run, *thread).and_then(|it| it.step.as_ref()).is_some_and(|it| it.operation == step.operation)
         };
         if let Some(node_ref) = known.filter(is_open).and_then(|thread| run.current_node_ref(thread)) {
+            let arrivals = run.history.arrivals;
+            operation_mut(run, node_ref).into_iter().for_each(|operation| operation.cancelled_after = arrivals);
+            rescue::record_cancellation(run, step.operation);
             cancel(run, node_ref, context);
         }
-        return;
+        return activations_mut(run).uncancelled.retain(|operation| *operation != step.operation);
     }
+    enter(run, step, false, context);
+}
+
+/// Moves the thread of a branch to the node of a step. `follows_shortcuts` is set if no worker knows of the step.
+pub(super) fn enter(run: &mut Run, step: BranchStep, follows_shortcuts: bool, context: &mut Context<'_>) {
+    let known = activations_mut(run).threads.get(&step.branch).copied();
     let is_end = step.node_name == END_NODE && step.branch != MAIN_BRANCH;
     // A branch that has never waited gets a thread only to show its exception (03/E-1142).
     if is_end && known.is_none() && step.arguments.is_empty() {
@@ -41,9 +50,17 @@ pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) 
     }
     let node_name = step.node_name.clone();
     if let Some(branch) = branch_mut(run, thread) {
-        *branch = Branch { id: branch.id, step: Some(step), ..Default::default() };
+        *branch = Branch { id: branch.id, step: Some(step), is_idle: false, follows_shortcuts };
     }
     advance::activate(run, thread, &node_name, context);
+    if let Some(node_ref) = run.current_node_ref(thread) {
+        arguments::drop_inputs(run, node_ref);
+    }
+}
+
+/// Ends the thread of a branch, if it has one.
+pub(super) fn end(run: &mut Run, branch: u64, context: &mut Context<'_>) {
+    enter(run, BranchStep { branch, node_name: END_NODE.to_owned(), ..Default::default() }, false, context);
 }
 
 /// Asks the operation at a NodeRun to stop.
@@ -86,7 +103,7 @@ pub(super) fn leave(run: &mut Run, thread: i32, context: &mut Context<'_>) {
     let (at, node_name) = (TaskRunRef::node(node_ref), node_run.node_name.clone());
     let is_child = matches!(node_run.node_type, Some(NodeType::WaitForChildWf(_)));
     let outcome = Some(outcomes::outcome(run, node_ref, Kind::Cancelled));
-    rescue::record_cancelled(run, PendingOutcome { outcome, retry: Some(outcomes::retry_step(run, node_ref)) });
+    rescue::record_left(run, PendingOutcome { outcome, retry: Some(outcomes::retry_step(run, node_ref)) });
     // Only a failing run leaves a child without having cancelled it, and its rescue waits for the child again.
     if !is_child {
         abandonment::abandon(run, node_ref, None, context);

@@ -34,14 +34,17 @@ pub enum MessageKind {
     RunHistory,
     EndedChild,
     VariableChange,
+    Activations,
+    Savepoint,
+    PendingOutcome,
     /// `VariableValue`
     Value,
 }
 
 use MessageKind::{
-    ChildRun, EndedChild, MapIn, NodeRecord, NodeRun, PostedEvent, Reminder, RunChildWfNodeRun, RunHistory, RunRecord,
-    TaskAttempt, TaskRun, ThreadState, UserTaskEvent, UserTaskRun, UserTaskState, Value, ValueIn, VariableChange,
-    WfRun, WorkflowEvent,
+    Activations, ChildRun, EndedChild, MapIn, NodeRecord, NodeRun, PendingOutcome, PostedEvent, Reminder,
+    RunChildWfNodeRun, RunHistory, RunRecord, Savepoint, TaskAttempt, TaskRun, ThreadState, UserTaskEvent, UserTaskRun,
+    UserTaskState, Value, ValueIn, VariableChange, WfRun, WorkflowEvent,
 };
 
 /// `Failure` and `LHTaskException`.
@@ -68,6 +71,13 @@ impl MessageKind {
             (RunRecord, 21) => WorkflowEvent,
             (RunRecord, 110) => RunHistory,
             (RunHistory, 7) => EndedChild,
+            (RunHistory, 17) => Activations,
+            (Activations, 11) => Savepoint,
+            (Activations, 2 | 31) | (Savepoint, 2) => PendingOutcome,
+            // An OperationOutcome.
+            (PendingOutcome, 1) => ValueIn(7),
+            // An ActivationVariable.
+            (Savepoint, 3) => ValueIn(2),
             (RunHistory, 2) => VariableChange,
             (VariableChange, 3 | 5) => Value,
             // An ExternalEvent.
@@ -142,9 +152,12 @@ mod tests {
     use super::*;
 
     /// Fields whose values are not in records of runs, or do not become large.
-    const LEFT_OUT: [&str; 6] = [
+    const LEFT_OUT: [&str; 9] = [
+        "lhinternal.Decision.left",
         "lhinternal.QueuedThread.thread",
+        "lhinternal.RerunStart.steps",
         "lhinternal.RunHistory.cancellation",
+        "lhinternal.RunHistory.renewal",
         "lhinternal.RunRecord.correlation",
         "lhinternal.RunRecord.schedule",
         "lhinternal.TaskState.return_type",

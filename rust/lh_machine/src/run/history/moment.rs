@@ -7,14 +7,19 @@ use super::{
     open_nodes::{reopen, restart, with_handler, with_waited_threads, without_open_tasks},
 };
 use crate::{
-    admin,
+    admin, extensions,
     internal::{
         ChildRun, EndedChild, MigrationRecord, NodeRecord, NodeRunPosition, RerunStart, RunHistory, RunRecord,
         ThreadState, VariableBefore, VariableChange,
     },
     key,
     pb::{self, LhStatus, ThreadType, node_run::NodeType, thread_halt_reason::Reason},
-    run::{NodeRunRef, Run, VariableRef, events, is_terminal, migration, milliseconds},
+    run::{
+        NodeRunRef, Run, VariableRef,
+        activation::rerun::{self, Continuation, RestoredActivations},
+        events, is_terminal, migration, milliseconds,
+    },
+    state::Definitions,
 };
 
 /// Maximum number of NodeRuns of a run that can be restored: all of them are in memory at once.
@@ -34,11 +39,17 @@ pub struct Moment {
 ///
 /// # Errors
 /// The reason why the state cannot be restored.
-pub fn restore(run: &Run, nodes: BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -> Result<Moment, String> {
+pub fn restore(
+    run: &Run,
+    nodes: BTreeMap<NodeRunRef, NodeRecord>,
+    step: NodeRunRef,
+    definitions: &Definitions,
+) -> Result<Moment, String> {
     let builder = Builder::new(run, nodes, step)?;
     builder.check()?;
-    let ended_children = builder.ended_children()?;
-    Ok(builder.build(ended_children))
+    let restored = run.spec.is_resumable.then(|| builder.activations(definitions)).transpose()?;
+    let ended_children = builder.ended_children(restored.as_ref())?;
+    Ok(builder.build(ended_children, restored))
 }
 
 /// Returns the variables of a run when it entered this step, and the current nodes of the threads that had begun and not
@@ -63,6 +74,8 @@ pub fn observe(
     let places = places.collect();
     Ok(admin::WfRunMoment { variables, places, unknown_variables: unknown_variables.into_iter().collect() })
 }
+
+type KeptNodes = (Vec<NodeRecord>, BTreeSet<(String, String)>, Vec<NodeRunPosition>);
 
 struct Builder<'a> {
     run: &'a Run,
@@ -197,8 +210,23 @@ impl<'a> Builder<'a> {
         }
     }
 
+    fn activations(&self, definitions: &Definitions) -> Result<RestoredActivations, String> {
+        let mut whole = self.run.clone();
+        whole.nodes = self.nodes.iter().map(|(at, record)| (*at, Box::new(record.clone()))).collect();
+        let open = self.threads.iter().filter(|(_, (_, has_ended))| !has_ended);
+        let open: Vec<_> = open.map(|(number, (last, _))| NodeRunRef::new(*number, *last)).collect();
+        let mut restored = rerun::restore(&whole, self.step, &open, definitions)?;
+        if restored.activations.state.is_none() {
+            let inputs = self.variables().0.into_iter().filter(|it| it.value.iter().any(|it| it.value.is_some()));
+            for id in inputs.filter_map(|variable| variable.id).filter(|id| id.thread_run_number == 0) {
+                restored.activations.written.entry(id.name).or_default();
+            }
+        }
+        Ok(restored)
+    }
+
     /// Returns the results of the child runs that had started, and for which a later step may wait.
-    fn ended_children(&self) -> Result<Vec<EndedChild>, String> {
+    fn ended_children(&self, restored: Option<&RestoredActivations>) -> Result<Vec<EndedChild>, String> {
         let specs: BTreeMap<_, _> =
             self.threads.keys().map(|it| self.run.spec_of(*it)).map(|it| (it.uid, it)).collect();
         let threads = specs.values().flat_map(|spec| spec.wf_spec.thread_specs.values());
@@ -212,7 +240,9 @@ impl<'a> Builder<'a> {
         for (at, node_run) in self.nodes.iter().filter_map(|(at, record)| Some((*at, record.node_run.as_ref()?))) {
             match &node_run.node_type {
                 Some(NodeType::WaitForChildWf(pb::WaitForChildWfNodeRun { child_wf_run_id: Some(id), .. })) => {
-                    *is_awaited.entry(key::path(id)).or_insert(true) &= self.is_closed(at);
+                    let has_outcome =
+                        restored.is_some_and(|it| matches!(it.current.get(&at), Some(Continuation::Closed)));
+                    *is_awaited.entry(key::path(id)).or_insert(true) &= self.is_closed(at) || has_outcome;
                 }
                 Some(NodeType::RunChildWf(pb::RunChildWfNodeRun { child_wf_run_id: Some(id), .. }))
                     if self.is_kept(at) =>
@@ -239,48 +269,59 @@ impl<'a> Builder<'a> {
                 return Ok(EndedChild { id: Some(id.clone()), result });
             }
         };
+        let node_name = if self.run.spec.is_resumable { extensions::title_of(node_name) } else { node_name };
         Err(format!(
             "The child WfRun of step {node_name} was not awaited yet, and {reason}. Choose {node_name} or an earlier \
              step."
         ))
     }
 
-    fn build(mut self, ended_children: Vec<EndedChild>) -> Moment {
+    /// Returns the NodeRuns of the new run, the events that they have given back, and those that begin again.
+    fn take_nodes(&mut self, mut current: BTreeMap<NodeRunRef, Continuation>) -> KeptNodes {
+        let (mut nodes, mut reopened, mut restarted) = KeptNodes::default();
+        for (node_ref, mut record) in std::mem::take(&mut self.nodes) {
+            rerun::forget_later_decisions(&mut record, self.arrival);
+            let has_ended = |thread: i32| self.threads.get(&thread).map(|(_, has_ended)| *has_ended);
+            let continued = match current.remove(&node_ref) {
+                _ if !self.is_kept(node_ref) => continue,
+                _ if self.is_closed(node_ref) => Some((without_open_tasks(record.clone()), None)),
+                Some(Continuation::Closed) => {
+                    rerun::close(&mut record);
+                    Some((without_open_tasks(record.clone()), None))
+                }
+                Some(Continuation::Restarted(step)) => {
+                    record.step = Some(Box::new(step));
+                    None
+                }
+                None => with_handler(&record, has_ended)
+                    .or_else(|| with_waited_threads(&record, |thread| has_ended(thread).is_some()))
+                    .map(|record| (record, None))
+                    .or_else(|| reopen(&record, self.has_handled_end(node_ref))),
+            };
+            let (record, event) = continued.unwrap_or_else(|| {
+                restarted.push(NodeRunPosition { thread_run_number: node_ref.thread, position: node_ref.position });
+                (restart(&record), None)
+            });
+            nodes.push(record);
+            reopened.extend(event);
+        }
+        (nodes, reopened, restarted)
+    }
+
+    fn build(mut self, ended_children: Vec<EndedChild>, restored: Option<RestoredActivations>) -> Moment {
         let node_name = self.nodes.get(&self.step).and_then(|record| record.node_run.as_ref());
         let node_name = node_name.map(|node_run| node_run.node_name.clone()).unwrap_or_default();
         let (variables, unknown_variables) = self.variables();
-        let threads: Vec<ThreadState> = self.threads.keys().filter_map(|number| self.thread_state(*number)).collect();
+        let RestoredActivations { activations, mut branches, current, steps } = restored.unwrap_or_default();
+        let mut threads: Vec<_> = self.threads.keys().filter_map(|number| self.thread_state(*number)).collect();
+        for thread in threads.iter_mut().filter(|thread| thread.branch.is_none()) {
+            thread.branch = branches.remove(&thread.number).map(Box::new);
+        }
         let wf_run = self.wf_run();
         let archived = self.run.archived_threads.values().filter(|thread| self.has_ended(thread.number));
         let archived = archived.map(|thread| self.thread_run(thread)).collect();
-        let mut reopened = BTreeSet::new();
-        let mut restarted = Vec::new();
-        let mut nodes = Vec::new();
-        for (node_ref, record) in std::mem::take(&mut self.nodes) {
-            if self.is_closed(node_ref) {
-                nodes.push(without_open_tasks(record));
-            } else if self.is_kept(node_ref) {
-                let has_ended = |thread: i32| self.threads.get(&thread).map(|(_, has_ended)| *has_ended);
-                let continued = with_handler(&record, has_ended)
-                    .or_else(|| with_waited_threads(&record, |thread| has_ended(thread).is_some()));
-                nodes.push(
-                    match continued
-                        .map(|record| (record, None))
-                        .or_else(|| reopen(&record, self.has_handled_end(node_ref)))
-                    {
-                        Some((record, event)) => {
-                            reopened.extend(event);
-                            record
-                        }
-                        None => {
-                            let (thread_run_number, position) = (node_ref.thread, node_ref.position);
-                            restarted.push(NodeRunPosition { thread_run_number, position });
-                            restart(&record)
-                        }
-                    },
-                );
-            }
-        }
+        let (nodes, reopened, restarted) = self.take_nodes(current);
+        let start = RerunStart { restarted, is_chosen: steps.is_some(), steps: steps.unwrap_or_default() };
         let (external_events, workflow_events) =
             (self.external_events(&nodes, &reopened), self.workflow_events(&nodes));
         let record = RunRecord {
@@ -295,7 +336,8 @@ impl<'a> Builder<'a> {
             workflow_events,
             migration: self.migration(),
             history: Some(RunHistory {
-                start: Some(Box::new(RerunStart { restarted })),
+                start: Some(Box::new(start)),
+                activations: self.run.spec.is_resumable.then(|| Box::new(activations)),
                 ended_children,
                 ..self.history()
             }),
@@ -373,7 +415,9 @@ impl<'a> Builder<'a> {
         let mut writes: Vec<(u64, VariableRef, &Option<pb::VariableValue>)> = Vec::new();
         for (node_ref, record) in &self.nodes {
             let next = NodeRunRef::new(node_ref.thread, node_ref.position + 1);
-            let Some(next_arrival) = self.nodes.get(&next).map(|record| arrival(next, record)) else { continue };
+            let after_activation = rerun::arrivals_at_end(record).map(|arrivals| arrivals + 1);
+            let next_arrival = after_activation.or_else(|| self.nodes.get(&next).map(|record| arrival(next, record)));
+            let Some(next_arrival) = next_arrival else { continue };
             let write = |it: &'_ VariableBefore| VariableRef::new(it.thread_run_number, &it.name);
             writes.extend(record.overwritten.iter().map(|it| (2 * next_arrival - 1, write(it), &it.value)));
         }

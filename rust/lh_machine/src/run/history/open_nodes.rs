@@ -1,7 +1,7 @@
 //! Restores the NodeRuns at which parallel threads were when a run entered a step.
 
 use crate::{
-    internal::NodeRecord,
+    internal::{NodeRecord, OperationRecord},
     pb::{
         self, LhStatus,
         node_run::NodeType,
@@ -71,7 +71,10 @@ pub(super) fn restart(record: &NodeRecord) -> NodeRecord {
         node_run.set_status(LhStatus::Running);
         node_run
     });
-    NodeRecord { node_run, arrival: record.arrival, ..Default::default() }
+    let operation = record.operation.as_deref().map(|before| {
+        Box::new(OperationRecord { outcome_order: 0, outcome_kind: 0, cancelled_after: 0, ..before.clone() })
+    });
+    NodeRecord { node_run, arrival: record.arrival, step: record.step.clone(), operation, ..Default::default() }
 }
 
 /// Returns a node whose failure handler had begun, so that neither of them is executed again; `None` if none had.

@@ -3,7 +3,9 @@
 use crate::{
     node,
     pb::{self, LhStatus, TaskStatus, ThreadType, thread_halt_reason::Reason},
-    run::{NodeRunRef, Run, TaskRunRef, advance, failure, halt, is_terminal, task_run_ref::is_open, timestamp},
+    run::{
+        NodeRunRef, Run, TaskRunRef, activation, advance, failure, halt, is_terminal, task_run_ref::is_open, timestamp,
+    },
     state::Context,
     trace,
 };
@@ -34,7 +36,11 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
             failure::fail_node(run, node_ref, failure, context);
         }
     }
-    advance::activate(run, step.thread_run_number, &step.node_name, context);
+    if start.is_chosen {
+        activation::rerun::start(run, start.steps, context);
+    } else {
+        advance::activate(run, step.thread_run_number, &step.node_name, context);
+    }
     open.iter().for_each(|number| halt_for_handler(run, *number));
     for pending in run.wf_run.pending_interrupts.clone() {
         halt::halt(run, pending.interrupted_thread_id, pending_interrupt(pending.external_event_id));

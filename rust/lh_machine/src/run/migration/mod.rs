@@ -2,7 +2,8 @@
 //! what they have done (02/M-17 to M-25).
 //!
 //! `pairs` = which nodes correspond · `graph` = what lies ahead of a node · `obstacles` = why a thread cannot migrate ·
-//! `moves` = the migration of one thread · `results` = its executed steps and their outputs · `waits` = its current wait.
+//! `moves` = the migration of one thread · `results` = its executed steps and their outputs · `waits` = its current wait ·
+//! `whole` = all threads of a resumable WfSpec, to which the others do not apply.
 
 mod graph;
 mod moves;
@@ -10,6 +11,7 @@ mod obstacles;
 mod pairs;
 mod results;
 mod waits;
+pub mod whole;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +25,7 @@ use pairs::{StepPairs, ThreadVersion};
 pub(super) use results::{needs_output, output_of, record_visit};
 pub use results::{recall, searched_node_runs};
 
-use super::{Run, is_terminal};
+use super::{Run, control::cancellation, is_terminal};
 use crate::{
     MachineVersion, internal,
     pb::{self, node::Node},
@@ -125,7 +127,7 @@ impl Run {
 
 /// Returns the migration in progress and its entry for a ThreadRun that has not migrated yet.
 fn plan_entry(run: &Run, number: i32) -> Option<(&Migration, &pb::ThreadMigrationPlan)> {
-    let migration = run.migration.as_ref()?.migration.as_ref()?;
+    let migration = run.migration.as_ref().filter(|_| !run.spec.is_resumable)?.migration.as_ref()?;
     let thread = run.thread(number).filter(|thread| thread.wf_spec_id == migration.plan.old_wf_spec)?;
     Some((migration, migration.plan.thread_migrations.get(&thread.thread_spec_name)?))
 }
@@ -163,9 +165,18 @@ pub(super) fn finish_migration(run: &mut Run) {
     let queued = run.queued_threads.values().filter_map(|queued| queued.thread.as_ref());
     let mut threads = run.wf_run.thread_runs.iter().chain(queued);
     let leads_nowhere = old.as_ref() == Some(&migration.destination.id);
-    if !leads_nowhere && threads.any(|thread| !is_terminal(thread.status()) && thread.wf_spec_id == *old) {
-        return;
+    let is_pending = match run.spec.is_resumable {
+        // A failed run moves when it is rescued.
+        true => !cancellation::has_ended_for_good(run),
+        false => threads.any(|thread| !is_terminal(thread.status()) && thread.wf_spec_id == *old),
+    };
+    if leads_nowhere || !is_pending {
+        detach_plan(run);
     }
+}
+
+/// Removes the plan from a run, and the state of migrations if none has changed it.
+pub(super) fn detach_plan(run: &mut Run) {
     run.wf_run.workflow_migration_plan_id = None;
     run.wf_run.migration_variables.clear();
     let Some(mut state) = run.migration.take() else { return };

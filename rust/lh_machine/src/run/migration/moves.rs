@@ -1,6 +1,8 @@
 //! Moves a ThreadRun to the new version: when it enters a node, while it waits at one, or when it has finished one
 //! (02/M-17, M-19).
 
+use std::sync::Arc;
+
 use super::{
     graph::Nodes,
     is_wait,
@@ -18,6 +20,7 @@ use crate::{
         scope::{RunScope, masking},
         start, timestamp,
     },
+    spec::CompiledWfSpec,
     state::Context,
     value,
 };
@@ -157,7 +160,9 @@ fn bind_thread(run: &mut Run, first: NodeRunRef, context: &mut Context<'_>) {
     let pairs = step_pairs(run, number).filter(|_| context.machine_version.preserves_migrated_runs());
     let renamed = pairs.map(|pairs| results::rename(run, number, &pairs));
     record_left_version(run, first);
-    switch_version(run, number, context);
+    if let Some((migration, entry)) = plan_entry(run, number) {
+        switch_version(run, number, (migration.destination.clone(), entry.new_thread_name.clone()), context);
+    }
     let Some(renamed) = renamed else { return };
     if let Some(state) = run.threads.get_mut(&number) {
         (state.outputs, state.masked_outputs) = (renamed.outputs, renamed.masked_outputs);
@@ -178,16 +183,19 @@ fn bind_thread(run: &mut Run, first: NodeRunRef, context: &mut Context<'_>) {
 }
 
 /// Records that the state at all NodeRuns so far lacks a change by the migration.
-fn record_change(run: &mut Run, context: &Context<'_>) {
+pub(super) fn record_change(run: &mut Run, context: &Context<'_>) {
     if let Some(state) = run.migration.as_mut().filter(|_| context.machine_version.preserves_migrated_runs()) {
         state.restorable_from = run.history.arrivals + 1;
     }
 }
 
 /// Changes the version of a ThreadRun, and creates the variables that it lacks there.
-fn switch_version(run: &mut Run, number: i32, context: &Context<'_>) {
-    let Some((migration, entry)) = plan_entry(run, number) else { return };
-    let (destination, name) = (migration.destination.clone(), entry.new_thread_name.clone());
+pub(super) fn switch_version(
+    run: &mut Run,
+    number: i32,
+    (destination, name): (Arc<CompiledWfSpec>, String),
+    context: &Context<'_>,
+) {
     let old = run.thread(number).and_then(|thread| thread.wf_spec_id.clone());
     if let Some(thread) = run.thread_mut(number) {
         thread.wf_spec_id = Some(destination.id.clone());
@@ -223,7 +231,7 @@ fn switch_version(run: &mut Run, number: i32, context: &Context<'_>) {
 }
 
 /// Records the NodeRuns that a ThreadRun had in the version that it leaves, for the counts of that version (07/C-2).
-fn record_left_version(run: &mut Run, first: NodeRunRef) {
+pub(super) fn record_left_version(run: &mut Run, first: NodeRunRef) {
     let wf_spec_id = run.thread(first.thread).and_then(|thread| thread.wf_spec_id.clone());
     let Some(state) = &mut run.migration else { return };
     let node_runs = first.position - state.first_position(first.thread);

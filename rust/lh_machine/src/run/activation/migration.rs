@@ -1,0 +1,181 @@
+//! Has a worker move a run to another version of its workflow, whole and in one activation (03/E-1156, E-1157).
+
+use std::{collections::BTreeMap, mem::discriminant};
+
+use super::{activations_mut, branch, branch_mut, commit, node_type, operation_mut, outcomes};
+use crate::{
+    admin::{
+        ActivationRequest, ActivationResult, BranchStep, MigrationRequest, MigrationResult, OperationOutcome,
+        operation_outcome::Kind,
+    },
+    extensions::{ACTIVATION_NODE, title_of},
+    internal::ActivationRecord,
+    pb::{self, node::Node, node_run::NodeType, variable_assignment::Source, variable_value::Value},
+    run::{
+        NodeRunRef, Run, is_terminal,
+        migration::{self, whole},
+    },
+    spec::CompiledWfSpec,
+    state::Context,
+    value::truncate::truncate_middle,
+};
+
+/// Maximum length of the reason of a refusal, in bytes.
+const REFUSAL_BYTES_MAX: usize = 1 << 10;
+
+/// Returns whether the next activation moves the run. Threads that shortcuts have started must end first, because no
+/// worker knows of them.
+pub(super) fn is_due(run: &Run) -> bool {
+    let is_known = |thread: &pb::ThreadRun| {
+        is_terminal(thread.status())
+            || branch(run, thread.number).is_some_and(|branch| {
+                branch.is_idle
+                    || !matches!(node_type(run, NodeRunRef::current(thread)), Some(NodeType::WaitForThreads(_)))
+            })
+    };
+    whole::pending(run).is_some() && run.history.cancellation.is_none() && run.wf_run.thread_runs.iter().all(is_known)
+}
+
+/// Moves a run without a worker if none of its code has been executed. Returns whether it did.
+pub fn move_if_not_begun(run: &mut Run, context: &mut Context<'_>) -> bool {
+    let (Some(migration), Some(activations)) = (whole::pending(run), run.history.activations.as_deref()) else {
+        return false;
+    };
+    let has_begun = activations.state.is_some() || branch(run, 0).is_some_and(|main| main.follows_shortcuts);
+    if has_begun || activations.current.is_some() || activations.failure.is_some() || run.history.start.is_some() {
+        return false;
+    }
+    let entrypoint = |spec: &CompiledWfSpec| {
+        spec.threads.get(&spec.wf_spec.entrypoint_thread_name).map(|it| it.entrypoint.clone()).unwrap_or_default()
+    };
+    let nodes = [(entrypoint(&run.spec), entrypoint(&migration.destination))].into();
+    let added = whole::added_inputs(run, &migration.destination);
+    if let Some((name, _)) = added.iter().find(|(_, has_default)| !has_default) {
+        refuse(run, &format!("It would lack a value for {name}."));
+        return true;
+    }
+    activations_mut(run).written.extend(added.into_iter().map(|(name, _)| (name, false)));
+    adopt(run, &MigrationResult { nodes, ..Default::default() }, context);
+    true
+}
+
+/// Turns a request into one for a migration, if that is due and the request has all written variables.
+pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
+    let (Some(migration), Some(activations)) = (whole::pending(run), run.history.activations.as_deref()) else {
+        return;
+    };
+    if !is_due(run) || request.variables.len() < activations.written.len() {
+        return;
+    }
+    let destination = &migration.destination;
+    let entry = migration.plan.thread_migrations.get(&run.spec.wf_spec.entrypoint_thread_name);
+    let pairs = entry.into_iter().flat_map(|entry| &entry.node_migrations);
+    let main = run.current_node_ref(0).filter(|_| branch(run, 0).is_some_and(|it| it.follows_shortcuts && !it.is_idle));
+    let ended =
+        || activations.inbox.iter().filter_map(|it| it.outcome.as_ref()).find(|it| it.follows_shortcuts).cloned();
+    let shortcut = main.map(|main| outcomes::outcome(run, main, Kind::Finished)).or_else(ended);
+    request.outcomes.clear();
+    request.migration = Some(MigrationRequest {
+        destination: Some(destination.id.clone()),
+        header: header(destination).unwrap_or_default(),
+        nodes: pairs.map(|(old, new)| (old.clone(), new.new_node_name.clone())).collect(),
+        shortcut: shortcut.map(|outcome| OperationOutcome { value: None, ..outcome }),
+    });
+}
+
+/// Returns the first input of the activations of a version, by which workers find its code.
+fn header(spec: &CompiledWfSpec) -> Option<String> {
+    let Node::Task(task) = spec.node(&spec.wf_spec.entrypoint_thread_name, ACTIVATION_NODE)?.node.as_ref()? else {
+        return None;
+    };
+    match task.variables.first()?.source.as_ref()? {
+        Source::LiteralValue(pb::VariableValue { value: Some(Value::Str(header)) }) => Some(header.clone()),
+        _ => None,
+    }
+}
+
+/// Applies the answer of a worker. Returns whether the run has moved.
+pub(super) fn finish(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    activation: ActivationRecord,
+    mut result: ActivationResult,
+    context: &mut Context<'_>,
+) -> bool {
+    let is_whole = result.change.as_ref().is_some_and(|change| change.base.is_empty());
+    let answer = result.migration.take().unwrap_or_default();
+    let refusal = match answer.refusal.as_str() {
+        "" if !is_whole => Some("Its worker has not returned the state of the run.".to_owned()),
+        "" => unpaired_step(run, &answer.nodes).map(|step| format!("The step {step} has no counterpart.")),
+        refusal => Some(refusal.to_owned()),
+    };
+    if let Some(refusal) = refusal {
+        refuse(run, &refusal);
+        return false;
+    }
+    commit::store(run, node_ref, activation, &result);
+    adopt(run, &answer, context);
+    // The next activation shows the variables of the new version, and tests its conditions.
+    let activations = activations_mut(run);
+    (activations.is_due, activations.is_rescued, activations.needs_cleanup) = (true, true, true);
+    activations.allows_shortcuts = false;
+    true
+}
+
+/// Returns the title of a step at which the run waits, unless all have a node of their kind in the new version.
+fn unpaired_step(run: &Run, nodes: &BTreeMap<String, String>) -> Option<String> {
+    let destination = &whole::pending(run)?.destination;
+    let kind = |node: Option<&pb::Node>| node.and_then(|node| node.node.as_ref()).map(discriminant);
+    whole::open_nodes(run).into_iter().find_map(|at| {
+        let name = &run.node_run(at)?.node_name;
+        let new = nodes.get(name).and_then(|new| destination.node(&destination.wf_spec.entrypoint_thread_name, new));
+        (kind(new) != kind(run.node_of(at))).then(|| title_of(name).to_owned())
+    })
+}
+
+/// Ends a migration, and leaves the run as it is.
+pub(super) fn refuse(run: &mut Run, reason: &str) {
+    run.history.migration_refusal = truncate_middle(reason, REFUSAL_BYTES_MAX).unwrap_or_else(|| reason.to_owned());
+    migration::detach_plan(run);
+    // The workflow function may have lent its thread to the activation.
+    activations_mut(run).is_due |= branch(run, 0).is_some_and(|main| main.is_idle);
+}
+
+/// Binds the run to the new version, and renames what refers to the old one.
+fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
+    let renamed = |name: &mut String| *name = answer.nodes.get(name).cloned().unwrap_or_default();
+    let adapted = |step: &mut BranchStep| {
+        renamed(&mut step.node_name);
+        step.call_path = step.call_path.iter().filter_map(|place| answer.places.get(place).copied()).collect();
+    };
+    for at in whole::open_nodes(run) {
+        run.nodes.get_mut(&at).and_then(|record| record.step.as_deref_mut()).into_iter().for_each(adapted);
+        branch_mut(run, at.thread).and_then(|branch| branch.step.as_mut()).into_iter().for_each(adapted);
+    }
+    if let Some(main) = branch_mut(run, 0).filter(|main| main.follows_shortcuts) {
+        main.follows_shortcuts = false;
+        if !main.is_idle {
+            main.step = Some(BranchStep { operation: answer.operation, ..Default::default() });
+            if let Some(operation) = run.current_node_ref(0).and_then(|at| operation_mut(run, at)) {
+                (operation.number, operation.follows_shortcuts) = (answer.operation, false);
+            }
+        }
+    }
+    whole::rebind(run, &answer.nodes, context);
+    let spec = run.spec.clone();
+    let activations = activations_mut(run);
+    activations.savepoint = None;
+    activations.later_nodes.clear();
+    activations.written.retain(|name, _| spec.declared(&spec.wf_spec.entrypoint_thread_name, name).is_some());
+    for pending in activations.inbox.iter_mut().chain(&mut activations.postponed) {
+        let Some(outcome) = &mut pending.outcome else { continue };
+        renamed(&mut outcome.node_name);
+        if std::mem::take(&mut outcome.follows_shortcuts) {
+            outcome.operation = answer.operation;
+        }
+        if let Some(retry) = &mut pending.retry {
+            adapted(retry);
+            retry.operation = outcome.operation;
+        }
+    }
+}

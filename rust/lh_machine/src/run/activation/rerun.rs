@@ -1,0 +1,345 @@
+//! Restores what the activations of a run knew when it entered a step, so that a rerun continues there (03/E-1153).
+//!
+//! A *decision* is the end of an activation, or the retries of a rescue. A rerun begins with the state that the latest
+//! decision before its step has left, and with the outcomes of the operations that had begun.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    MAIN_BRANCH, activations_mut, branch, has_mark, is_awaited, is_parked, node_type, operation_mut, outcomes, retries,
+};
+use crate::{
+    admin::{BranchStep, OperationOutcome, operation_outcome::Kind},
+    extensions::REPEATED,
+    internal::{Activations, Branch, Decision, NodeRecord, OperationRecord, PendingOutcome},
+    pb::{LhStatus, node_run::NodeType},
+    run::{
+        NodeRunRef, Run,
+        control::abandonment,
+        history::{self, moment::NODE_RUNS_MAX},
+        is_terminal, migration,
+    },
+    state::{Context, Definitions},
+};
+
+/// Maximum number of waiting outcomes that a decision lists. Otherwise, a large fan-out would need quadratic space.
+const LISTED_OUTCOMES_MAX: usize = 256;
+
+/// Completes a decision after its steps, and adds it to a NodeRun.
+pub(super) fn record_decision(run: &mut Run, node_ref: NodeRunRef, mut decision: Decision, is_committed: bool) {
+    decision.arrivals_after = run.history.arrivals;
+    if decision.arrivals_before > NODE_RUNS_MAX as u64 {
+        return;
+    }
+    let now = activations_mut(run);
+    decision.outcomes = now.outcomes;
+    decision.is_partial = now.inbox.len() + now.postponed.len() > LISTED_OUTCOMES_MAX;
+    let listed = |list: &[PendingOutcome]| {
+        let outcomes = list.iter().filter(|_| !decision.is_partial).filter_map(|pending| pending.outcome.as_ref());
+        let bare = |it: &OperationOutcome| {
+            let (node_name, key) = (it.node_name.clone(), it.key.clone());
+            PendingOutcome { outcome: Some(OperationOutcome { value: None, node_name, key, ..*it }), retry: None }
+        };
+        outcomes.map(bare).collect()
+    };
+    let left = is_committed.then(|| Activations {
+        state: now.state.clone(),
+        inbox: listed(&now.inbox),
+        postponed: listed(&now.postponed),
+        written: now.written.clone(),
+        uncancelled: now.uncancelled.clone(),
+        allows_shortcuts: now.allows_shortcuts,
+        has_conditions: now.has_conditions,
+        needs_cleanup: now.needs_cleanup,
+        is_due: now.is_due,
+        is_rescued: now.is_rescued,
+        ..Default::default()
+    });
+    if let Some(operation) = operation_mut(run, node_ref) {
+        operation.decisions.push(Decision { left, ..decision });
+    }
+}
+
+/// Records the steps that the server has repeated since thread 0 was at `main` and the run had this many NodeRuns.
+pub(super) fn record_retries(run: &mut Run, main: NodeRunRef, arrivals_before: u64) {
+    record_decision(run, main, Decision { arrivals_before, ..Default::default() }, true);
+}
+
+fn decisions(record: &NodeRecord) -> impl Iterator<Item = &Decision> {
+    record.operation.iter().flat_map(|operation| &operation.decisions)
+}
+
+/// Returns the number of the NodeRuns that had begun when an activation wrote its variables.
+pub fn arrivals_at_end(record: &NodeRecord) -> Option<u64> {
+    record.activation.as_ref().and(decisions(record).next()).map(|decision| decision.arrivals_before)
+}
+
+/// Returns the NodeRun at which a rerun from a step begins: the start of a child run for the node that waits for it,
+/// and the activation that has chosen the step if that is no operation.
+pub fn first_node(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -> NodeRunRef {
+    let Some(record) = nodes.get(&step) else { return step };
+    let number = |record: &NodeRecord| record.operation.as_ref().map(|operation| operation.number);
+    fn kind(record: &NodeRecord) -> Option<&NodeType> {
+        record.node_run.as_ref()?.node_type.as_ref()
+    }
+    let arrival = history::arrival(step, record);
+    let mut earlier = nodes.iter().rev().filter(|(at, other)| history::arrival(**at, other) < arrival);
+    let found = match kind(record) {
+        Some(NodeType::WaitForChildWf(waiting)) if number(record).is_some() => earlier.find(|(_, other)| {
+            matches!(kind(other), Some(NodeType::RunChildWf(it)) if it.child_wf_run_id == waiting.child_wf_run_id)
+        }),
+        Some(NodeType::WaitForCondition(_) | NodeType::Exit(_)) if record.step.is_some() => {
+            let activations = earlier.filter(|(_, other)| other.activation.is_some());
+            activations.max_by_key(|(at, other)| history::arrival(**at, other))
+        }
+        _ => None,
+    };
+    found.map_or(step, |(at, _)| *at)
+}
+
+/// What a rerun does with the node at which a branch was.
+pub enum Continuation {
+    /// It has ended, or a step leaves it.
+    Closed,
+    /// It begins again with this step.
+    Restarted(BranchStep),
+}
+
+/// The activations of a run at an earlier moment.
+#[derive(Default)]
+pub struct RestoredActivations {
+    /// Their state.
+    pub activations: Activations,
+    /// The branch of each thread that had not ended.
+    pub branches: BTreeMap<i32, Branch>,
+    /// The current NodeRuns of other branches than that of the step, unless the contract's rules apply to them.
+    pub current: BTreeMap<NodeRunRef, Continuation>,
+    /// As in `RerunStart`; `None` if an edge leads to the step.
+    pub steps: Option<Vec<PendingOutcome>>,
+}
+
+/// The moment before a step, in a run that has all its NodeRuns in memory.
+struct Past<'a> {
+    run: &'a Run,
+    definitions: &'a Definitions,
+    step: NodeRunRef,
+    arrival: u64,
+    decision: Decision,
+    /// Number of the outcomes that count whatever they are, because the step may depend on them.
+    known_outcomes: u64,
+}
+
+/// Restores the activations before a step. `run` has all NodeRuns in memory, and `open` has the last NodeRun of each
+/// thread that had not ended.
+///
+/// # Errors
+/// The reason why that is impossible.
+pub fn restore(
+    run: &Run,
+    step: NodeRunRef,
+    open: &[NodeRunRef],
+    definitions: &Definitions,
+) -> Result<RestoredActivations, String> {
+    let (Some(record), Some(now)) = (run.nodes.get(&step), run.history.activations.as_deref()) else {
+        return Err("The step is unknown.".to_owned());
+    };
+    let arrival = history::arrival(step, record);
+    let earlier = run.nodes.values().flat_map(|record| decisions(record));
+    let earlier = earlier.filter(|it| it.left.is_some() && it.arrivals_before < arrival);
+    let decision = earlier.max_by_key(|it| (it.arrivals_before, it.arrivals_after)).cloned().unwrap_or_default();
+    if decision.is_partial {
+        return Err("Too many results were waiting for the workflow at that time. Choose an earlier step.".to_owned());
+    }
+    if arrival > decision.arrivals_after && has_mark(run, step, REPEATED) {
+        return Err("It only waits for the next event of a handler. Choose another step.".to_owned());
+    }
+    let own = record.activation.as_ref().map(|_| decisions(record).next());
+    let known_outcomes = own.map_or(decision.outcomes, |own| own.map_or(now.outcomes, |own| own.outcomes));
+    let mut restored = Past { run, definitions, step, arrival, decision, known_outcomes }.build(open);
+    restored.activations.outcomes = now.outcomes;
+    if let Some(own) = own {
+        restored.activations.is_due = true;
+        restored.activations.assignments = own.map(|own| own.assignments.clone()).unwrap_or_default();
+        restored.steps.get_or_insert_default();
+    }
+    Ok(restored)
+}
+
+impl Past<'_> {
+    fn operation(&self, node_ref: NodeRunRef) -> OperationRecord {
+        self.run.nodes.get(&node_ref).and_then(|record| record.operation.as_deref()).cloned().unwrap_or_default()
+    }
+
+    fn arrival_of(&self, node_ref: NodeRunRef) -> u64 {
+        self.run.nodes.get(&node_ref).map_or(u64::MAX, |record| history::arrival(node_ref, record))
+    }
+
+    fn build(&self, open: &[NodeRunRef]) -> RestoredActivations {
+        let run = self.run;
+        let first = Activations { allows_shortcuts: true, ..Default::default() };
+        let mut restored =
+            RestoredActivations { activations: self.decision.left.clone().unwrap_or(first), ..Default::default() };
+        let steps = self.chosen_steps();
+        let moved: BTreeSet<u64> = steps.iter().filter_map(|it| Some(it.outcome.as_ref()?.branch)).collect();
+        let mut unfinished = Vec::new();
+        for (at, id) in open.iter().filter_map(|at| Some((*at, branch(run, at.thread)?.id))) {
+            let is_own = at.thread == self.step.thread;
+            let is_left = moved.contains(&id) || is_own && run.nodes[&self.step].activation.is_some();
+            let continuation = match (is_left, is_own) {
+                (true, _) => Some(Continuation::Closed),
+                (false, true) => None,
+                (false, false) => self.continuation(at, &mut unfinished),
+            };
+            let OperationRecord { number, follows_shortcuts, .. } = self.operation(if is_own { self.step } else { at });
+            let step = match &continuation {
+                Some(Continuation::Closed) => None,
+                Some(Continuation::Restarted(step)) => Some(step.clone()),
+                None => Some(BranchStep { operation: number, ..Default::default() }),
+            };
+            restored.branches.insert(at.thread, Branch { id, is_idle: step.is_none(), step, follows_shortcuts });
+            restored.current.extend(continuation.filter(|_| !is_own).map(|continuation| (at, continuation)));
+            if id == MAIN_BRANCH || !matches!(node_type(run, at), Some(NodeType::Exit(_))) {
+                restored.activations.threads.insert(id, at.thread);
+            }
+        }
+        self.add_outcomes(&mut restored);
+        restored.activations.inbox.extend(unfinished);
+        self.add_written(&mut restored.activations.written);
+        restored.steps = (!steps.is_empty()).then_some(steps);
+        restored
+    }
+
+    /// Returns the step and the later ones of the decision that has chosen it. A timer has no retry, so that a worker
+    /// starts it with its whole duration.
+    fn chosen_steps(&self) -> Vec<PendingOutcome> {
+        let is_chosen = |at: &NodeRunRef| (self.arrival..=self.decision.arrivals_after).contains(&self.arrival_of(*at));
+        let mut chosen: Vec<_> = self.run.nodes.keys().copied().filter(|at| at.position > 0 && is_chosen(at)).collect();
+        chosen.sort_by_key(|at| self.arrival_of(*at));
+        let pending = |at: NodeRunRef| PendingOutcome {
+            outcome: Some(outcomes::outcome(self.run, at, Kind::Outdated)),
+            retry: (!self.is_timer(at)).then(|| outcomes::retry_step(self.run, at)),
+        };
+        chosen.into_iter().map(pending).collect()
+    }
+
+    fn is_timer(&self, node_ref: NodeRunRef) -> bool {
+        matches!(node_type(self.run, node_ref), Some(NodeType::Sleep(_)))
+            && self.run.nodes[&node_ref].step.iter().any(|step| !step.arguments.is_empty())
+    }
+
+    /// Decides about the current NodeRun of a branch. `unfinished` gets an outcome that the old run lacks.
+    fn continuation(&self, at: NodeRunRef, unfinished: &mut Vec<PendingOutcome>) -> Option<Continuation> {
+        let (run, operation) = (self.run, self.operation(at));
+        let restarted = || Some(Continuation::Restarted(outcomes::retry_step(run, at)));
+        let mut closed_as = |kind: Kind| {
+            let retry = (kind == Kind::Cancelled).then(|| outcomes::retry_step(run, at));
+            unfinished.push(PendingOutcome { outcome: Some(outcomes::outcome(run, at, kind)), retry });
+            Some(Continuation::Closed)
+        };
+        let is_cancelled = (1..=self.decision.arrivals_after).contains(&operation.cancelled_after);
+        let kind = (operation.outcome_order > 0).then(|| operation.outcome_kind());
+        match node_type(run, at) {
+            _ if at.position == 0 || run.nodes[&at].activation.is_some() => Some(Continuation::Closed),
+            Some(NodeType::Exit(_)) => restarted(),
+            _ if is_parked(run, at) || has_mark(run, at, REPEATED) => restarted(),
+            _ if (1..=self.known_outcomes).contains(&operation.outcome_order) => Some(Continuation::Closed),
+            _ if !is_awaited(run, at) => None,
+            _ if self.is_timer(at) => closed_as(Kind::Outdated),
+            _ if is_cancelled && kind.is_none() => closed_as(Kind::Cancelled),
+            _ if is_cancelled || kind == Some(Kind::Finished) => Some(Continuation::Closed),
+            _ if kind == Some(Kind::Failed) && self.was_handled(at, operation.number) => Some(Continuation::Closed),
+            _ => restarted(),
+        }
+    }
+
+    /// Returns whether the workflow has lived with a failure: it has neither ended the run nor been retried.
+    fn was_handled(&self, at: NodeRunRef, number: u64) -> bool {
+        let is_final = self.run.is_terminal() && self.run.wf_run.status() != LhStatus::Completed && {
+            let origin = self.run.threads.get(&0).and_then(|main| main.origin.as_deref());
+            let failure = self.run.history.activations.as_deref().and_then(|it| it.failure.as_ref());
+            origin.is_some_and(|it| NodeRunRef::new(it.thread_run_number.unwrap_or(0), it.position) == at)
+                || failure.is_some_and(|it| it.operations.contains(&number) || it.further_operations.contains(&number))
+        };
+        let is_retry = |(other, record): (&NodeRunRef, &NodeRecord)| {
+            record.operation.as_ref().is_some_and(|it| it.number == number)
+                && history::arrival(*other, record) > self.arrival_of(at)
+        };
+        !is_final && !self.run.nodes.iter().any(|(other, record)| is_retry((other, record)))
+    }
+
+    /// Gives the listed outcomes their values, and appends those that operations before the step have got since.
+    fn add_outcomes(&self, restored: &mut RestoredActivations) {
+        let whole = |listed: PendingOutcome| {
+            let outcome = listed.outcome.as_ref()?;
+            let at = NodeRunRef::new(outcome.thread_run_number, outcome.position);
+            if !matches!(outcome.kind(), Kind::Finished | Kind::Failed | Kind::Cancelled) {
+                return Some(listed);
+            }
+            let mut whole = self.outcome_of(at).filter(|_| self.arrival_of(at) < self.arrival)?;
+            // A migration has renamed only the listed one.
+            whole.retry.take_if(|retry| retry.node_name != outcome.node_name);
+            let value = whole.outcome.take()?.value;
+            Some(PendingOutcome { outcome: Some(OperationOutcome { value, ..outcome.clone() }), ..whole })
+        };
+        let activations = &mut restored.activations;
+        for list in [&mut activations.inbox, &mut activations.postponed] {
+            *list = std::mem::take(list).into_iter().filter_map(whole).collect();
+        }
+        let is_delivered = |(order, at): &(u64, NodeRunRef)| {
+            let is_replaced = self.is_timer(*at) && *order > self.known_outcomes;
+            *order > self.decision.outcomes
+                && self.arrival_of(*at) < self.arrival
+                && !is_replaced
+                && !matches!(restored.current.get(at), Some(Continuation::Restarted(_)))
+        };
+        let orders = self.run.nodes.keys().map(|at| (self.operation(*at).outcome_order, *at));
+        let later: BTreeSet<_> = orders.filter(is_delivered).collect();
+        activations.inbox.extend(later.into_iter().filter_map(|(_, at)| self.outcome_of(at)));
+    }
+
+    fn outcome_of(&self, at: NodeRunRef) -> Option<PendingOutcome> {
+        let record = self.run.nodes.get(&at)?;
+        Some(match (self.operation(at).outcome_kind(), record.node_run.as_ref()?.failures.first()) {
+            (Kind::Finished, _) | (_, None) => {
+                outcomes::finished(self.run, at, migration::output_of(self.run, record), self.definitions)
+            }
+            (kind, Some(failure)) => outcomes::failed(self.run, at, failure, kind),
+        })
+    }
+
+    /// Adds the variables that shortcuts and clients have written since the decision.
+    fn add_written(&self, written: &mut BTreeMap<String, bool>) {
+        let since = self.decision.arrivals_after;
+        for (at, record) in self.run.nodes.iter().filter(|(_, record)| record.activation.is_none()) {
+            if (since + 1..=self.arrival).contains(&self.arrival_of(NodeRunRef::new(at.thread, at.position + 1))) {
+                let own = record.overwritten.iter().filter(|before| before.thread_run_number == 0);
+                written.extend(own.map(|before| (before.name.clone(), false)));
+            }
+        }
+        let corrections = self.run.history.changes.iter().filter(|it| it.value.is_some() && it.thread_run_number == 0);
+        let later = corrections.filter(|change| (since..self.arrival).contains(&change.arrivals));
+        written.extend(later.map(|change| (change.name.clone(), true)));
+    }
+}
+
+/// Removes from the copy of a NodeRun what was decided from the step on, which has this place among all NodeRuns.
+pub fn forget_later_decisions(record: &mut NodeRecord, arrival: u64) {
+    let Some(operation) = record.operation.as_deref_mut() else { return };
+    operation.decisions.retain(|decision| decision.arrivals_before < arrival);
+    operation.decisions.iter_mut().for_each(|it| it.arrivals_after = it.arrivals_after.min(arrival - 1));
+}
+
+/// Ends the copy of a NodeRun that is [`Continuation::Closed`], if it is still open in the old run.
+pub fn close(record: &mut NodeRecord) {
+    if let Some(node_run) = record.node_run.as_mut().filter(|node_run| !is_terminal(node_run.status())) {
+        node_run.set_status(LhStatus::Exception);
+        node_run.failures.push(crate::pb::Failure { was_properly_handled: true, ..abandonment::cancelled() });
+    }
+}
+
+/// Executes the first steps of a rerun.
+pub fn start(run: &mut Run, steps: Vec<PendingOutcome>, context: &mut Context<'_>) {
+    let (main, arrivals) = (run.current_node_ref(0).unwrap_or_default(), run.history.arrivals);
+    steps.into_iter().for_each(|step| retries::retry(run, step, context));
+    record_retries(run, main, arrivals);
+}

@@ -1,0 +1,112 @@
+//! Starts operations again whose outcomes the workflow must not get (03/E-1112, E-1152).
+
+use std::collections::BTreeSet;
+
+use prost::Message;
+
+use super::{activations_mut, arguments, rerun, steps};
+use crate::{
+    admin::{BranchStep, OperationOutcome, branch_step::Action, operation_outcome::Kind},
+    internal::PendingOutcome,
+    pb::{self, LhStatus, node::Node, variable_assignment::Source, variable_value::Value},
+    run::{Run, history, scope::RunScope},
+    spec::variables_of,
+    state::Context,
+    value,
+};
+
+/// Returns the child run for which the retry of an outcome waits.
+pub(super) fn awaited_child(pending: &PendingOutcome) -> Option<pb::WfRunId> {
+    let Node::WaitForChildWf(node) = pb::Node::decode(pending.retry.as_ref()?.arguments.as_slice()).ok()?.node? else {
+        return None;
+    };
+    match node.child_wf_run_id?.source? {
+        Source::LiteralValue(pb::VariableValue { value: Some(Value::WfRunId(id)) }) => Some(id),
+        _ => None,
+    }
+}
+
+/// Returns whether a rescue has made an outcome *void*: it is the failure of a child run that continues, or the end of
+/// an operation that the workflow no longer has cancelled.
+pub(super) fn is_void(run: &Run, pending: &PendingOutcome) -> bool {
+    let Some(outcome) = pending.outcome.as_ref().filter(|_| pending.retry.is_some()) else { return false };
+    let has_recovered = |id: pb::WfRunId| {
+        history::child_result(run, &id).is_some_and(|it| !matches!(it.status(), LhStatus::Error | LhStatus::Exception))
+    };
+    match outcome.kind() {
+        Kind::Failed => !run.children.is_empty() && awaited_child(pending).is_some_and(has_recovered),
+        Kind::Cancelled => run.history.activations.iter().any(|it| it.uncancelled.contains(&outcome.operation)),
+        _ => false,
+    }
+}
+
+/// Returns whether one of the first outcomes in the inbox is void.
+pub(super) fn has_void(run: &Run, outcomes: usize) -> bool {
+    let inbox = run.history.activations.iter().flat_map(|activations| &activations.inbox);
+    inbox.take(outcomes).any(|pending| is_void(run, pending))
+}
+
+/// Replaces the void outcomes in the inbox by retries. Returns whether there were any.
+pub(super) fn retry_void(run: &mut Run, context: &mut Context<'_>) -> bool {
+    if !has_void(run, usize::MAX) {
+        return false;
+    }
+    let (main, arrivals) = (run.current_node_ref(0).unwrap_or_default(), run.history.arrivals);
+    let inbox = std::mem::take(&mut activations_mut(run).inbox);
+    let (void, others): (Vec<_>, Vec<_>) = inbox.into_iter().partition(|pending| is_void(run, pending));
+    activations_mut(run).inbox = others;
+    void.into_iter().for_each(|pending| retry(run, pending, context));
+    rerun::record_retries(run, main, arrivals);
+    true
+}
+
+/// Drops the retries of the outcomes in the inbox for which, by these steps, their branches no longer wait.
+pub(super) fn forget_moved(run: &mut Run, steps: &[BranchStep]) {
+    let moved: BTreeSet<u64> = steps.iter().filter(|it| it.action() == Action::Enter).map(|it| it.branch).collect();
+    for pending in &mut activations_mut(run).inbox {
+        pending.retry.take_if(|retry| moved.contains(&retry.branch));
+    }
+}
+
+/// Starts the operation of an outcome again, with corrected variables.
+pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Context<'_>) {
+    let Some(outcome) = pending.outcome else { return };
+    activations_mut(run).uncancelled.retain(|operation| *operation != outcome.operation);
+    match pending.retry.and_then(|step| corrected(run, step, context)) {
+        Some(step) => steps::enter(run, step, outcome.follows_shortcuts, context),
+        None => set_outdated(run, outcome),
+    }
+}
+
+/// Has a worker start an operation again.
+pub(super) fn set_outdated(run: &mut Run, outcome: OperationOutcome) {
+    let outcome = OperationOutcome { kind: Kind::Outdated as i32, value: None, is_masked: false, ..outcome };
+    activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
+}
+
+/// Evaluates the arguments of a step again that read a corrected variable. Returns `None` if only a worker can do that.
+fn corrected(run: &Run, mut step: BranchStep, context: &Context<'_>) -> Option<BranchStep> {
+    let declared = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name)?;
+    let written = &run.history.activations.as_deref()?.written;
+    let is_corrected =
+        |it: &pb::VariableAssignment| variables_of(it).iter().any(|name| written.get(name) == Some(&true));
+    let Some(chosen) = arguments::combine(declared, &step.arguments) else { return Some(step) };
+    let read: Vec<&pb::VariableAssignment> = match (declared.node.as_ref()?, chosen) {
+        (Node::Task(node), Node::Task(mut chosen)) => {
+            let scope = RunScope::of(run, 0, context);
+            for (assignment, input) in node.variables.iter().zip(&mut chosen.variables).filter(|it| is_corrected(it.0))
+            {
+                let computed = scope.track(|| value::resolve::resolve(assignment, &scope)).ok()?;
+                *input = arguments::literal(computed.value, computed.is_masked);
+            }
+            step.arguments = arguments::encode(Node::Task(chosen));
+            return Some(step);
+        }
+        (Node::RunChildWf(node), _) => node.inputs.values().chain(&node.child_id).collect(),
+        (Node::UserTask(node), _) => node.user_id.iter().chain(&node.user_group).chain(&node.notes).collect(),
+        (Node::ExternalEvent(node), _) => node.correlation_key.iter().collect(),
+        (Node::ThrowEvent(node), _) => node.content.iter().collect(),
+        _ => Vec::new(),
+    };
+    (!read.into_iter().any(is_corrected)).then_some(step)
+}
