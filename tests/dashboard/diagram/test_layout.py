@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import random
+import zipfile
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from itertools import count
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.durable import CompileError
 from littlehorse.durable.compiler import compile_workflow
 from littlehorse.model import PutWfSpecRequest, VariableType, WfSpec, WfSpecId
@@ -55,6 +58,13 @@ def drawn_python(definition: Any) -> Shape:
     """Returns the checked diagram of a Python workflow."""
     compiled = compile_workflow(definition)
     return drawn(compiled.request, program_of(compiled.source))
+
+
+def released(definition: Any) -> tuple[PutWfSpecRequest, Program | None]:
+    """Returns the WfSpec and the source that the compiler of the first release has made of a workflow."""
+    with zipfile.ZipFile(Path(__file__).with_name("compiled.zip")) as stored:
+        request, source = (stored.read(f"{definition.name}.{part}") for part in ("request", "source"))
+    return PutWfSpecRequest.FromString(request), program_of(WfSpecSource.FromString(source))
 
 
 class RandomWorkflow:
@@ -192,15 +202,17 @@ def test_a_workflow_of_the_builder_reads_like_its_code() -> None:
     assert are_side_by_side(only(diagram, "approved"), only(diagram, "payment"))
 
 
-def test_a_python_workflow_reads_like_its_source() -> None:
-    """Nothing that the compiler adds is drawn."""
-    diagram = drawn_python(workflows.purchase)
+@pytest.mark.parametrize("is_released", [False, True])
+def test_a_python_workflow_reads_like_its_source(is_released: bool) -> None:
+    """Nothing that the compiler adds is drawn. The first release has a copy of `finally` for exceptions."""
+    diagram = drawn(*released(workflows.purchase)) if is_released else drawn_python(workflows.purchase)
     assert Counter(it["title"] for it in boxes(diagram) if it["title"]) == Counter(
         [
             *("reserve, for each item", "reserve", "each"),
             *("2 in parallel", "payment", "ship", "for _ in range(parcels)", "pack", "gather"),
             *("if len(items) > 2", "yes", "no", "approved", "release"),
-            *("except SoldOut", "notify", "on any exception", "release", "raise"),
+            *("except SoldOut", "notify", "raise"),
+            *(("on any exception", "release") if is_released else ["finally"]),
         ]
     )
     assert are_side_by_side(only(diagram, "payment"), only(diagram, "ship"))

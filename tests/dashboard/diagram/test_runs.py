@@ -72,7 +72,7 @@ def test_a_few_items_are_side_by_side(served: Dashboard) -> None:
     assert [it["place"]["thread"] for it in (first, second)] == [1, 2]
     assert only(diagram, "pack")["visits"] == 2
     assert [only(diagram, it)["isTaken"] for it in ("yes", "no", "except SoldOut")] == [False, True, False]
-    assert statuses(diagram, "release") == ["COMPLETED", ""]
+    assert statuses(diagram, "release") == ["COMPLETED"]
 
 
 @pytest.mark.parametrize(("run", "title"), [("sold-out", "reserve × 100"), ("built-failed", "reservation × 100")])
@@ -97,8 +97,8 @@ def test_a_large_run_names_its_failed_step(served: Dashboard, monkeypatch: pytes
 def test_the_way_of_an_exception_is_marked(served: Dashboard) -> None:
     """Through `except` and `finally`, although the run records neither."""
     diagram = diagram_of(served, "sold-out")
-    assert [only(diagram, it)["isTaken"] for it in ("except SoldOut", "on any exception", "yes")] == [True, True, False]
-    assert statuses(diagram, "release") == ["", "COMPLETED"]
+    assert [only(diagram, it)["isTaken"] for it in ("except SoldOut", "finally", "yes")] == [True, True, False]
+    assert statuses(diagram, "release") == ["COMPLETED"]
 
 
 def test_a_collected_exception_is_found(served: Dashboard, monkeypatch: pytest.MonkeyPatch) -> None:

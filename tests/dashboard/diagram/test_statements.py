@@ -7,10 +7,13 @@ import pytest
 
 from littlehorse.durable import on, receive, task, workflow
 from littlehorse.durable.compiler import compile_workflow
+from littlehorse.model import WfSpec
 from littlehorse.runs.story.program import program_of
+from littlehorse.web.dashboard.diagram.flow import Item
 from littlehorse.web.dashboard.diagram.python_flow import python_flow
-from tests.dashboard.diagram.geometry import boxes, only
-from tests.dashboard.diagram.test_layout import drawn_python
+from littlehorse.web.dashboard.diagram.resumable.statements import outline_of
+from tests.dashboard.diagram.geometry import Shape, boxes, only
+from tests.dashboard.diagram.test_layout import drawn, drawn_python, released
 from tests.dashboard.diagram.workflows import notify, pack, release
 
 
@@ -100,12 +103,27 @@ async def by_guard(size: int) -> None:
 )
 def test_each_way_of_a_match_has_its_case(definition: Any, expected: list[dict[str, str]]) -> None:
     """Also one that leads out of the statement at once."""
-    compiled = compile_workflow(definition)
-    flow = python_flow("entrypoint", compiled.request.thread_specs["entrypoint"], program_of(compiled.source))
-    decisions = [it for it in flow if it.title.startswith("match ")]
-    assert [{link.label: link.target.title for link in it.links} for it in decisions] == expected
-    diagram = drawn_python(definition)
+    request, program = released(definition)
+    assert ways_of(python_flow("entrypoint", request.thread_specs["entrypoint"], program)) == expected
+    diagram = drawn(request, program)
     assert all(only(diagram, it, "label") for ways in expected for it in ways if it != "otherwise")
+
+    compiled = compile_workflow(definition)
+    spec = WfSpec(thread_specs=compiled.request.thread_specs, entrypoint_thread_name="entrypoint")
+    if definition is by_guard:  # an outline has one decision for each statement
+        expected = [{"case 1 if await approve(size)": "approve", "case 2": "notify", "otherwise": "release"}]
+    assert ways_of(outline_of(spec, program_of(compiled.source)).branches[0].items) == expected
+    drawn_python(definition)
+
+
+def ways_of(flow: list[Item]) -> list[dict[str, str]]:
+    """Returns the title after each label of each `match` statement."""
+    return [{link.label: link.target.title for link in it.links} for it in flow if it.title.startswith("match ")]
+
+
+def titles_of(diagram: Shape) -> list[str]:
+    """Returns the titles in the order of reading."""
+    return [it["title"] for it in boxes(diagram) if it["title"]]
 
 
 @workflow
@@ -128,7 +146,8 @@ async def listening() -> None:
 
 def test_a_handler_has_only_its_own_steps() -> None:
     """The thread that reports its exception is not part of the source, and an exception does not end its loop."""
-    assert [it["title"] for it in boxes(drawn_python(listening)) if it["title"]] == [
+    assert titles_of(drawn_python(listening)) == ["3 in parallel", "on parts", "parts", "on limit", "limit", "closed"]
+    assert titles_of(drawn(*released(listening))) == [
         "3 in parallel",
         *("on parts", "def divide(parts: int) -> None", "parts"),
         *("on limit", "def check_limit(limit: int) -> None", "limit"),
@@ -151,5 +170,24 @@ async def splitting() -> None:
 
 def test_a_clause_for_a_group_is_above_its_steps() -> None:
     """It is no `finally` clause, which runs on any exception."""
-    titles = [it["title"] for it in boxes(drawn_python(splitting)) if it["title"]]
-    assert titles == ["pack", "TaskGroup", "except* KeyError", "notify", "except* ValueError", "release"]
+    titles = ["pack", "TaskGroup", "except* KeyError", "notify", "except* ValueError", "release"]
+    assert titles_of(drawn(*released(splitting))) == titles
+    assert [it for it in titles_of(drawn_python(splitting)) if it != "otherwise"] == titles
+
+
+async def deliver() -> None:
+    """A helper."""
+    await pack()
+
+
+@workflow
+async def indirect(action: str) -> None:
+    """Calls a helper twice, and a task that only the run knows."""
+    await deliver()
+    await {"notify": notify}[action]()
+    await deliver()
+
+
+def test_a_helper_is_drawn_for_each_call_and_no_task_is_missing() -> None:
+    """Two calls are no loop."""
+    assert titles_of(drawn_python(indirect)) == ["pack", "wait", "pack", "other steps", "notify"]

@@ -63,6 +63,8 @@ def source_map(main: Unit, graph: Graph, places: list[Place], variables: dict[st
             entry.label = "" if entry.is_hidden else step.label
             role = SourceNode.CONDITION if step.label == "until" and step.place.kind == WAIT else None
             entry.role = SourceNode.UNKNOWN if entry.is_hidden else role or _ROLES.get(step.place.kind, entry.OPERATION)
+            if (call := step.place.call) is not None and name == step.name:
+                entry.call_end_line, entry.call_end_column = call.end_lineno or 0, call.end_col_offset or 0
             entry.frames.extend([message.places[step.place.number]] if step.place.unit else [])
     for stored, name in variables.items():
         message.variables[stored].name = name

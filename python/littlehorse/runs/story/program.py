@@ -61,6 +61,8 @@ class Program:
     """The lines of the calls and awaits of a resumable WfSpec, by the numbers that call paths have."""
     roles: Mapping[str, str] = field(default_factory=dict)
     """The roles of its steps (see `Step`), by the name of the node."""
+    call_ends: Mapping[str, tuple[int, int]] = field(default_factory=dict)
+    """The line and the column at which the call of each of its operations ends."""
 
     def frames_of_step(self, node: NodeRun) -> tuple[Frame, ...]:
         """Returns the calls through which a thread has reached its node, the outermost first."""
@@ -125,6 +127,7 @@ def program_of(source: WfSpecSource) -> Program | None:
     }
     if not functions:
         return None
+    nodes = [entry for thread in source.threads.values() for entry in thread.nodes.items()]
     return Program(
         functions=tuple(functions.values()),
         frames={
@@ -144,12 +147,8 @@ def program_of(source: WfSpecSource) -> Program | None:
             functions[it.function].frame(it.line) if it.line and it.function in functions else None
             for it in source.places
         ),
-        roles={
-            name: _ROLES.get(node.role, "")
-            for thread in source.threads.values()
-            for name, node in thread.nodes.items()
-            if node.role
-        },
+        roles={name: _ROLES.get(node.role, "") for name, node in nodes if node.role},
+        call_ends={name: (node.call_end_line, node.call_end_column) for name, node in nodes if node.call_end_line},
     )
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Container
 
-from littlehorse.model import ThreadSpec
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
+from littlehorse.model import Node, ThreadSpec
 from littlehorse.runs.story.generated_names import is_internal
 
 _NO_STEPS = ("entrypoint", "exit", "nop")
@@ -21,10 +22,10 @@ def steps_of(thread: ThreadSpec) -> list[str]:
 def nodes_in_order(thread: ThreadSpec) -> list[str]:
     """Returns the names of all nodes in the order of the program. The first node of a loop is its start.
 
-    The builder numbers its nodes in this order. Those of a Python workflow are ordered along the edges.
+    Builders and resumable WfSpecs number their nodes in this order. Compiled ones are ordered along the edges.
     """
     names = sorted(thread.nodes, key=lambda name: (int(found[0]) if (found := _NUMBER.match(name)) else 1 << 31, name))
-    if not any(map(is_internal, names)):
+    if ACTIVATION_NODE in thread.nodes or not any(map(is_internal, names)):
         return names
     finished: list[str] = []
     seen: set[str] = set()
@@ -37,6 +38,13 @@ def nodes_in_order(thread: ThreadSpec) -> list[str]:
             seen.add(name)
             pending += [(name, True), *((edge.sink_node_name, False) for edge in thread.nodes[name].outgoing_edges)]
     return [*reversed(finished), *(name for name in names if name not in seen)]
+
+
+def drawn_edges(node: Node) -> list[str]:
+    """Returns the nodes that can follow one of a resumable WfSpec in the source. Its other edges are shortcuts."""
+    edges = (it for it in node.outgoing_edges if it.sink_node_name != ACTIVATION_NODE)
+    is_start = node.HasField("run_child_wf")
+    return [it.sink_node_name for it in edges if is_start or it.condition.literal_value.HasField("bool")]
 
 
 def reachable(thread: ThreadSpec, start: str, ends: Container[str] = ()) -> set[str]:

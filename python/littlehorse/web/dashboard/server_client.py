@@ -92,6 +92,7 @@ class ServerClient:
         """A recent run of each workflow, for the search box."""
         self.diagram_plans: ExpiringCache[Hashable, Plan] = ExpiringCache(_DEFINITIONS_CACHED)
         """The structure of the ThreadSpecs that diagrams have shown."""
+        self.outline_plans: ExpiringCache[Hashable, dict[str, Plan]] = ExpiringCache(_DEFINITIONS_CACHED)
         self.branch_statuses: ExpiringCache[tuple[bytes, int], dict[int, str]] = ExpiringCache(_RECORDINGS_CACHED)
         """The statuses of the archived branches of the latest runs, as far as diagrams have examined them."""
 

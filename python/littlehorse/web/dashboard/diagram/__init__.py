@@ -3,7 +3,7 @@
 `flow`, `python_flow` and `labels` reduce a ThreadSpec to the items that people see, and `structure` finds its loops and
 its parallel work. `progress` reads a run, and `trail` follows one of its threads through the items, with
 `failures`, `rounds` and `counterparts`. `drawing`, `started` and `lanes` turn all that into `blocks`, which `layers`
-arranges.
+arranges. `resumable` first gives a resumable WfSpec and its runs the form that these expect.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ from typing import Any
 
 from littlehorse.model import WfRun
 from littlehorse.web.dashboard.diagram.drawing import draw_workflow
-from littlehorse.web.dashboard.diagram.progress import Progress
 from littlehorse.web.dashboard.diagram.scene import Place, Scene
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
@@ -35,7 +34,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         id = version_named(query.required_text("name"), query.required_text("version"))
         return shapes_of(Place(scene, client.wf_spec(id)))
     run: WfRun = client.call("GetWfRun", query.run_id())
-    progress = Progress(client, run)
+    progress = scene.progress(run)
     selected = frozenset(progress.lineage(query.number("thread") or 0))
     return shapes_of(Place(scene, client.wf_spec(run.wf_spec_id), progress, selected))
 

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from typing import TYPE_CHECKING
 
+from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import NodeRun, StartMultipleThreadsRun, StartThreadRun, WfSpec
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.generated_names import is_internal, visible_kind
 from littlehorse.runs.story.program import thread_title
 from littlehorse.runs.story.step_order import nodes_in_order
 from littlehorse.web.dashboard.diagram.python_flow import report_name
-from littlehorse.web.dashboard.diagram.scene import Plan
 from littlehorse.web.dashboard.json_view import version
 from littlehorse.web.dashboard.server_client import ServerClient
+
+if TYPE_CHECKING:
+    from littlehorse.web.dashboard.diagram.scene import Plan
 
 
 class Counterparts:
@@ -24,21 +28,26 @@ class Counterparts:
 
     def node_of(self, step: NodeRun) -> str | None:
         """Returns the node for a step of any version; None if there is none, or the step's version was deleted."""
-        if step.wf_spec_id == self._plan.wf_spec.id:
+        if step.wf_spec_id == self._plan.wf_spec.id or self._plan.outline is not None:
             return step.node_name
         if step.HasField("entrypoint"):
             return self._plan.flow[0].nodes[0]
         key = version(step.wf_spec_id), step.thread_spec_name
         if key not in self._found:
-            old = _alike(self._client.wf_spec(step.wf_spec_id), step.thread_spec_name)
-            new = _alike(self._plan.wf_spec, self._plan.name)
-            self._found[key] = {
-                name: new[alike][at]
-                for alike, names in old.items()
-                for at, name in enumerate(names)
-                if len(new[alike]) == len(names)
-            }
+            old = self._client.wf_spec(step.wf_spec_id)
+            self._found[key] = counterparts_in(old, step.thread_spec_name, self._plan.wf_spec, self._plan.name)
         return self._found[key].get(step.node_name)
+
+
+def counterparts_in(old: WfSpec, old_thread: str, new: WfSpec, new_thread: str) -> dict[str, str]:
+    """Returns the node of the new ThreadSpec for each node of the old one that has one."""
+    found = _alike(new, new_thread)
+    return {
+        name: found[alike][at]
+        for alike, names in _alike(old, old_thread).items()
+        for at, name in enumerate(names)
+        if len(found[alike]) == len(names)
+    }
 
 
 def start_of(step: NodeRun) -> StartThreadRun | StartMultipleThreadsRun | None:
@@ -64,6 +73,8 @@ def _alike(spec: WfSpec, thread: str) -> dict[tuple[str, str], list[str]]:
         if is_internal(name) and kind in ("start_thread", "start_multiple_threads"):
             # The name of such a node has only the function around it.
             found[thread_title(None, getattr(node, kind).thread_spec_name), kind].append(name)
+        elif kind == "run_child_wf" and is_resumable(spec):
+            found[node_title(name), kind].append(name)
         elif not is_internal(name) and kind not in ("exit", "nop"):
             found[node_title(name), kind].append(name)
     return found

@@ -57,7 +57,7 @@ class _Drawing:
         items = self._plan.items
         end = next((it for it in reversed(items) if it.kind == "end"), None)
         shown = list(items)
-        before = self._removed_steps()
+        before, others = self._removed_steps(), self._other_steps()
         if (before or not has_ends) and _only_continues(items[0]) and self._is_plain(items[0]):
             shown.remove(items[0])
             before = [self._mark(items[0]), *before] if has_ends else before
@@ -66,7 +66,7 @@ class _Drawing:
             shown.remove(end)
             end = arriving[0]
         block = blocks.stacked([*before, self._graph(shown, end)], is_taken=True)
-        return blocks.with_margin(block, self._threads.draw_interrupts())
+        return blocks.with_margin(block, [*self._threads.draw_interrupts(), *others])
 
     def _is_plain(self, item: Item) -> bool:
         """Returns whether an item has not failed, and nothing is drawn beside it."""
@@ -157,7 +157,8 @@ class _Drawing:
         # Runs wait for a child at the second of its two nodes.
         name = item.nodes[-1]
         self._place.scene.steps += 1
-        shape: Shape = {"shape": "card", "key": self._place.at(name).key, "thread": self._plan.name, "node": name}
+        thread, node = self._plan.original(name)
+        shape: Shape = {"shape": "card", "key": self._place.at(name).key, "thread": thread, "node": node}
         shape |= {"workflow": self._plan.wf_spec.id.name} | step_words(self._plan, item)
         if self._is_plan:
             return shape
@@ -206,13 +207,15 @@ class _Drawing:
 
     def _removed_steps(self) -> list[Block]:
         """Draws the steps that the thread has executed before a migration, and that its present version lacks."""
-        if (trail := self._trail) is None or not trail.removed:
+        trail, present = self._trail, version(self._plan.wf_spec.id)
+        removed = [visits for key, visits in trail.removed.items() if key[0] != present] if trail else []
+        if trail is None or not removed:
             return []
         waits = [it.id.position for it in trail.steps if it.HasField("wait_for_threads")]
         drawn: list[Block] = []
         # Threads that were started without a wait between them have run in parallel.
         for (is_start, _), group in groupby(
-            trail.removed.values(), lambda it: (start_of(it[0]) is not None, bisect(waits, it[0].id.position))
+            removed, lambda it: (start_of(it[0]) is not None, bisect(waits, it[0].id.position))
         ):
             if is_start:
                 drawn.append(
@@ -223,6 +226,23 @@ class _Drawing:
         title = f"before the migration to {version(self._plan.wf_spec.id)}"
         shape = {"kind": "migration", "title": title, "isTaken": True}
         return [blocks.frame(shape, blocks.stacked(drawn, is_taken=True))]
+
+    def _other_steps(self) -> list[Lane]:
+        """Draws the steps of a resumable WfSpec whose place its source does not show."""
+        trail, outline, present = self._trail, self._plan.outline, version(self._plan.wf_spec.id)
+        cards = []
+        if trail is not None:
+            cards = [self._removed_step(trail, visits) for key, visits in trail.removed.items() if key[0] == present]
+        elif outline is not None and self._is_plan and self._plan.name == outline.branches[0].name:
+            shape = {"shape": "card", "workflow": self._plan.wf_spec.id.name, "thread": self._plan.name}
+            cards = [
+                blocks.card(shape | {"key": self._place.at(it).key, "node": it, "title": node_title(it), "kind": kind})
+                for it, kind in outline.unplaced()
+            ]
+        if not cards:
+            return []
+        frame = {"kind": "migration", "title": "other steps", "isTaken": True}
+        return [Lane(blocks.frame(frame, blocks.stacked(cards, is_taken=False)), True, False)]
 
     def _removed_step(self, trail: Trail, visits: Sequence[NodeRun]) -> Block:
         key = version(visits[0].wf_spec_id), visits[0].node_name

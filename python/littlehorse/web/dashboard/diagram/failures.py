@@ -42,6 +42,8 @@ class Failures:
     @cached_property
     def passed_threads(self) -> set[int]:
         """The threads that this one has waited for, and whose failures have not ended it."""
+        if (known := self._progress.passed_threads()) is not None:
+            return known
         waits = [it for it in self._steps if it.HasField("wait_for_threads") and not is_internal(it.node_name)]
         raising = self._raising_group(waits)
         latest = {number: wait for wait in waits for number in _awaited(wait)}

@@ -35,7 +35,7 @@ def edge_labels(match: ast.Match, line: int) -> tuple[str, str]:
     for case, following in zip(match.cases, [*match.cases[1:], None], strict=True):
         if case.pattern.lineno == line and (is_negated := _is_negated(case.guard)) is not None:
             is_default = following is not None and following.guard is None and _is_wildcard(following.pattern)
-            labels = _heading(case), _heading(following) if following and is_default else OTHERWISE
+            labels = case_heading(case), case_heading(following) if following and is_default else OTHERWISE
             # The edges of a negated guard are swapped, unlike those of the pattern before it.
             if not is_negated or _is_wildcard(case.pattern):
                 return labels[::-1] if is_negated else labels
@@ -46,7 +46,7 @@ def case_at(match: ast.Match, line: int | None) -> str:
     """Returns the heading of the case that contains a line, if any. A step of its guard comes before the guard."""
     for case in match.cases:
         if line is not None and case.pattern.lineno <= line <= (case.body[-1].end_lineno or 0):
-            return _heading(case, has_guard=line > ((case.guard and case.guard.end_lineno) or 0))
+            return case_heading(case, has_guard=line > ((case.guard and case.guard.end_lineno) or 0))
     return ""
 
 
@@ -63,6 +63,7 @@ def _is_wildcard(pattern: ast.pattern) -> bool:
     return isinstance(pattern, ast.MatchAs) and pattern.pattern is None
 
 
-def _heading(case: ast.match_case, has_guard: bool = True) -> str:
+def case_heading(case: ast.match_case, has_guard: bool = True) -> str:
+    """Returns the first line of a case without its colon."""
     guard = f" if {ast.unparse(case.guard)}" if case.guard and has_guard else ""
     return f"case {ast.unparse(case.pattern)}{guard}"

@@ -11,7 +11,7 @@ from littlehorse.runs.story.final_failure import FAILED
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.diagram import blocks
 from littlehorse.web.dashboard.diagram.blocks import Block, Lane, Shape
-from littlehorse.web.dashboard.diagram.progress import ENDED, QUEUED, Progress, shown_status
+from littlehorse.web.dashboard.diagram.progress import ENDED, QUEUED, shown_status
 from littlehorse.web.dashboard.diagram.scene import Place
 
 # Beyond these limits, threads and child runs stay closed until the viewer opens them.
@@ -72,8 +72,8 @@ def draw_lane(place: Place, threads: Threads, draw: DrawThread) -> Lane:
     if content is None:
         shape |= {"shape": "card", "kind": "recursion" if is_recursive else "thread"}
         if progress is not None and thread is not None and shape["status"] != QUEUED:
-            positions = [thread.current_node_position]
-            shape["place"] = {"run": run_name(progress.run.id), "thread": thread.number, "positions": positions}
+            step = {"thread": progress.recorded_number(thread), "positions": [thread.current_node_position]}
+            shape["place"] = {"run": run_name(progress.run.id)} | step
         block = blocks.card(shape)
     elif number is not None and len(labels) > 1:
         at = order.index(number)
@@ -126,7 +126,7 @@ def draw_child(place: Place, step: Shape, node: RunChildWfNode, visits: Sequence
         shape["isHandled"] = shape["status"] in FAILED and (place.is_handled or step.get("isHandled", False))
     content = None
     if place.is_open(shape.get("status") in FAILED and place.scene.steps < _OPEN_STEPS_MAX):
-        progress = None if run is None else Progress(place.scene.client, run)
+        progress = None if run is None else place.scene.progress(run)
         inside = replace(place, wf_spec=wf_spec, progress=progress, selected=frozenset())
         content = draw(inside, wf_spec.entrypoint_thread_name, None if progress is None else progress.thread(0))
     if content is None:

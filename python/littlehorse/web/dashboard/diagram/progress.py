@@ -16,7 +16,7 @@ from littlehorse.model import (
     ThreadRun,
     WfRun,
 )
-from littlehorse.runs.story.generated_names import is_generated
+from littlehorse.runs.story.generated_names import is_branch, is_generated
 from littlehorse.runs.story.python_values import raised_in
 from littlehorse.runs.story.run_data import count_steps
 from littlehorse.web.dashboard.gaps import note_gap
@@ -87,6 +87,18 @@ class Progress:
                 found[number] = "COMPLETED"
         return found
 
+    def passed_threads(self) -> set[int] | None:
+        """Returns the threads whose failures have not ended the run; None if only their waits show that."""
+        return None
+
+    def recorded_number(self, thread: ThreadRun) -> int:
+        """Returns the number that the run has for a thread."""
+        return thread.number
+
+    def is_partial(self, thread: ThreadRun, steps: Sequence[NodeRun]) -> bool:
+        """Returns whether some steps of a thread are missing."""
+        return len(steps) <= thread.current_node_position
+
     def _may_examine(self) -> bool:
         self._examination_ends = self._examination_ends or time.monotonic() + _EXAMINATION_SECONDS
         return time.monotonic() < self._examination_ends
@@ -126,7 +138,7 @@ class Progress:
 
 def shown_status(thread: ThreadRun) -> str:
     """Returns the status of a thread. A branch that has handed an exception to its group has failed."""
-    raised = raised_in(thread.output) if is_generated(thread.thread_spec_name) else None
+    raised = raised_in(thread.output) if is_generated(thread.thread_spec_name) or is_branch(thread) else None
     if raised is None:
         return LHStatus.Name(thread.status)
     return "HALTED" if raised.name == "cancelled" else "ERROR" if raised.name.isupper() else "EXCEPTION"

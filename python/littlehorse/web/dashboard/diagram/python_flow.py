@@ -9,7 +9,7 @@ from littlehorse.definitions.spec_extensions import EXCLUSIVE
 from littlehorse.model import ThreadSpec
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.generated_names import is_caught_error, is_generated
-from littlehorse.runs.story.program import Frame, Program
+from littlehorse.runs.story.program import Frame, Function, Program
 from littlehorse.runs.story.step_order import steps_of
 from littlehorse.web.dashboard.diagram.flow import OTHERWISE, STARTS, Item, Link, in_order, predecessors, simplified
 from littlehorse.web.dashboard.diagram.labels import case_at, edge_labels, line_within, side_of
@@ -116,21 +116,21 @@ class _Reader:
             return Item("raise", [name]) if node.HasField("exit") else None
         if is_loop:
             frames = self._frames(name)
-            title = _heading(statement) if statement else frames[-1].text.removesuffix(":") if frames else ""
+            title = heading(statement) if statement else frames[-1].text.removesuffix(":") if frames else ""
             return Item("decision", [name], title, is_kept=True)
         if isinstance(statement, ast.Raise):
             is_raising = node.HasField("exit") or (node.HasField("nop") and all(fails for _, fails in edges))
-            return Item("raise", [name], _heading(statement)) if is_raising else None
+            return Item("raise", [name], heading(statement)) if is_raising else None
         if isinstance(statement, ast.ExceptHandler) and self._frames(name)[-1].text.replace(" ", "").startswith(
             "except*"
         ):
             # The test of this clause has the line of `try`. Later nodes in its line collect what its body raises.
             before = (self._frames(it) for it, ways in self._edges.items() if (name, False) in ways)
             is_first = any(it and it[-1].text.startswith("try") for it in before)
-            return Item("except", [name], _heading(statement).replace("except", "except*", 1)) if is_first else None
+            return Item("except", [name], heading(statement).replace("except", "except*", 1)) if is_first else None
         if statement is None or not node.HasField("nop") or len(edges) < 2:
             return None
-        return Item("except" if isinstance(statement, ast.ExceptHandler) else "decision", [name], _heading(statement))
+        return Item("except" if isinstance(statement, ast.ExceptHandler) else "decision", [name], heading(statement))
 
     def _next(self, starts: list[str], through_failures: bool) -> list[str]:
         """Returns the first nodes with an item on the ways from these nodes, and the exits and reports."""
@@ -229,16 +229,20 @@ class _Reader:
                     link.target = headings.setdefault(link.target, heading)
 
 
+def parsed(function: Function) -> ast.AST | None:
+    """Returns the tree of a function with the positions of its file; None if its text is no Python."""
+    # The function may be indented.
+    text = "\n".join(("if True:" if function.lines[0][:1].isspace() else "", *function.lines))
+    try:
+        return ast.increment_lineno(ast.parse(text), function.first_line - 2)
+    except (SyntaxError, ValueError, RecursionError):  # any client can register a text; its steps are still drawn
+        return None
+
+
 def _statements(program: Program) -> Iterator[tuple[Frame, _Statement]]:
     """Yields the statements that are drawn, by their first line. Their line numbers are those of the file."""
     for function in program.functions:
-        # The function may be indented.
-        text = "\n".join(("if True:" if function.lines[0][:1].isspace() else "", *function.lines))
-        try:
-            tree = ast.increment_lineno(ast.parse(text), function.first_line - 2)
-        except (SyntaxError, ValueError, RecursionError):  # any client can register a text; its steps are still drawn
-            continue
-        for node in reversed(list(ast.walk(tree))):
+        for node in reversed(list(ast.walk(parsed(function) or ast.Pass()))):
             if isinstance(node, _SHOWN) and node.lineno >= function.first_line:
                 yield function.frame(node.lineno), node
             # The tests of a `match` statement have the lines of its patterns.
@@ -246,6 +250,6 @@ def _statements(program: Program) -> Iterator[tuple[Frame, _Statement]]:
                 yield from ((function.frame(it.pattern.lineno), node) for it in node.cases)
 
 
-def _heading(statement: _Statement) -> str:
+def heading(statement: _Statement) -> str:
     """Returns the first line of a statement without its colon, also if the source has it on several lines."""
     return ast.unparse(statement).partition("\n")[0].removesuffix(":")

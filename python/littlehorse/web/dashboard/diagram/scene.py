@@ -6,13 +6,16 @@ import zlib
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from littlehorse.definitions.spec_extensions import EXCEPTION_TAG
-from littlehorse.model import FailureHandlerDef, NodeRun, ThreadRun, WfSpec
+from littlehorse.definitions.spec_extensions import EXCEPTION_TAG, is_resumable
+from littlehorse.model import FailureHandlerDef, NodeRun, ThreadRun, WfRun, WfSpec
 from littlehorse.runs.story.generated_names import is_generated, is_python
 from littlehorse.runs.story.program import Program
-from littlehorse.web.dashboard.diagram.flow import plain_flow
+from littlehorse.web.dashboard.diagram.flow import plain_flow, simplified
 from littlehorse.web.dashboard.diagram.progress import Progress
 from littlehorse.web.dashboard.diagram.python_flow import is_listener, python_flow
+from littlehorse.web.dashboard.diagram.resumable.outline import Outline
+from littlehorse.web.dashboard.diagram.resumable.statements import outline_of
+from littlehorse.web.dashboard.diagram.resumable.threads import BranchProgress
 from littlehorse.web.dashboard.diagram.structure import structured
 from littlehorse.web.dashboard.json_view import version
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -21,10 +24,16 @@ from littlehorse.web.dashboard.server_client import ServerClient
 class Plan:
     """One ThreadSpec of a version, prepared for drawing."""
 
-    def __init__(self, wf_spec: WfSpec, name: str, program: Program | None) -> None:
-        self.wf_spec, self.name, self.program = wf_spec, name, program
+    def __init__(self, wf_spec: WfSpec, name: str, program: Program | None, outline: Outline | None = None) -> None:
+        """For a resumable WfSpec, `wf_spec` is that of its outline."""
+        self.wf_spec, self.name, self.program, self.outline = wf_spec, name, program, outline
         self.spec = wf_spec.thread_specs[name]
-        self.flow = python_flow(name, self.spec, program) if is_python(wf_spec) else plain_flow(self.spec)
+        self.is_python = outline is not None or is_python(wf_spec)
+        if outline is not None:
+            flow = simplified(next(it for it in outline.branches if it.name == name).items[0], self.spec)
+        else:
+            flow = python_flow(name, self.spec, program) if self.is_python else plain_flow(self.spec)
+        self.flow = flow
         """All items before loops and parallel work are folded."""
         self.ways = {
             item: [(it.target if it.target.nodes else it.target.links[0].target, it.is_failure) for it in item.links]
@@ -47,11 +56,22 @@ class Plan:
         found += [(it, True) for it in defined.wait_for_threads.per_thread_failure_handlers]
         return [it for it in found if it[0].handler_spec_name in self.wf_spec.thread_specs]
 
+    def original(self, node: str) -> tuple[str, str]:
+        """Returns the ThreadSpec and the node of the stored WfSpec that a node stands for."""
+        if self.outline is None:
+            return self.name, node
+        return self.wf_spec.entrypoint_thread_name, self.outline.originals.get(node, "")
+
     def is_only_step(self, title: str) -> bool:
         """Returns whether the thread consists of one step with this title, so that it needs no frame."""
         titles = [it.title for it in self.flow if it.kind not in ("start", "end")]
         # The task of a Python function has hyphens for its underscores.
         return titles in ([title], [title.replace("_", "-")]) and not self.spec.interrupt_defs
+
+
+def _outline_plans(wf_spec: WfSpec, program: Program | None) -> dict[str, Plan]:
+    outline = outline_of(wf_spec, program)
+    return {it.name: Plan(outline.wf_spec, it.name, program, outline) for it in outline.branches}
 
 
 @dataclass(slots=True)
@@ -65,11 +85,19 @@ class Scene:
 
     def plan(self, wf_spec: WfSpec, thread: str) -> Plan | None:
         """Returns a ThreadSpec; None if the version has none of this name, because it was deleted."""
-        if thread not in wf_spec.thread_specs:
+        if not is_resumable(wf_spec) and thread not in wf_spec.thread_specs:
             return None
         program = self.client.program(wf_spec.id)
-        key = (wf_spec.id.name, version(wf_spec.id), wf_spec.created_at.ToNanoseconds(), thread, program is None)
-        return self.client.diagram_plans.get(key, lambda: Plan(wf_spec, thread, program))
+        key = (wf_spec.id.name, version(wf_spec.id), wf_spec.created_at.ToNanoseconds(), program and program.functions)
+        if is_resumable(wf_spec):
+            return self.client.outline_plans.get(key, lambda: _outline_plans(wf_spec, program)).get(thread)
+        return self.client.diagram_plans.get((*key, thread), lambda: Plan(wf_spec, thread, program))
+
+    def progress(self, run: WfRun) -> Progress:
+        """Returns the reader of a run."""
+        wf_spec = self.client.wf_spec(run.wf_spec_id)
+        plan = self.plan(wf_spec, wf_spec.entrypoint_thread_name)
+        return BranchProgress(self.client, run, plan.outline) if plan and plan.outline else Progress(self.client, run)
 
     def plan_of(self, part: ThreadRun | NodeRun) -> Plan | None:
         """Returns the ThreadSpec of a thread or step, in its own version; None if that was deleted."""

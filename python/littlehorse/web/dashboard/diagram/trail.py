@@ -7,7 +7,6 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from littlehorse.model import HALTED, LHStatus, NodeRun, ThreadRun
-from littlehorse.runs.story.generated_names import is_python
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.diagram.counterparts import Counterparts, is_drawn
 from littlehorse.web.dashboard.diagram.failures import Failures
@@ -35,7 +34,7 @@ class Trail:
         self.progress, self.thread, self._plan = progress, thread, plan
         self.steps = progress.steps(thread)
         self.removed: dict[tuple[str, str], list[NodeRun]] = defaultdict(list)
-        """The steps before a migration that the present version lacks, by their version and node."""
+        """The steps before a migration that the present version lacks, or that no outline has, by their version and node."""
         self.last: Item | None = None
         """The latest item that the thread has reached."""
         self._visits: dict[str, list[NodeRun]] = defaultdict(list)
@@ -54,8 +53,8 @@ class Trail:
                 if self.last is not None and (self.last is not item_of[name] or name == self.last.nodes[0]):
                     moves.add((self.last, item_of[name], has_failed, is_inferred))
                 self.last, has_failed = item_of[name], bool(step.failures)
-                is_inferred = is_earlier or is_python(plan.wf_spec)
-            elif is_earlier and is_drawn(step):
+                is_inferred = is_earlier or plan.is_python
+            elif (is_earlier or plan.outline) and is_drawn(step):
                 self.removed[version(step.wf_spec_id), step.node_name].append(step)
         self._reached = set(self._visits)
         for source, target, has_failed, is_inferred in moves:
@@ -86,8 +85,9 @@ class Trail:
 
     def place(self, visits: Sequence[NodeRun]) -> dict[str, Any]:
         """Returns the data with which the page selects one of these steps."""
-        positions = [it.id.position for it in visits[-_POSITIONS_MAX:]]
-        return {"run": run_name(self.progress.run.id), "thread": self.thread.number, "positions": positions}
+        thread = visits[-1].id.thread_run_number
+        positions = dict.fromkeys(it.id.position for it in visits[-_POSITIONS_MAX:] if it.id.thread_run_number == thread)
+        return {"run": run_name(self.progress.run.id), "thread": thread, "positions": list(positions)}
 
     def state(self, visits: Sequence[NodeRun]) -> dict[str, Any]:
         """Describes the visits of a step by the latest one, or by the one that has ended the thread."""
@@ -113,7 +113,7 @@ class Trail:
             "isHandled": self.failures.is_handled(shown) or (self._is_handled and bool(shown.failures)),
             "took": None if is_open else to_milliseconds(shown.end_time) - to_milliseconds(shown.arrival_time),
             "visits": sum(it.node_name == shown.node_name for it in visits),
-            "isPartial": len(self.steps) <= self.thread.current_node_position,
+            "isPartial": self.progress.is_partial(self.thread, self.steps),
             "note": ", ".join(notes),
             "place": self.place(visits),
         }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from littlehorse.model import NodeRun
-from littlehorse.runs.story.generated_names import has_timeout, is_python
+from littlehorse.runs.story.generated_names import has_timeout
 from littlehorse.runs.story.program import thread_title
 from littlehorse.runs.story.tracebacks import reason_of
 from littlehorse.web.dashboard.diagram.flow import Item
@@ -21,7 +21,7 @@ def step_words(plan: Plan, item: Item) -> dict[str, object]:
     title = item.title
     if kind in ("start_thread", "start_multiple_threads"):
         title = thread_title(plan.program, getattr(node, kind).thread_spec_name)
-    if kind == "wait_for_threads" and not is_python(plan.wf_spec):
+    if kind == "wait_for_threads" and not plan.is_python:
         title = _STRATEGIES[node.wait_for_threads.strategy]
     return {"title": title[:_TITLE_LENGTH_MAX], "kind": kind, "hasTimeout": has_timeout(node)}
 

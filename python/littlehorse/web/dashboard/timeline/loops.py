@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import TypeVar
 
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import ThreadSpec
-from littlehorse.runs.story.step_order import nodes_in_order
+from littlehorse.runs.story.step_order import drawn_edges, nodes_in_order
 
 T = TypeVar("T", bound=Hashable)
 # Names of the first nodes of all loops around a node, the outermost first. A loop contains its first node.
@@ -16,6 +17,8 @@ LoopsOfNodes = dict[str, tuple[str, ...]]
 def loops_of(spec: ThreadSpec) -> LoopsOfNodes:
     """Returns the loops around each node."""
     edges = {name: [edge.sink_node_name for edge in node.outgoing_edges] for name, node in spec.nodes.items()}
+    if ACTIVATION_NODE in spec.nodes:
+        edges = {name: drawn_edges(node) for name, node in spec.nodes.items()}
     order = nodes_in_order(spec)
     found: LoopsOfNodes = dict.fromkeys(order, ())
     _add_loops(edges, order, found)
