@@ -58,7 +58,7 @@ def wait_for_approval(run: Run[str]) -> Run[str]:
 
 @dataclass(frozen=True)
 class Runs:
-    """Runs of the shop. `failed` has failed in its child's task, `broken` by a division, `huge` by an overflow."""
+    """Runs of the shop. `failed` has failed in its child's task, `broken` by a division, `huge` in a task's input."""
 
     waiting: Run[str]
     completed: Run[str]
@@ -75,7 +75,8 @@ def runs(client: Client) -> Runs:
     for run in (completed, failed):
         run.send_event("approved")
     cancelled.cancel()
-    broken, huge = start(client, 5, parts=0), start(client, 2**62)
+    broken, huge = start(client, 5, parts=0), wait_for_approval(start(client, 2**62))
+    huge.send_event("approved")
     ends = [run.wait(DEADLINE_SECONDS) for run in (completed, failed, broken, cancelled, huge)]
     assert ends == ["COMPLETED", "ERROR", "ERROR", "EXCEPTION", "ERROR"]
     return Runs(waiting, completed, failed, broken, cancelled, huge)

@@ -51,14 +51,11 @@ def test_a_handler_shows_the_exception_that_it_has_raised(client: Client, served
     """The end of the run stops its wait. That is not a failure."""
     run = client.start(listening, key="listening")
     run.send_event("parts", 0)
-    eventually(lambda: any(it.status == "ERROR" for it in run.story().threads), "the handler has failed")
+    eventually(lambda: any(it.shown_status == "ERROR" for it in run.story().threads), "the handler has failed")
     run.send_event("closed")
     run.wait(DEADLINE_SECONDS)
     diagram = diagram_of(served, "listening")
-    assert only(diagram, "exception")["status"] == "ERROR"
-    assert [it["title"].partition(":")[0] for it in boxes(diagram, shape="pill") if "status" in it] == [
-        "ZeroDivisionError"
-    ]
+    assert only(diagram, "divide raised ZeroDivisionError")["status"] == "ERROR"
     assert statuses(diagram, "parts") == statuses(diagram, "limit") == ["HALTED"]
     assert not red_steps(diagram)
 

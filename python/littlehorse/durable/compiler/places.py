@@ -186,7 +186,7 @@ class Places:
         kind = _kind_of_call(operand) if isinstance(operand, ast.Call) else ""
         has_node = kind not in ("", DEADLINE) or is_own or not site.is_await
         label = getattr(callee, "__name__", None) or getattr(getattr(operand, "func", None), "attr", "wait").strip("_")
-        if label == "aexit" and "TaskGroup" in ast.unparse(site.statement).partition("\n")[0]:
+        if any("TaskGroup" in ast.unparse(item) for item in getattr(site.statement, "items", ())):
             label = "TaskGroup"
         label = "wait" if label in ("aenter", "aexit", "Awaiting") else label
         kind = "" if has_node else WAIT

@@ -242,7 +242,7 @@ class _Drawing:
         if not cards:
             return []
         frame = {"kind": "migration", "title": "other steps", "isTaken": True}
-        return [Lane(blocks.frame(frame, blocks.stacked(cards, is_taken=False)), True, False)]
+        return [Lane(blocks.frame(frame, blocks.stacked(cards, is_taken=True)), True, False)]
 
     def _removed_step(self, trail: Trail, visits: Sequence[NodeRun]) -> Block:
         key = version(visits[0].wf_spec_id), visits[0].node_name

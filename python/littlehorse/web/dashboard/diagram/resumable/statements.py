@@ -247,7 +247,12 @@ class _Walk:
         self._body(node.body, replace(scope, has_timeout=scope.has_timeout or has_timeout))
         waits = [it for it in self._source.waits.get(scope.frame, ()) if node_title(it) == "TaskGroup"]
         if waits:
-            self._outline.make_join(self._branch, self._step(waits[-1], scope), self._open[count:])
+            # The group waits for its branches after an exception, too, and has a node for each way out.
+            self._front = self._front or [(self._branch.items[-1], "", True)]
+            join = self._step(waits[0], scope)
+            for name in waits:
+                self._branch.copies[name][scope.path] = join.nodes[0]
+            self._outline.make_join(self._branch, join, self._open[count:])
             del self._open[count:]
 
     def _listen(self, node: ast.FunctionDef | ast.AsyncFunctionDef, scope: _Scope) -> None:

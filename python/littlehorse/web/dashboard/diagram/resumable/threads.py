@@ -26,7 +26,7 @@ from littlehorse.model import (
 from littlehorse.runs.story.error_causes import OF_TASK_GROUP
 from littlehorse.runs.story.generated_names import is_internal, visible_kind
 from littlehorse.runs.story.program import role_of
-from littlehorse.runs.story.python_values import raised_in
+from littlehorse.runs.story.python_values import raised_in, raising_function
 from littlehorse.runs.story.resumable.step_context import context_of, traceback_entries
 from littlehorse.runs.story.run_data import count_steps, fetch_exception_fields
 from littlehorse.web.dashboard.diagram.counterparts import counterparts_in
@@ -140,7 +140,7 @@ class BranchProgress(Progress):
             main = self._calls[0]
             main.steps += self._translated(main.branch, steps)
             if not drawn and len(steps) == 2 and (thread := super().thread(number)) is not None:
-                main.steps += _exception_step(thread, steps[-1])
+                main.steps += _exception_step(thread, steps[-1], is_end=False)
             return
         parent, branch = place
         self._uses[parent.number, branch] += 1
@@ -272,7 +272,7 @@ class BranchProgress(Progress):
             return [NodeRun(node_name=END_NODE, wf_spec_id=self.run.wf_spec_id, exit={}, failures=causes[0].failures)]
         if call.number:
             recorded = super().thread(call.number % _NUMBERS)
-            return [] if recorded is None else _exception_step(recorded, steps[-1], END_NODE)
+            return [] if recorded is None else _exception_step(recorded, steps[-1], is_end=True)
         last = copy(self._last)
         last.node_name = self._raise_statement() or RAISE
         return [last]
@@ -284,17 +284,17 @@ class BranchProgress(Progress):
         return raises.get(program.frame_at(entries[-1])) if program and entries else None
 
 
-def _exception_step(thread: ThreadRun, last: NodeRun, name: str = "exception") -> list[NodeRun]:
-    """Returns a step that has the exception with which a branch has ended, if it has."""
+def _exception_step(thread: ThreadRun, last: NodeRun, is_end: bool) -> list[NodeRun]:
+    """Returns a step that has the exception with which a branch has ended, if any. Unless `is_end`, it has a card."""
     if (raised := raised_in(thread.output)) is None:
         return []
+    name = END_NODE if is_end else f"{raising_function(thread.output)} raised {raised.told.partition('(')[0]}".strip()
     step = NodeRun(id=last.id, node_name=name, wf_spec_id=last.wf_spec_id, status=shown_status(thread))
     step.id.thread_run_number, step.id.position = thread.number, thread.current_node_position
     step.arrival_time.CopyFrom(thread.end_time)
     step.end_time.CopyFrom(thread.end_time)
     step.failures.append(Failure(failure_name=raised.name, message=raised.told, was_properly_handled=True))
-    # Only an end that belongs to no call needs a card.
-    (step.exit if name == END_NODE else step.task).SetInParent()
+    (step.exit if is_end else step.task).SetInParent()
     return [step]
 
 
