@@ -58,7 +58,7 @@ def wait_for_approval(run: Run[str]) -> Run[str]:
 
 @dataclass(frozen=True)
 class Runs:
-    """Runs of the shop. `failed` has failed in its child's task, `broken` by a division, `huge` in a task's input."""
+    """Runs of the shop. `failed` has failed in its child's task, `broken` by a division, `huge` with a large price."""
 
     waiting: Run[str]
     completed: Run[str]

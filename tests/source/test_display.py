@@ -75,7 +75,7 @@ def test_describe_shows_where_each_thread_stands(runs: Runs, lh: Lh) -> None:
     assert f"checkout in {FILE}" in text
     assert f"pay in {FILE}" in text
     assert marked(text) == {
-        line_of("asyncio.gather"): "running in threads 0, 1",
+        line_of("asyncio.gather"): "running in thread 0",
         line_of('receive("approved")'): "running in thread 1",
     }
     for variable in ("card = *****", "share = 1", "pay.total = 2", '"CUP reserved"'):

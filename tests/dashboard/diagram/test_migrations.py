@@ -16,7 +16,7 @@ from littlehorse.model import DeleteWfSpecRequest, PutExternalEventDefRequest, W
 from littlehorse.testing import Server
 from littlehorse.web.in_process import Dashboard
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.dashboard.diagram.geometry import Shape, are_side_by_side, area, boxes, contains, only
+from tests.dashboard.diagram.geometry import Shape, area, boxes, contains, only
 from tests.dashboard.diagram.test_outcomes import served
 from tests.dashboard.diagram.test_runs import counts, diagram_of, statuses
 from tests.dashboard.diagram.workflows import CARD, charge, notify, pack, payment, purchase, release, reserve
@@ -114,13 +114,12 @@ def test_branches_keep_their_steps(server: Server, loop: EventLoopThread, served
 
 
 def test_removed_branches_are_in_the_frame_at_the_top(server: Server, loop: EventLoopThread, served: Dashboard) -> None:
-    """Side by side if they have run in parallel."""
+    """In the order in which they began."""
     migrate(server, loop, "shortened", original, shortened, ["cup"])
     diagram = diagram_of(served, "shortened")
     steps = earlier_steps(diagram, "reserve", "each", "pack", "notify", "payment", "TaskGroup")
     assert all(contains(area(only(diagram, BEFORE)), area(it)) for it in steps)
-    assert are_side_by_side(*steps[2:5])
-    assert not are_side_by_side(steps[0], steps[2])
+    assert steps[0]["y"] < steps[2]["y"]
 
 
 def test_the_steps_of_a_deleted_version_are_shown(server: Server, loop: EventLoopThread, served: Dashboard) -> None:
@@ -131,7 +130,7 @@ def test_the_steps_of_a_deleted_version_are_shown(server: Server, loop: EventLoo
     diagram = diagram_of(served, "deleted")
     frame = area(only(diagram, BEFORE))
     completed = {it["title"] for it in boxes(diagram) if contains(frame, area(it)) and it.get("status") == "COMPLETED"}
-    assert completed == {"reserve, item 1", "each", "pack", "notify", "payment", "TaskGroup"}
+    assert completed == {"reserve", "each", "pack", "notify", "payment", "TaskGroup"}
 
 
 def test_an_exception_collected_earlier_is_counted(

@@ -73,8 +73,6 @@ def _alike(spec: WfSpec, thread: str) -> dict[tuple[str, str], list[str]]:
         if is_internal(name) and kind in ("start_thread", "start_multiple_threads"):
             # The name of such a node has only the function around it.
             found[thread_title(None, getattr(node, kind).thread_spec_name), kind].append(name)
-        elif kind == "run_child_wf" and is_resumable(spec):
-            found[node_title(name), kind].append(name)
-        elif not is_internal(name) and kind not in ("exit", "nop"):
+        elif (kind == "run_child_wf" and is_resumable(spec)) or (not is_internal(name) and kind not in ("exit", "nop")):
             found[node_title(name), kind].append(name)
     return found

@@ -86,7 +86,9 @@ class Trail:
     def place(self, visits: Sequence[NodeRun]) -> dict[str, Any]:
         """Returns the data with which the page selects one of these steps."""
         thread = visits[-1].id.thread_run_number
-        positions = dict.fromkeys(it.id.position for it in visits[-_POSITIONS_MAX:] if it.id.thread_run_number == thread)
+        positions = dict.fromkeys(
+            it.id.position for it in visits[-_POSITIONS_MAX:] if it.id.thread_run_number == thread
+        )
         return {"run": run_name(self.progress.run.id), "thread": thread, "positions": list(positions)}
 
     def state(self, visits: Sequence[NodeRun]) -> dict[str, Any]:

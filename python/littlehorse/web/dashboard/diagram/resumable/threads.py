@@ -93,7 +93,9 @@ class BranchProgress(Progress):
         for thread in filter(None, map(super().thread, numbers[:_OPEN_BRANCHES_MAX])):
             found[thread.number] = super().steps(thread)
         if self.run.greatest_threadrun_number >= len(found):
-            note_gap(f"The diagram has at most {_OPEN_BRANCHES_MAX} open branches of a large run. The timeline has all.")
+            note_gap(
+                f"The diagram has at most {_OPEN_BRANCHES_MAX} open branches of a large run. The timeline has all."
+            )
         return found
 
     def _identities(self, steps: Sequence[NodeRun]) -> Iterator[tuple[NodeRun, str, CallPath]]:
@@ -121,7 +123,8 @@ class BranchProgress(Progress):
         found = []
         for step, node, path in self._identities(steps):
             name = branch.copy_of(node, path)
-            if name is None and step.HasField("wait_for_condition") and step.status == COMPLETED:
+            is_past_wait = step.HasField("wait_for_condition") and step.status == COMPLETED
+            if name is None and is_past_wait and step.wf_spec_id == self.run.wf_spec_id:
                 continue
             found.append(shown := copy(step))
             shown.node_name = name or step.node_name
