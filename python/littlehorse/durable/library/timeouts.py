@@ -87,6 +87,8 @@ class TaskGroup:
         state = "has not been entered" if self._parent is None else "is shutting down" if self._is_aborting else ""
         if state := "is finished" if self._is_exiting and not self._tasks else state:
             coro.close()
+            if self._is_aborting and scope.task.must_cancel:  # the result of a task has delayed its cancellation
+                raise CancelledError
             raise RuntimeError(f"TaskGroup {self!r} {state}")
         task = Task(coro, name=name, context=context)
         self._tasks[task] = None
