@@ -15,6 +15,7 @@ import json
 import operator
 import sys
 import weakref
+from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from types import CodeType, FunctionType, ModuleType
@@ -30,6 +31,7 @@ from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.table import Table
 from littlehorse.worker.calling.activations import CannotExecute
 
+_CONTAINERS = (list, dict, set, deque)
 _ATOMS = (type(None), bool, int, float, str, bytes, tuple)
 _programs = itertools.count(1)
 _unused_modules: list[str] = []
@@ -114,6 +116,8 @@ class Program(Table):
         self._codes: dict[int, tuple[CodeType, dict[str, Any]]] = {}
         self._loading: set[str] = set()
         self._constants: list[Any] = []
+        """The containers that all runs share."""
+        self._class_attributes: list[tuple[type, str]] = []
         number = next(_programs)
         self._modules = [
             self._new_module(f"_littlehorse_{number}_{at}", it) for at, it in enumerate(self.facts["namespaces"])
@@ -137,13 +141,15 @@ class Program(Table):
         return module
 
     def _load(self) -> None:
-        units = self.facts["units"]
+        units, shared = self.facts["units"], dict(self._entries)
         self._bindings: dict[str, list[tuple[dict[str, Any], str]]] = {}
         for module, stored in zip(self._modules, self.facts["namespaces"], strict=True):
             for name, entry in stored["names"].items():
                 self._bindings.setdefault(entry, []).append((vars(module), name))
-        for entry in (each for each in self._bindings if each.startswith("rt:") or each in self._entries):
+        for entry in (each for each in self._bindings if each.startswith("rt:")):
             self._define(entry, runtime.scope if entry == "rt:scope" else self.entry(entry))
+        for entry, cls in shared.items():
+            self._define(entry, cls)
         # Later units are those that earlier ones need. Annotations as text need imports without saying so.
         for at in sorted(range(len(units)), key=lambda at: (units[at]["kind"] != "import", -at)):
             if units[at]["kind"] != "live" or f"u:{at}" in self._bindings:
@@ -151,15 +157,39 @@ class Program(Table):
         for at, unit in enumerate(units):
             for name, entry in unit.get("attributes", {}).items():
                 setattr(self._entries[f"u:{at}"], name, self.entry(entry))
+            if "watched" in unit and self._entries[f"u:{at}"] is not shared.get(f"u:{at}"):
+                self._watch(f"u:{at}", unit["watched"])
         self._names |= {id(value): entry for entry, value in self._entries.items() if not isinstance(value, _ATOMS)}
         self.main: Any = self.entry(self.facts["main"])
         self.signature: Definition = self._value(self.facts["signature"], "signature")
         self.types = {name: self._value(rows, f"type.{name}") for name, rows in self.facts["types"].items()}
-        self._unchanged = gc.get_referents(*self._constants)
+        for entry, value in list(self._entries.items()):
+            if type(value) is FunctionType and self.function(value.__code__).get("kind") == "Coroutine":
+                defaults = (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
+                self._share({f"{entry}.{at}": it for at, it in enumerate(defaults) if isinstance(it, _CONTAINERS)})
+        self._unchanged = self._shared_parts()
+
+    def _watch(self, entry: str, names: list[str]) -> None:
+        cls = self._entries[entry]
+        self._class_attributes += [(cls, name) for name in names]
+        self._share({f"{entry}.{it}": vars(cls)[it] for it in names if isinstance(vars(cls).get(it), _CONTAINERS)})
+
+    def _share(self, objects: dict[str, Any]) -> None:
+        """Names objects that all runs share, so that rows refer to them, and watches those that could change."""
+        self._entries |= objects
+        for name, value in objects.items():
+            self._names[id(value)] = name
+            if isinstance(value, _CONTAINERS):
+                self._constants.append(value)
+            elif hasattr(value, "__dict__") and not (callable(value) or _caches(value)):
+                self._constants.append(vars(value))
+
+    def _shared_parts(self) -> list[Any]:
+        return gc.get_referents(*self._constants) + [vars(cls).get(name) for cls, name in self._class_attributes]
 
     def has_changed_constants(self) -> bool:
         """Returns whether a run has changed an object that all runs share."""
-        now = gc.get_referents(*self._constants)
+        now = self._shared_parts()
         return len(now) != len(self._unchanged) or not all(map(operator.is_, now, self._unchanged))
 
     def _define(self, entry: str, value: Any) -> Any:
@@ -167,7 +197,15 @@ class Program(Table):
             namespace[name] = value
         if not entry.startswith("rt:"):
             self._entries[entry] = value
+        for name, member in vars(value).items() if self._is_own_class(entry, value) else ():
+            function = member.__func__ if type(member) in (classmethod, staticmethod) else member
+            if issubclass(type(function), (FunctionType, type)):
+                self._entries[f"{entry}.{name}"] = function
         return value
+
+    def _is_own_class(self, entry: str, value: Any) -> bool:
+        is_class = isinstance(value, type) and entry.startswith("u:")
+        return is_class and self.facts["units"][int(entry[2:])]["kind"] != "import"
 
     def own_entry(self, name: str) -> Any:
         """Returns an entry of the version's table, and loads it first if necessary. Raises LookupError."""
@@ -187,7 +225,12 @@ class Program(Table):
             self._loading.remove(name)
 
     def _built(self, entry: str, unit: dict[str, Any]) -> Any:
+        if "after" in unit and unit["after"] not in self._loading:
+            self.own_entry(unit["after"])
         match unit["kind"]:
+            case "generic":
+                origin, arguments = self._value(unit["rows"], entry)
+                return origin[arguments]
             case "import":
                 return functools.reduce(getattr, filter(None, unit["path"].split(".")), _module(unit["module"]))
             case "live":
@@ -212,25 +255,15 @@ class Program(Table):
     def _value(self, rows: list[Any], entry: str) -> Any:
         heap = Heap(self)
         (value,) = loading.load(heap, dict(enumerate(rows, 1)))
-        for each in heap.by_number.values():
-            if each.number > 1 and not isinstance(each.value, _ATOMS):
-                self._entries[name := f"{entry}.{each.number}"] = each.value
-                self._names[id(each.value)] = name
-                self._constants += [each.value] if isinstance(each.value, (list, dict, set)) else []
-                self._constants += (
-                    [vars(each.value)]
-                    if each.shape.tag == "instance"
-                    and not hasattr(each.value, "__slots__")
-                    and not _caches(type(each.value))
-                    else []
-                )
+        objects = (each for each in heap.by_number.values() if each.number > 1 and not isinstance(each.value, _ATOMS))
+        self._share({f"{entry}.{each.number}": each.value for each in objects})
         return value
 
     def _executed(self, entry: str, unit: dict[str, Any]) -> Any:
         """Executes a definition. What it needs at that time is loaded when it is missed."""
         located, namespace = self.bundle.lines["units"][entry], vars(self._modules[unit["namespace"]])
         tree = tree_of(unit["tree"], iter(located["lines"]))
-        if isinstance(tree, ast.Lambda):
+        if isinstance(tree, ast.expr):
             tree = ast.copy_location(ast.Assign([ast.copy_location(ast.Name("_", ast.Store()), tree)], tree), tree)
         body = tree.body if isinstance(tree, ast.Module) else [tree]
         flags = __future__.annotations.compiler_flag if unit["is_lazy"] else 0
@@ -239,14 +272,12 @@ class Program(Table):
         ]
         own: dict[str, Any] = {}
         self._exec(codes[0], namespace, own)
-        value = own.pop(getattr(body[0], "name", "_"))
-        value.__qualname__, value.__name__ = unit["qualname"], unit.get("name", value.__name__)
+        value = own.popitem()[1]
+        if "qualname" in unit:
+            value.__qualname__, value.__name__ = unit["qualname"], unit.get("name", value.__name__)
         self._define(entry, value)
         for code in codes[1:]:
             self._exec(code, namespace, {})
-        for name, member in vars(value).items() if isinstance(value, type) else ():
-            if isinstance(member, (FunctionType, type)):
-                self._entries[f"{entry}.{name}"] = member
         return value
 
     def _exec(self, code: CodeType, namespace: dict[str, Any], own: dict[str, Any]) -> None:
@@ -340,5 +371,7 @@ class Program(Table):
         return {class_name(it): it for it in named if isinstance(it, type)}
 
 
-def _caches(cls: type) -> bool:
-    return any(isinstance(member, functools.cached_property) for base in cls.__mro__ for member in vars(base).values())
+def _caches(value: Any) -> bool:
+    """Returns whether an object changes itself only by being read."""
+    members = (member for base in type(value).__mro__ for member in vars(base).values())
+    return any(isinstance(each, functools.cached_property) for each in members)

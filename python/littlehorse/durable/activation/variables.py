@@ -7,7 +7,7 @@ import dataclasses
 import enum
 import gc
 import math
-from types import CellType
+from types import CellType, ModuleType
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
@@ -65,7 +65,7 @@ def _shown(value: Any, around: tuple[int, ...] = ()) -> Any:
         return f"{type(value).__name__}: {value}"
     if not (
         callable(value)
-        or isinstance(value, (Tracked, Lost))
+        or isinstance(value, (Tracked, Lost, ModuleType))
         or type(value).__module__.startswith(("logging", "_littlehorse_library"))
     ):
         with contextlib.suppress(Exception):  # a serializer of a model may raise anything

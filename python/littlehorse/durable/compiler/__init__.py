@@ -2,7 +2,8 @@
 
 | Part | Job |
 |---|---|
-| `freezing.py`, `references.py`, `constants.py`, `origins.py` | decide what is frozen, and what stays the worker's own |
+| `freezing.py`, `references.py`, `classes.py`, `constants.py` | collect and rewrite what the workflow reaches |
+| `sources.py`, `names.py`, `origins.py`, `live.py` | read the project, and decide what stays the worker's own |
 | `places.py` | finds the calls and awaits that become nodes |
 | `flow.py` | finds which of them can follow which, for the diagram |
 | `lowering/` | rewrites coroutines and generators into blocks |
@@ -34,6 +35,7 @@ from littlehorse.durable.compiler.names import UNKNOWN, local_names, own_nodes
 from littlehorse.durable.compiler.places import Place, Places
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.source_map import source_map
+from littlehorse.durable.compiler.sources import Project
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.values.signature import signature_text
 from littlehorse.model.service_pb2 import PutWfSpecRequest
@@ -60,21 +62,14 @@ class CompiledWorkflow:
 
 def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
-    freezer, inner = Freezer(definition.function), inspect.unwrap(definition.function)
-    location = Location(inner.__code__.co_filename, inner.__code__.co_firstlineno)
-    entry = freezer.entry_of(definition.function, None, None)
-    main = freezer.unit(freezer.entry_of(inner, None, None))
-    interfaces = Interfaces(freezer)
-    if main.tree is None or not interfaces.require_signature(definition, location):
-        freezer.refusals.check()
-    is_wrapped = inner is not definition.function
-    annotations = {} if is_wrapped else local_annotations(main)
-    facts = _facts(definition, freezer, main, annotations) | {"main": entry}
+    code = inspect.unwrap(definition.function).__code__
+    location = Location(code.co_filename, code.co_firstlineno)
+    freezer, annotations, facts = _freeze(definition, location)
+    main, interfaces, is_wrapped = freezer.main, Interfaces(freezer), freezer.main.value is not definition.function
     places, shared = Places(freezer), shared_classes(freezer)
     for place in places.all:
         for target in (it for it in place.targets if isinstance(it, (TaskDefinition, WorkflowDefinition))):
             interfaces.require_signature(target, Location(place.unit.file, place.line) if place.unit else location)
-    freezer.refusals.check()
     flow = Flow(places, main.tree)
     sites = _lower(freezer, places, None if is_wrapped else main)
     graph = Graph(definition, places.all, interfaces)
@@ -86,17 +81,43 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
     source.signature = signature_text(inputs, definition.signature.return_annotation)
     bundle = Bundling(freezer, sites).bundle(graph, facts)
     graph.finish(bundle.code_digest, bundle.data_digest)
-    code = OwnCode(bundle, shared, {unit.name: unit.variable for unit in freezer.units if unit.variable is not None})
+    own = OwnCode(
+        bundle, shared, {it.name: it.variable for it in freezer.units if it.variable and freezer.is_live(it.name)}
+    )
     used = list(freezer.definitions.values())
     return CompiledWorkflow(
         request=graph.request,
         source=source,
         tasks=[each for each in used if isinstance(each, TaskDefinition)],
-        steps=step_functions(definition, code),
+        steps=step_functions(definition, own),
         children=[each for each in used if isinstance(each, WorkflowDefinition)],
         definitions=interfaces.requests,
-        code=code,
+        code=own,
     )
+
+
+def _freeze(
+    definition: WorkflowDefinition[..., Any], location: Location
+) -> tuple[Freezer, dict[str, Any], dict[str, Any]]:
+    """Returns the units, the types of the variables, and the facts. Raises CompileError if the function is unfit."""
+    function = definition.function
+    project, findings = Project(str(function.__module__).partition(".")[0]), set[Any]()
+    while True:
+        count, freezer = len(findings), Freezer(function, project, findings)
+        main = freezer.main
+        if main.tree is None:
+            freezer.refusals.add(
+                f"{function.__name__} cannot be deployed: define it with `async def` in a file", location
+            )
+        elif freezer.is_live(freezer.entry):
+            freezer.refusals.add("a run cannot resume a decorator from a package: move it to a task", location)
+        if main.tree is None or not Interfaces(freezer).require_signature(definition, location):
+            freezer.refusals.check()
+        annotations = local_annotations(main) if main.value is function else {}
+        facts = _facts(definition, freezer, main, annotations) | {"main": freezer.entry}
+        freezer.finish()
+        if len(findings) == count:
+            return freezer, annotations, facts
 
 
 def _facts(
@@ -114,7 +135,7 @@ def _facts(
         variables |= {
             name: name for name in local_names(main.tree) if name not in {*parameters, *variables, *hidden, "_"}
         }
-    table = ConstantTable(freezer, Unit("", None), None)
+    table = ConstantTable(freezer, Unit("", None))
     types = {name: rows for name, each in annotations.items() if name in variables and (rows := table.rows(each))}
     return {
         "workflow": definition.name,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import contextvars
 import decimal
+import inspect
 import random
 from typing import Any
 
@@ -23,18 +24,18 @@ from littlehorse.durable.values.contents import form_name
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 
 
+def _is_random(value: Any) -> bool:
+    """Returns whether a value is a function of the module `random`."""
+    return inspect.isroutine(value) and getattr(value, "__self__", None) is getattr(random.seed, "__self__")  # noqa: B009
+
+
 class _Seeded(ast.NodeTransformer):
     """Gives the functions of `random` a generator that belongs to the run."""
 
     def visit(self, node: Any) -> Any:
-        function = static_value(node)
-        if getattr(function, "__self__", None) is random.seed.__self__ and not isinstance(node, ast.Constant):  # type: ignore[attr-defined]
+        if _is_random(function := static_value(node)):
             return expression(f"_rt_.generator().{function.__name__}", node)
         return self.generic_visit(node)
-
-
-def _static_values(units: list[Unit]) -> list[Any]:
-    return [node.static_ for unit in units for node in ast.walk(unit.tree) if hasattr(node, "static_")]
 
 
 def _site_data(site: Site, place: Place | None) -> dict[str, Any]:
@@ -60,11 +61,10 @@ class Bundling:
         """Returns the bundle. `facts` describe the workflow function."""
         freezer = self._freezer
         defined = [unit for unit in freezer.units if unit.tree is not None]
-        values = [*_static_values(defined), *(unit.value for unit in freezer.units)]
-        is_seeded = any(each == random.seed for each in values if callable(each))
+        values = [unit.value for unit in freezer.units]
+        is_seeded = any(_is_random(each) and each.__name__ == "seed" for each in values)
         uses_context = any(
-            isinstance(it, contextvars.ContextVar) or it is decimal.getcontext or it is decimal.setcontext
-            for it in values
+            type(it) is contextvars.ContextVar or it is decimal.getcontext or it is decimal.setcontext for it in values
         )
         lines = {unit.name: self._assemble(unit, is_seeded) for unit in defined}
         nodes = {
@@ -123,37 +123,34 @@ def _target_name(target: Any) -> str | None:
 def shared_classes(freezer: Freezer) -> dict[str, type]:
     """Returns the classes that a worker of this very version can use as they are, because freezing changes nothing.
 
-    Their instances are then the same to the workflow as to the worker's live objects. Call it before lowering.
+    Their instances are then the same to the workflow as to the worker's tasks. Call it before lowering.
     """
-
-    def is_changed(unit: Unit) -> bool:
-        inner = (
-            [
-                it
-                for node in ast.walk(unit.tree)
-                if isinstance(node, _FUNCTIONS)
-                for part in ast.iter_child_nodes(node)
-                for it in ast.walk(part)
-            ]
-            if unit.tree
-            else []
-        )
-        has_frames = unit.tree is not None and any(vars(it).get("is_lowered_") for it in ast.walk(unit.tree))
-        has_objects = unit.stored["kind"] == "value" and len(unit.stored.get("rows") or unit.data) > 1
-        makes_functions = any(isinstance(it, (*_FUNCTIONS, ast.GeneratorExp)) for it in inner)
-        is_random = any(getattr(it, "__module__", "") == "random" for it in _static_values([unit] if unit.tree else []))
-        return (
-            unit.is_library
-            or has_frames
-            or has_objects
-            or makes_functions
-            or is_random
-            or any(it.startswith("rt:") and it != "rt:NoneType" for it in unit.uses)
-        )
-
-    changed = {unit.name for unit in freezer.units if is_changed(unit)}
-    while more := {unit.name for unit in freezer.units if unit.name not in changed and unit.uses & changed}:
+    classes = {id(unit.value): unit for unit in freezer.units if unit.stored["kind"] == "class"}
+    changed = {unit.name for unit in freezer.units if _is_changed(unit)}
+    while True:
+        more = {unit.name for unit in freezer.units if unit.uses & changed}
+        # A copy must not appear among the subclasses of an original.
+        bases = (id(base) for unit in classes.values() if unit.name in changed for base in unit.value.__bases__)
+        more |= {classes[base].name for base in bases if base in classes}
+        if more <= changed:
+            return {unit.name: unit.value for unit in classes.values() if unit.name not in changed}
         changed |= more
-    return {
-        unit.name: unit.value for unit in freezer.units if unit.stored["kind"] == "class" and unit.name not in changed
-    }
+
+
+def _is_changed(unit: Unit) -> bool:
+    """Returns whether a unit needs the machine, or has objects that a run must know by their names."""
+    if unit.is_library or any(it.startswith("rt:") and it != "rt:NoneType" for it in unit.uses):
+        return True
+    if unit.tree is None:
+        return unit.stored["kind"] == "value" and len(unit.stored.get("rows") or unit.data) > 1
+    nodes = list(ast.walk(unit.tree))
+    functions = [each for each in nodes if isinstance(each, _FUNCTIONS)]
+    inner = (it for each in functions for it in ast.walk(each) if it is not each)
+    watched = (vars(unit.value)[name] for name in unit.stored.get("watched", ()) if name != "model_config")
+    return (
+        any(vars(each).get("is_lowered_") for each in functions)
+        or any(isinstance(each, (*_FUNCTIONS, ast.GeneratorExp)) for each in inner)
+        or any(_is_random(static_value(each)) for each in nodes)
+        or any(isinstance(each, (list, dict, set)) for each in watched)
+        or bool(unit.statement and unit.statement.is_registered)
+    )

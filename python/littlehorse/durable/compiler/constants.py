@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import dataclasses
+import ast
 import functools
 import inspect
 import re
 import typing
-from collections.abc import Mapping
-from types import BuiltinFunctionType, FunctionType, ModuleType
+from collections.abc import Collection
+from types import BuiltinFunctionType, FunctionType, MappingProxyType, ModuleType
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.durable.compiler.origins import Global, defining
+from littlehorse.durable.compiler.classes import has_async_methods, is_async_function
+from littlehorse.durable.compiler.origins import Global, is_record_class
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import CHILD, TASK, Definition
 from littlehorse.durable.options import task_overrides
@@ -28,26 +29,69 @@ if TYPE_CHECKING:
 _CODE = (type, FunctionType, ModuleType, TaskDefinition, WorkflowDefinition)
 
 
-def holds_code(value: Any) -> bool:
-    """Returns whether a value is a table of functions or tasks, which must be frozen however it was filled."""
-    if isinstance(value, functools.partial):
-        return isinstance(value.func, (FunctionType, TaskDefinition, WorkflowDefinition))
-    items = value.values() if isinstance(value, dict) else value if isinstance(value, (list, tuple)) else ()
-    return any(isinstance(it, (FunctionType, TaskDefinition, WorkflowDefinition)) for it in items)
+def is_annotation(value: Any) -> bool:
+    """Returns whether a value is a type that is no class, such as a union or a type variable."""
+    return type(value).__module__ in ("typing", "typing_extensions") or typing.get_origin(value) is not None
 
 
-def _plain(annotation: Any) -> Any:
+def is_atom(value: Any) -> bool:
+    """Returns whether it depends on the interpreter if equal values of this kind are the same object."""
+    return type(value) in (type(None), bool, int, float, complex, str, bytes, tuple, frozenset)
+
+
+def is_table(value: Any) -> bool:
+    """Returns whether a value has nothing but code, so that it is frozen however it was filled."""
+    items = _items(value)
+    return bool(items) and all(isinstance(each, _CODE) for each in items)
+
+
+def holds_coroutines(value: Any, depth: int = 3) -> bool:
+    """Returns whether a value has tasks or `async` functions, which a run can await only if it is frozen."""
+    if isinstance(value, (TaskDefinition, WorkflowDefinition)) or is_async_function(value):
+        return True
+    return (
+        has_async_methods(value)
+        if isinstance(value, type)
+        else depth > 0
+        and any(holds_coroutines(each, depth - 1) for each in _items(value) if type(each) not in (str, int, float))
+    )
+
+
+def _items(value: Any) -> Collection[Any]:
+    cls = type(value)
+    if cls is functools.partial:
+        return [value.func, *value.args, *value.keywords.values()]
+    if issubclass(cls, (dict, MappingProxyType)):
+        return list(value.values())
+    return value if issubclass(cls, (list, tuple)) else vars(value).values() if _is_record(value) else ()
+
+
+def _is_record(value: Any) -> bool:
+    return is_record_class(type(value)) and hasattr(value, "__dict__")
+
+
+def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
+    """Returns the tree that makes a type, if these statements are one assignment or `type` statement."""
+    match statements:
+        case [ast.Assign(targets=[ast.Name()], value=value) | ast.AnnAssign(value=value)]:
+            return value
+        case [statement] if type(statement).__name__ == "TypeAlias":
+            return statement
+    return None
+
+
+def _plain(annotation: Any, aliases: tuple[Any, ...] = ()) -> Any:
     """Returns an annotation without what conversions ignore, which may not be storable."""
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is typing.Annotated:
-        return _plain(arguments[0])
+        return _plain(arguments[0], aliases)
     if isinstance(annotation, typing.NewType):
-        return _plain(annotation.__supertype__)
+        return _plain(annotation.__supertype__, aliases)
     if type(annotation).__name__ == "TypeAliasType":
-        return _plain(annotation.__value__)
+        return Any if annotation in aliases else _plain(annotation.__value__, (*aliases, annotation))
     if origin is None or origin is typing.Literal or not arguments:
         return Any if annotation is inspect.Signature.empty else annotation
-    plain = tuple(map(_plain, arguments))
+    plain = tuple(_plain(each, aliases) for each in arguments)
     return typing.Union[plain] if origin is typing.Union or origin is type(int | str) else origin[plain]  # noqa: UP007
 
 
@@ -81,10 +125,10 @@ def stand_in(definition: TaskDefinition[..., Any] | WorkflowDefinition[..., Any]
 class ConstantTable(Table):
     """Has the classes and functions frozen that a constant refers to."""
 
-    def __init__(self, freezer: Freezer, unit: Unit, variable: Global | None) -> None:
+    def __init__(self, freezer: Freezer, unit: Unit, variable: Global | None = None) -> None:
         super().__init__()
         self._freezer, self._unit = freezer, unit
-        namespace: Mapping[str, Any] = defining(variable).namespace if variable else {}
+        namespace = variable.namespace if variable else {}
         self._siblings = {
             id(it): Global(namespace, name)
             for name, it in namespace.items()
@@ -109,9 +153,9 @@ class ConstantTable(Table):
     def own_name(self, value: Any) -> str | None:
         """Returns the entry of code, or of another constant of the same module."""
         is_builtin = isinstance(value, BuiltinFunctionType) and isinstance(value.__self__, (ModuleType, type(None)))
-        is_special = type(value).__module__ in ("typing", "typing_extensions") and not typing.get_origin(value)
+        is_special = is_annotation(value) and not typing.get_origin(value)
         is_wrapper = callable(value) and "__wrapped__" in getattr(value, "__dict__", ())
-        is_sibling = id(value) in self._siblings and not isinstance(value, (tuple, frozenset, str, re.Pattern))
+        is_sibling = id(value) in self._siblings and not (is_atom(value) or isinstance(value, re.Pattern))
         if value is self._unit.value and is_special:
             raise NotStorable("a type variable")
         if value is not self._unit.value and (
@@ -126,10 +170,9 @@ class ConstantTable(Table):
         if cls in (set, frozenset):  # their order differs between processes
             return shape._replace(parts=lambda items: sorted(items, key=repr))
         if cls not in BY_CLASS and cls is not Definition and shape is INSTANCE:
-            is_model = hasattr(cls, "model_fields") and "Settings" not in repr(cls.__mro__)
-            is_data = dataclasses.is_dataclass(cls) or is_model or cls.__module__.startswith(("pydantic", "ipaddress"))
+            is_data = is_record_class(cls) or cls.__module__.startswith(("pydantic.", "ipaddress"))
             self.name_of(cls)
-            if not (is_data or self._freezer.has_lowered_methods(cls)):
+            if not (is_data or self._freezer.has_methods(cls)):
                 raise NotStorable(cls.__name__)
         if cls.__name__ in ("Random", "Context"):
             raise NotStorable(cls.__name__)

@@ -2,35 +2,37 @@
 
 from __future__ import annotations
 
-import abc
 import ast
 import contextlib
-import copy
-import enum
 import functools
 import gc
-import importlib.util
 import inspect
+import itertools
+import re
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from types import FunctionType, ModuleType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import stable_module_name
-from littlehorse.durable.compiler import sources
-from littlehorse.durable.compiler.constants import ConstantTable, holds_code, stand_in
-from littlehorse.durable.compiler.names import UNKNOWN, is_lowered
-from littlehorse.durable.compiler.origins import Global, Origin, origin_of
-from littlehorse.durable.compiler.references import NeedsEventLoop, References, module_variables
+from littlehorse.durable.compiler import classes, constants, sources
+from littlehorse.durable.compiler.constants import ConstantTable
+from littlehorse.durable.compiler.live import Reach, changed_by
+from littlehorse.durable.compiler.names import is_lowered
+from littlehorse.durable.compiler.origins import Global, Origin, Origins
+from littlehorse.durable.compiler.references import Methods, References, StaysLive
 from littlehorse.durable.compiler.refusal import Location, Refusals
+from littlehorse.durable.compiler.sources import Namespace, Project, attribute, globals_of
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.state.table import runtime_name
 
-_CONTEXT_MANAGERS = {it(iter).__code__: it for it in (contextlib.contextmanager, contextlib.asynccontextmanager)}  # type: ignore[operator]
-_CLASS_DECORATORS = ("dataclasses", "functools", "enum", "typing", "pydantic", "attr", "attrs")
-_METACLASSES = (type, abc.ABCMeta, enum.EnumType)
+_WRAPPERS = ("functools", "typing", "typing_extensions")
+_CONTEXT_MANAGERS: dict[Any, Any] = {
+    each(iter).__code__: each  # type: ignore[arg-type]
+    for each in (contextlib.contextmanager, contextlib.asynccontextmanager)
+}
 
 
 @dataclass(eq=False)
@@ -44,15 +46,19 @@ class Unit:
     source: sources.Module | None = None
     file: str = ""
     module: str = ""
-    variables: Mapping[str, Any] = field(default_factory=dict)
-    closure: Mapping[str, Any] = field(default_factory=dict)
+    variables: Namespace = field(default_factory=dict)
+    closure: Namespace = field(default_factory=dict)
     callers: tuple[Location, ...] = ()
     uses: set[str] = field(default_factory=set)
     data: Any = None
     """The rows of a computed constant, which are no part of the code."""
     variable: Global | None = None
-    annotation_depth: int = 0
-    has_unknown_names: bool = False
+    """The variable through which the workflow has reached it."""
+    origin: Origin = Origin.COMPUTED
+    """That of a constant, or of the variables in the closure of a function."""
+    is_needed: bool = False
+    """Whether a coroutine names it."""
+    statement: classes.ClassStatement | None = None
 
     @property
     def is_library(self) -> bool:
@@ -61,14 +67,15 @@ class Unit:
 
 
 class Cells(dict[str, Any]):
-    """The closure of a function, as a namespace that reads and writes its cells."""
+    """The closure of functions, as a namespace that reads and writes their cells. Workers know it by its `label`."""
 
-    def __init__(self, *functions: FunctionType) -> None:
-        self.label = functions[0].__qualname__ if functions else ""
+    def __init__(self, label: str, *functions: FunctionType) -> None:
+        self.label = label
         self.cells = {
             name: cell
-            for it in functions
-            for name, cell in zip(it.__code__.co_freevars, it.__closure__ or (), strict=True)
+            for each in functions
+            for name, cell in zip(each.__code__.co_freevars, each.__closure__ or (), strict=True)
+            if not name.startswith("__class")
         }
         super().__init__((name, cell.cell_contents) for name, cell in self.cells.items() if gc.get_referents(cell))
 
@@ -80,49 +87,45 @@ class Cells(dict[str, Any]):
 
 
 class Freezer:
-    """The units of one workflow, in the order in which it reaches them."""
+    """The units of one workflow, in the order in which it reaches them.
 
-    def __init__(self, function: Any) -> None:
+    `findings` has ANNOTATIONS, the ids of definitions that stay live, and the keys of variables that change.
+    If it has grown after `finish`, the units are wrong, and another Freezer must begin with it.
+    """
+
+    def __init__(self, function: Any, project: Project, findings: set[Any]) -> None:
+        self.project, self.origins, self.findings = project, Origins(project), findings
         self.units: list[Unit] = []
         self.namespaces: list[dict[str, Any]] = []
         self.definitions: dict[str, TaskDefinition[..., Any] | WorkflowDefinition[..., Any]] = {}
         """The tasks and child workflows, by their entries."""
+        self.refusals, self.methods = Refusals(), Methods()
         self.packages: set[str] = set()
-        self.refusals = Refusals()
-        self._package = str(function.__module__).partition(".")[0]
-        source = sources.function_tree(inspect.unwrap(function))
-        self.has_handlers = source is not None and any(it in "".join(source[0].lines) for it in ("on(", "on_request("))
+        """The installed ones that it uses."""
         self._known: dict[Any, Unit] = {}
+        self._live_keys: dict[tuple[str, str], Any] = {}
         self._namespace_numbers: dict[int, int] = {}
+        self.entry = self.entry_of(function, None, None)
+        self.main = self.unit(self.entry_of(inspect.unwrap(function), None, None))
+
+    def finish(self) -> None:
+        """Completes the units, after which none may be added."""
+        while self.methods.freeze_named() or self._add_subclasses():
+            pass
+        self.methods.finish()
+        self._review()
 
     def refuse(self, reason: str, unit: Unit, line: int) -> None:
         """Records a place that cannot be deployed."""
         self.refusals.add(reason, Location(unit.file, line), unit.callers)
 
-    def is_own_module(self, module: ModuleType) -> bool:
-        """Returns whether the definitions of a module are frozen."""
-        file = getattr(module, "__file__", None) or next(iter(getattr(module, "__path__", ())), None)
-        return sources.is_own(module.__name__, file, self._package)
-
-    def is_own_package(self, name: str) -> bool:
-        """Returns the same for a module that may not have been imported."""
-        top = name.partition(".")[0]
-        if top in sys.modules:
-            return self.is_own_module(sys.modules[top])
-        found = importlib.util.find_spec(top)
-        return found is not None and sources.is_own(top, found.origin if found.has_location else None, self._package)
-
     def unit(self, entry: str) -> Unit:
         """Returns the unit of an entry that is not one of the runtime."""
         return self.units[int(entry[2:])]
 
-    def is_variable(self, entry: str) -> bool:
-        """Returns whether the code must look an entry up at each use, because the worker's program may assign it."""
-        return (
-            entry.startswith("u:")
-            and self.unit(entry).stored.get("kind") == "live"
-            and not isinstance(self.unit(entry).value, type)
-        )
+    def is_live(self, entry: str) -> bool:
+        """Returns whether each worker takes an entry from its own program."""
+        return entry.startswith("u:") and self.unit(entry).stored.get("kind") == "live"
 
     def bind(self, unit: Unit, name: str, entry: str) -> str:
         """Adds an entry to the globals of a unit, and returns the name that it has there."""
@@ -131,291 +134,289 @@ class Freezer:
             name += "_"
         return name
 
-    def _add(self, key: Any, value: Any, **stored: Any) -> Unit:
-        self.units.append(unit := Unit(f"u:{len(self.units)}", value, stored))
-        self._known[key] = unit
-        return unit
-
-    def live(self, variable: Global | None, value: Any) -> str:
-        """Returns the entry of something that each worker takes from its own program."""
-        key = id(value) if variable is None else (id(variable.namespace), variable.name)
-        if (unit := self._known.get(("live", key))) is None:
-            unit = self._add(("live", key), value)
-            self._make_live(unit, variable)
-        return unit.name
-
-    def _make_live(self, unit: Unit, variable: Global | None) -> None:
-        value = unit.value
-        module = str(getattr(value, "__module__", "") if variable is None else variable.namespace.get("__name__", ""))
-        label = getattr(variable and variable.namespace, "label", "")
-        name = getattr(value, "__qualname__", type(value).__name__) if variable is None else variable.name
-        unit.stored, unit.tree = {"kind": "live", "module": stable_module_name(module) or label, "name": name}, None
-        unit.variable = variable or Global({name: value}, name)
-        if not callable(value) and (package := type(value).__module__.partition(".")[0]) not in sys.stdlib_module_names:
-            self._note_package(package)
+    def has_methods(self, cls: type, is_wanted: Callable[[ast.AST], bool] = is_lowered) -> bool:
+        """Returns whether a class has frozen coroutines or generators."""
+        trees = (unit.tree for base in cls.__mro__ if (unit := self._known.get(id(base))) and unit.tree)
+        return any(is_wanted(node) for tree in trees for node in ast.walk(tree))
 
     def entry_of(
         self, value: Any, variable: Global | None, user: Unit | None, is_needed: bool = False, line: int = 0
     ) -> str:
         """Returns the entry for an object that a unit uses. A computed constant is frozen only if it `is_needed`."""
-        value = substitute(value)
+        if (replacement := substitute(value)) is not value:
+            value, variable = replacement, None
         if (name := runtime_name(value)) is not None:
-            if user is not None:
-                user.uses.add(name)
+            (user.uses if user else set()).add(name)
             return name
-        callers = (*user.callers, Location(user.file, line)) if user and line and not user.is_library else ()
-        is_rebound = variable is not None and variable.name in _assigned_names(variable, user)
-        unit = None if is_rebound else self._known.get(id(value)) or self._code_unit(value, variable, callers)
-        entry = (
-            unit.name
-            if unit is not None
-            else self._value_entry(value, variable, is_needed and not is_rebound, is_rebound)
-        )
+        new = Unit("", value, variable=variable, is_needed=is_needed, origin=user.origin if user else Origin.COMPUTED)
+        if variable and isinstance(variable.namespace, Cells) and user and user.source and constants.is_atom(value):
+            new.origin = Origin.LITERAL if (variable.name, repr(value)) in user.source.literals else new.origin
+        new.callers = (*user.callers, Location(user.file, line)) if user and line and not user.is_library else ()
+        if variable is not None and self._is_rebound(variable, user):
+            unit = self.live(variable, value)
+        else:
+            unit = self._known.get(id(value)) or self._code_unit(new) or self._value_unit(new)
+        unit.is_needed |= is_needed
         if user is not None:
-            user.uses.add(entry)
-        return entry
-
-    def _code_unit(self, value: Any, variable: Global | None, callers: tuple[Location, ...]) -> Unit | None:
-        """Returns the unit of a task, a module, a function or a class; None for anything else."""
-        if isinstance(value, (TaskDefinition, WorkflowDefinition)):
-            unit = self._add(id(value), value, kind="value")
-            self.definitions[unit.name] = value
-            unit.stored["rows"] = ConstantTable(self, unit, None).signature_rows(stand_in(value))
-            return unit
-        if isinstance(value, ModuleType):
-            self._note_package(value.__name__)
-            return self._add(
-                id(value),
-                value,
-                kind="import",
-                module=stable_module_name(value.__name__) if self.is_own_module(value) else value.__name__,
-                path="",
-            )
-        if isinstance(value, type):
-            return self._class_unit(value, variable, callers)
-        if isinstance(value, FunctionType) and self._is_own(value):
-            return self._function_unit(value, variable, callers)
-        wrapped = getattr(value, "__dict__", {}).get("__wrapped__") if callable(value) else None
-        if isinstance(wrapped, FunctionType) and self._is_own(inspect.unwrap(wrapped)):
-            return self._wrapper_unit(value, wrapped, variable, callers)
-        return self._import_unit(value)
-
-    def _is_own(self, function: Any) -> bool:
-        return isinstance(function, FunctionType) and sources.is_own(
-            str(function.__globals__.get("__name__")), function.__code__.co_filename, self._package
-        )
-
-    def _note_package(self, module: str) -> None:
-        package = module.partition(".")[0]
-        if package not in sys.stdlib_module_names and package != "littlehorse" and not self.is_own_package(package):
-            self.packages.add(package)
-
-    def _import_unit(self, value: Any) -> Unit | None:
-        """Returns the unit of something that an installed module has under its own name."""
-        path = (
-            getattr(value, "__qualname__", None) or getattr(value, "__name__", None)
-            if callable(value) or type(value).__module__ == "typing"
-            else None
-        )
-        module = str(
-            getattr(value, "__module__", None)
-            or getattr(getattr(value, "__self__", None), "__module__", None)
-            or getattr(value, "__objclass__", object).__module__
-        )
-        # The public module has the same name on every Python version.
-        for name in (module.lstrip("_").partition(".")[0], module) if isinstance(path, str) else ():
-            for tried in (str(path), str(path).rpartition(".")[2]):
-                found = functools.reduce(
-                    lambda owner, part: getattr(owner, part, UNKNOWN), tried.split("."), sys.modules.get(name)
-                )
-                if (found is value or (inspect.isroutine(found) and found == value)) and not self.is_own_module(
-                    sys.modules[name]
-                ):
-                    self._note_package(name)
-                    return self._add(id(value), value, kind="import", module=name, path=tried)
-        return None
-
-    def _wrapper_unit(
-        self, value: Any, wrapped: FunctionType, variable: Global | None, callers: tuple[Location, ...]
-    ) -> Unit:
-        """Returns the unit of a function of the project under a decorator that is installed."""
-        decorator, options = _CONTEXT_MANAGERS.get(getattr(value, "__code__", None)), None  # type: ignore[arg-type]
-        if hasattr(value, "cache_parameters"):
-            decorator, options = functools.lru_cache, value.cache_parameters()
-        unit = self._add(id(value), value)
-        if decorator is not None:
-            function = self.entry_of(wrapped, None, unit)
-            unit.stored = {
-                "kind": "decorated",
-                "decorator": self.entry_of(decorator, None, unit),
-                "options": options,
-                "function": function,
-            }
-            return unit
-        if inspect.iscoroutinefunction(inner := inspect.unwrap(wrapped)) or inspect.isasyncgenfunction(inner):
-            reason = f"the decorator of {inner.__name__} comes from a package, which a run cannot resume: remove it, or make the function a task"
-            self.refusals.add(reason, Location(inner.__code__.co_filename, inner.__code__.co_firstlineno), callers)
-        self._make_live(unit, variable)
-        return unit
-
-    def _begin(
-        self, unit: Unit, found: tuple[sources.Module, Any], variables: Mapping[str, Any], closure: Cells
-    ) -> None:
-        unit.source, unit.tree = found[0], copy.deepcopy(found[1])
-        unit.module, unit.variables, unit.closure = str(variables.get("__name__")), variables, closure
-        key = id(closure if closure.cells or "<locals>" in unit.value.__qualname__ else variables)
-        if (number := self._namespace_numbers.setdefault(key, len(self.namespaces))) == len(self.namespaces):
-            self.namespaces.append({"module": stable_module_name(unit.module), "names": {}})
-        unit.stored |= {
-            "namespace": number,
-            "qualname": unit.value.__qualname__,
-            "is_lazy": found[0].has_lazy_annotations,
-        }
-
-    def _function_unit(self, function: FunctionType, variable: Global | None, callers: tuple[Location, ...]) -> Unit:
-        unit = self._add(id(function), function, kind="function", name=function.__name__)
-        unit.file, unit.callers = function.__code__.co_filename, callers
-        if (found := sources.function_tree(function)) is None:
-            if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
-                self.refuse(
-                    f"{function.__name__} cannot be deployed: its source is not in a file",
-                    unit,
-                    function.__code__.co_firstlineno,
-                )
-            self._make_live(unit, variable)
-            return unit
-        self._begin(unit, found, function.__globals__, Cells(function))
-        if hasattr(unit.tree, "decorator_list"):
-            vars(unit.tree)["first_line_"], unit.tree.decorator_list = sources.first_line(unit.tree), []
-        if "<locals>" in function.__code__.co_qualname:
-            _name_defaults(unit, function)
-        try:
-            References(self, unit).visit(unit.tree)
-        except NeedsEventLoop:
-            self._make_live(unit, variable)
-            return unit
-        attributes = {name: it for name, it in vars(function).items() if name != "__type_params__"}
-        unit.stored["attributes"] = {name: self.entry_of(it, None, unit, True) for name, it in attributes.items()}
-        return unit
-
-    def _class_unit(self, cls: type, variable: Global | None, callers: tuple[Location, ...]) -> Unit:
-        module = sys.modules.get(cls.__module__)
-        if module is None or not self.is_own_module(module):
-            return self._import_unit(cls) or self.unit(self.live(variable, cls))
-        outer, _, name = cls.__qualname__.rpartition(".")
-        if outer and "<locals>" not in outer:
-            unit = self._add(id(cls), cls)
-            owner = functools.reduce(getattr, outer.split("."), module)
-            unit.stored = {"kind": "member", "owner": self.entry_of(owner, None, unit), "name": name}
-            return unit
-        unit, found = self._add(id(cls), cls, kind="class"), sources.class_tree(cls)
-        unit.file, unit.callers = str(module.__file__), callers
-        if found is not None and self._can_be_frozen(cls, found[1]):
-            methods = (getattr(it, "__func__", getattr(it, "fget", it)) for it in vars(cls).values())
-            closure = Cells(*(it for it in methods if self._is_own(it)))
-            closure.cells.pop("__class__", None)
-            if outer:  # its statement has read variables of a function that has ended
-                closure.update((it.__name__, it) for it in _mentioned_classes(cls) if it.__name__ not in closure)
-            self._begin(unit, found, vars(module), closure)
-            later = [
-                it
-                for it in found[0].bindings.get(name, ())
-                if isinstance(it, ast.Assign) and isinstance(it.targets[0], ast.Attribute)
-            ]
-            with contextlib.suppress(NeedsEventLoop):
-                unit.tree = References(self, unit).visit(ast.Module([unit.tree, *copy.deepcopy(later)], []))
-                if not unit.has_unknown_names:
-                    return unit
-        self._make_live(
-            unit, variable if variable is not None and not outer else Global(vars(module), name) if not outer else None
-        )
-        return unit
-
-    def _can_be_frozen(self, cls: type, tree: ast.ClassDef) -> bool:
-        """Returns whether executing a class statement again has no effect but the class, as for a record."""
-        is_typing = type(cls).__module__.partition(".")[0] in ("typing", "typing_extensions", "pydantic")
-        bases = [(it, sys.modules.get(it.__module__)) for it in cls.__mro__[1:]]
-        for base, module in bases:
-            package = base.__module__.partition(".")[0]
-            is_own = module is not None and self.is_own_module(module)
-            if is_own and (
-                "__init_subclass__" in vars(base)
-                or self.unit(self.entry_of(base, None, None)).stored.get("kind") == "live"
-            ):
-                return False
-            if not (
-                is_own
-                or package in sys.stdlib_module_names
-                or package in ("pydantic", "littlehorse")
-                or issubclass(base, BaseException)
-            ):
-                return False
-        roots = [ast.unparse(getattr(it, "func", it)).split(".") for it in tree.decorator_list]
-        decorators = [
-            functools.reduce(
-                lambda at, part: getattr(at, part, None), rest, module_variables(cls.__module__).get(first)
-            )
-            for first, *rest in roots
-        ]
-        are_known = all(str(getattr(it, "__module__", "")).partition(".")[0] in _CLASS_DECORATORS for it in decorators)
-        return (type(cls) in _METACLASSES or is_typing) and are_known
-
-    def _value_entry(self, value: Any, variable: Global | None, is_needed: bool, is_rebound: bool) -> str:
-        origin = Origin.COMPUTED if variable is None else origin_of(variable)
-        is_annotation = type(value).__module__ in ("typing", "types")
-        is_frozen = (
-            origin is Origin.LITERAL or is_annotation or holds_code(value) or (is_needed and origin is Origin.COMPUTED)
-        )
-        if isinstance(getattr(variable, "namespace", None), Cells) and isinstance(value, (list, dict, set)):
-            is_frozen = holds_code(value)  # a list of a test, or the memory of a decorator
-        if is_rebound or not (is_frozen or isinstance(value, enum.Enum)):
-            return self.live(variable, value)
-        key = (
-            "value",
-            id(value),
-            origin,
-            variable.name if variable and isinstance(value, (int, str, type(None))) else None,
-        )
-        if (unit := self._known.get(key)) is None:
-            unit = self._add(key, value, kind="value")
-            rows = ConstantTable(self, unit, variable).rows(value)
-            if rows is None:
-                self._make_live(unit, variable)
-            elif origin is Origin.LITERAL or is_annotation or holds_code(value):
-                unit.stored["rows"] = rows
-            else:
-                unit.data = rows
+            user.uses.add(unit.name)
         return unit.name
 
-    def has_lowered_methods(self, cls: type) -> bool:
-        """Returns whether a frozen class has coroutines or generators."""
-        trees = (unit.tree for base in cls.__mro__ if (unit := self._known.get(id(base))) and unit.tree)
-        return any(is_lowered(node) for tree in trees for node in ast.walk(tree))
+    def _is_rebound(self, variable: Global, user: Unit | None) -> bool:
+        """Returns whether functions declare a variable in order to assign it."""
+        is_cell = isinstance(variable.namespace, Cells)
+        module = user.source if is_cell and user else self.project.source(variable.namespace)
+        return module is not None and variable.name in module.declared[ast.Nonlocal if is_cell else ast.Global]
+
+    def _add(self, unit: Unit, key: Any = None, **stored: Any) -> Unit:
+        unit.name, unit.stored = f"u:{len(self.units)}", stored
+        self.units.append(unit)
+        self._known[key or id(unit.value)] = unit
+        return unit
+
+    def live(self, variable: Global | None, value: Any) -> Unit:
+        """Returns the unit of something that each worker takes from its own program."""
+        key = "live", variable.key if variable else id(value)
+        return self._known.get(key) or self._make_live(self._add(Unit("", value, variable=variable), key))
+
+    def _make_live(self, unit: Unit) -> Unit:
+        value, variable = unit.value, unit.variable
+        if isinstance(value, type) and globals_of(value.__module__).get(value.__qualname__) is value:
+            variable = Global(globals_of(value.__module__), value.__qualname__)
+        if variable is None:
+            module, name = getattr(value, "__module__", ""), getattr(value, "__qualname__", type(value).__name__)
+        else:
+            module, name = variable.namespace.get("__name__", ""), variable.name
+        module = stable_module_name(str(module)) or getattr(variable and variable.namespace, "label", "")
+        unit.variable, unit.tree = variable or Global({name: value}, name), None
+        while self._live_keys.setdefault((module, name), unit.variable.key) != unit.variable.key:
+            name += "'"
+        unit.stored = {"kind": "live", "module": module, "name": name}
+        return unit
+
+    def _origin(self, unit: Unit) -> Origin:
+        """Returns the origin of a new unit. Without a variable of a module, it has that of its user."""
+        if unit.variable is None or isinstance(unit.variable.namespace, Cells):
+            return unit.origin
+        is_changed = self.origins.defining(unit.variable).key in self.findings
+        return Origin.CHANGING if is_changed else self.origins.of(unit.variable)
+
+    def _code_unit(self, unit: Unit) -> Unit | None:
+        """Adds the unit of a task, a module, a function, a class, or anything that is installed."""
+        value, project = unit.value, self.project
+        if isinstance(value, (TaskDefinition, WorkflowDefinition)):
+            self.definitions[self._add(unit, kind="value").name] = value
+            unit.stored["rows"] = ConstantTable(self, unit).signature_rows(constants.stand_in(value))
+            return unit
+        if isinstance(value, ModuleType):
+            module = stable_module_name(value.__name__) if project.has_module(value.__name__) else value.__name__
+            return self._add(unit, kind="import", module=module, path="")
+        if isinstance(value, type) and project.has_class(value):
+            return self._class_unit(unit)
+        if project.has_function(value):
+            return self._function_unit(unit)
+        wrapped = inspect.getattr_static(value, "__wrapped__", None) if callable(value) else None
+        if isinstance(wrapped, FunctionType) and project.has_function(inspect.unwrap(wrapped)):
+            return self._wrapper_unit(unit, wrapped)
+        is_code = isinstance(value, type) or inspect.isroutine(value)
+        if (place := next(self._import_places(unit), None)) is not None:
+            key = None if is_code else ("import", *place)
+            return self._known.get(key) or self._add(unit, key, kind="import", module=place[0], path=place[1])
+        return self._make_live(self._add(unit)) if isinstance(value, type) else None
+
+    def _import_places(self, unit: Unit) -> Iterator[tuple[str, str]]:
+        """Yields the installed modules that have an object, each with its name there. Public ones come first."""
+        value = unit.value
+        if unit.variable and self.project.is_foreign((source := self.origins.defining(unit.variable)).namespace):
+            yield source.namespace["__name__"], source.name
+        if not (isinstance(value, type) or inspect.isroutine(value) or type(value).__module__ in _WRAPPERS):
+            return
+        path = str(getattr(value, "__qualname__", None) or getattr(value, "__name__", ""))
+        owner = getattr(value, "__self__", None) or getattr(value, "__objclass__", object)
+        module = str(getattr(value, "__module__", None) or owner.__module__)
+        for name in (module.lstrip("_").partition(".")[0], module):
+            for tried in (path, path.rpartition(".")[2]):
+                found = attribute(sys.modules.get(name), *tried.split("."))
+                if (found is value or (inspect.isroutine(found) and found == value)) and not self.project.has_module(
+                    name
+                ):
+                    yield name, tried
+
+    def _wrapper_unit(self, unit: Unit, wrapped: FunctionType) -> Unit:
+        """Adds the unit of a function of the project under a decorator that is installed."""
+        decorator, options = _CONTEXT_MANAGERS.get(getattr(unit.value, "__code__", None)), None
+        if hasattr(unit.value, "cache_parameters"):
+            decorator, options = functools.lru_cache, unit.value.cache_parameters()
+        self._add(unit, kind="decorated", options=options)
+        if decorator is None:
+            return self._make_live(unit)
+        unit.stored["function"] = self.entry_of(wrapped, None, unit)
+        unit.stored["decorator"] = self.entry_of(decorator, None, unit)
+        return unit
+
+    def _freeze(self, unit: Unit, module: sources.Module, tree: Any, variables: Namespace, closure: Cells) -> None:
+        """Rewrites the tree of a unit, and thereby adds the units that it uses."""
+        unit.source, unit.tree, unit.variables, unit.closure = module, tree, variables, closure
+        unit.module, unit.file = str(variables.get("__name__")), unit.file or str(variables.get("__file__"))
+        key = id(closure if closure or closure.cells else variables)
+        if (number := self._namespace_numbers.setdefault(key, len(self.namespaces))) == len(self.namespaces):
+            self.namespaces.append({"module": stable_module_name(unit.module), "names": {}})
+        unit.stored |= {"namespace": number, "is_lazy": module.has_lazy_annotations}
+        try:
+            unit.tree = References(self, unit).rewritten()
+        except StaysLive:
+            self.findings.add(id(unit.value))
+
+    def _member_unit(self, unit: Unit) -> Unit | None:
+        """Adds the unit of a method or an inner class of a frozen class, which needs the statement around it."""
+        *path, name = unit.value.__qualname__.split(".")
+        owner = attribute(sys.modules.get(unit.value.__module__), *path)
+        if not isinstance(owner, type) or getattr(owner, name, None) is not unit.value:
+            return None
+        self.methods.named.add(name)
+        entry = self.entry_of(owner, None, self._add(unit, kind="member", name=name))
+        unit.stored["owner"] = entry
+        return unit
+
+    def _function_unit(self, unit: Unit) -> Unit:
+        function, code = unit.value, unit.value.__code__
+        if self._member_unit(unit):
+            return unit
+        qualname = re.sub(r"<\w+comp>\.", "", function.__qualname__)  # as from Python 3.12 on
+        self._add(unit, kind="function", name=function.__name__, qualname=qualname).file = code.co_filename
+        found = self.project.function_tree(function)
+        if found is None or id(function) in self.findings:
+            return self._make_live(unit)
+        tree = sources.copied(found[1])
+        closure = Cells(f"{qualname} {unit.variable.name if unit.variable else ''}".strip(), function)
+        if hasattr(tree, "decorator_list"):
+            vars(tree)["first_line_"], tree.decorator_list = sources.first_line(tree), []
+        if found[1] not in found[0].tree.body:
+            _name_defaults(tree, function, closure)
+        unit.origin = min(self._origin(unit), Origin.COMPUTED) if closure else Origin.COMPUTED
+        self._freeze(unit, found[0], tree, function.__globals__, closure)
+        self._add_attributes(unit, {name: it for name, it in vars(function).items() if name != "__type_params__"})
+        return unit
+
+    def _add_attributes(self, unit: Unit, attributes: dict[str, Any]) -> None:
+        unit.origin = Origin.COMPUTED
+        unit.stored["attributes"] = {name: self.entry_of(it, None, unit, True) for name, it in attributes.items()}
+
+    def _class_unit(self, unit: Unit) -> Unit:
+        cls, project = unit.value, self.project
+        generic = vars(cls).get("__pydantic_generic_metadata__") or {}
+        if generic.get("origin"):
+            self._add(unit, kind="generic")
+            unit.stored["rows"] = ConstantTable(self, unit).rows((generic["origin"], generic["args"]))
+            return unit if unit.stored["rows"] else self._make_live(unit)
+        if self._member_unit(unit):
+            return unit
+        self._add(unit, kind="class", qualname=cls.__qualname__).origin = Origin.COMPUTED
+        if id(cls) in self.findings:
+            return self._make_live(unit)
+        if (found := project.class_tree(cls)) is None:  # a call has made it
+            source = self.origins.defining(Global(globals_of(cls.__module__), cls.__name__))
+            is_plain = source.value is cls and self.origins.of(source) is Origin.LITERAL
+            return unit if is_plain and self._freeze_assignment(unit, source) else self._make_live(unit)
+        unit.statement = statement = classes.ClassStatement(cls, *found, project)
+        is_plain_registered = statement.is_registered and not any(map(classes.has_async_methods, project.family(cls)))
+        if is_plain_registered or not statement.can_be_repeated():
+            return self._make_live(unit)
+        closure = Cells(cls.__qualname__)
+        if "<locals>" in cls.__qualname__:  # its statement has read variables of a function that has ended
+            methods = classes.functions_of(cls)
+            closure = Cells(cls.__qualname__, *(it for it in methods if project.has_function(it) and _is_written(it)))
+            closure.update((it.__name__, it) for it in classes.mentioned_classes(cls) if it.__name__ not in closure)
+        self._freeze(unit, found[0], statement.repeatable(), globals_of(cls.__module__), closure)
+        self._add_attributes(unit, statement.missing_attributes())
+        unit.stored["watched"] = list(statement.values)
+        return unit
+
+    def _freeze_assignment(self, unit: Unit, variable: Global) -> bool:
+        """Freezes a type by the statement that has made it. Returns False if there is not exactly one."""
+        statements, module = self.origins.statements(variable), self.project.source(variable.namespace)
+        if module is None or id(unit.value) in self.findings or (tree := constants.type_expression(statements)) is None:
+            return False
+        unit.stored = {"kind": "class" if isinstance(unit.value, type) else "type"}
+        self._freeze(unit, module, sources.copied(tree), variable.namespace, Cells(""))
+        return True
+
+    def _value_unit(self, unit: Unit) -> Unit:
+        value, variable, origin = unit.value, unit.variable, self._origin(unit)
+        is_type, is_table = constants.is_annotation(value), constants.is_table(value)
+        is_frozen = origin is Origin.LITERAL or (unit.is_needed and origin is Origin.COMPUTED)
+        if variable and isinstance(variable.namespace, Cells) and isinstance(value, (list, dict, set)):
+            is_frozen = False  # a list of a test, or the memory of a decorator
+        if not (is_frozen or is_type or is_table or constants.holds_coroutines(value)):
+            return self.live(variable, value)
+        source = variable and self.origins.defining(variable)
+        key = "value", source.key if source and (is_type or constants.is_atom(value)) else id(value)
+        if key in self._known:
+            return self._known[key]
+        self._add(unit, key, kind="value").origin = min(origin, Origin.COMPUTED)
+        if is_type and source and self._freeze_assignment(unit, source):
+            return unit
+        if (rows := ConstantTable(self, unit, source).rows(value)) is None:
+            return self._make_live(unit)
+        if origin is Origin.LITERAL or is_type or is_table:
+            unit.stored["rows"] = rows
+        else:
+            unit.data = rows
+        return unit
+
+    def _add_subclasses(self) -> bool:
+        """Adds the subclasses that the code may ask a class for, to be loaded in their order. Returns whether any."""
+        count = len(self.units)
+        for unit in [it for it in self.units if it.tree and it.statement and "__subclasses__" in self.methods.named]:
+            own = filter(self.project.has_class, type.__subclasses__(unit.value))
+            entries = [self.entry_of(each, None, unit) for each in own]
+            for earlier, later in itertools.pairwise(entries):
+                self.unit(later).stored["after"] = earlier
+            if any(map(self.is_live, entries)):
+                self.findings.add(id(unit.value))
+        return len(self.units) > count
+
+    def _review(self) -> None:
+        """Adds the findings that only all units together show, and the packages."""
+        project, frozen = self.project, [unit for unit in self.units if not self.is_live(unit.name)]
+        modules = {unit.stored["module"]: unit.value for unit in frozen if unit.stored["kind"] == "import"}
+        roots = [unit.variable for unit in self.units if self.is_live(unit.name) and unit.variable]
+        roots += [Global({"": each}, "") for each in modules.values() if isinstance(each, ModuleType)]
+        reach = Reach(roots, project, self.origins)
+        namespaces = [globals_of(each.function.__module__) for each in self.definitions.values()]
+        changed = set(changed_by([*namespaces, *(unit.variables for unit in frozen)], project, self.origins))
+        for unit in frozen:
+            if unit.stored["kind"] == "value" and unit.variable:
+                self.findings |= changed & {self.origins.defining(unit.variable).key}
+            elif isinstance(unit.value, type) and not unit.is_library and unit.stored["kind"] != "import":
+                self._review_class(unit, id(unit.value) in reach.classes or id(unit.value) in changed)
+        packages = {name.partition(".")[0] for name in (*modules, *reach.modules) if not project.has_module(name)}
+        self.packages = packages - sys.stdlib_module_names - {"littlehorse"}
+
+    def _review_class(self, unit: Unit, is_shared: bool) -> None:
+        """Leaves a class to the worker if its program shares or changes it, unless a run awaits its methods."""
+        cls, statement = unit.value, unit.statement
+        is_registered = statement is not None and statement.is_registered
+        has_state = statement is not None and (
+            statement.has_state() or (statement.has_empty_containers() and not unit.is_needed)
+        )
+        if is_shared or is_registered or has_state:
+            family = self.project.family(cls) if is_registered else [cls]
+            if not any(self.has_methods(each, lambda it: isinstance(it, ast.AsyncFunctionDef)) for each in family):
+                outer = attribute(sys.modules[cls.__module__], cls.__qualname__.partition(".")[0])
+                self.findings.add(id(outer if unit.stored["kind"] == "member" else cls))
 
 
-def _assigned_names(variable: Global, user: Unit | None) -> set[str]:
-    """Returns the names that functions of a variable's module declare, in order to assign them."""
-    is_cell = isinstance(variable.namespace, Cells)
-    module = (user.source if user else None) if is_cell else sources.module_of(variable.namespace)
-    return module.declared(ast.Nonlocal if is_cell else ast.Global) if module else set()
+def _is_written(function: FunctionType) -> bool:
+    """Returns whether a function is in the source, rather than made by a dataclass or for annotations."""
+    return not function.__code__.co_filename.startswith("<") and function.__code__.co_name != "__annotate__"
 
 
-def _name_defaults(unit: Unit, function: FunctionType) -> None:
-    """Replaces the defaults of an inner function by names for their values, because its caller has ended."""
-    arguments, values = unit.tree.args, [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
-    places = [
-        (block, index) for block in (arguments.defaults, arguments.kw_defaults) for index, it in enumerate(block) if it
-    ]
+def _name_defaults(tree: Any, function: FunctionType, closure: Cells) -> None:
+    """Replaces the defaults of an inner function by names for their values, because their scope has ended."""
+    values = [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
+    blocks = tree.args.defaults, tree.args.kw_defaults
+    places = [(block, index) for block in blocks for index, each in enumerate(block) if each]
     for number, ((block, index), value) in enumerate(zip(places, values, strict=True)):
         if not isinstance(block[index], ast.Constant):
-            dict.__setitem__(unit.closure, f"_default{number}_", value)  # type: ignore[arg-type]
+            closure.update({f"_default{number}_": value})
             block[index] = ast.copy_location(ast.Name(f"_default{number}_", ast.Load()), block[index])
-
-
-def _mentioned_classes(cls: type) -> list[type]:
-    pending, found = [*cls.__bases__, *inspect.get_annotations(cls).values()], [cls]
-    while pending:
-        each = pending.pop()
-        pending += getattr(each, "__args__", ())
-        found += [each] if isinstance(each, type) and "<locals>" in each.__qualname__ else []
-    return found

@@ -42,7 +42,7 @@ def parameter_names(arguments: ast.arguments) -> list[str]:
     return [each.arg for each in listed if each is not None]
 
 
-def bound_names(statements: Iterable[ast.AST]) -> list[str]:
+def bound_names(statements: Iterable[ast.AST], has_imports: bool = True) -> list[str]:
     """Returns the names that statements bind in their own scope, in the order of the source."""
     nodes = list(own_nodes(*statements))
     inner = {id(name) for loop in nodes if isinstance(loop, ast.comprehension) for name in ast.walk(loop.target)}
@@ -50,7 +50,7 @@ def bound_names(statements: Iterable[ast.AST]) -> list[str]:
     for node in nodes:
         if isinstance(node, ast.Name) and not isinstance(node.ctx, ast.Load) and id(node) not in inner:
             names.append(node.id)
-        elif isinstance(node, ast.alias):
+        elif isinstance(node, ast.alias) and has_imports:
             names.append(node.asname or node.name.partition(".")[0])
         elif isinstance(node, (*SCOPES, ast.ExceptHandler, ast.MatchAs, ast.MatchStar, ast.MatchMapping)):
             names.append(getattr(node, "name", None) or getattr(node, "rest", None))

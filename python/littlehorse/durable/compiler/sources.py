@@ -1,9 +1,10 @@
-"""Finds the syntax trees of functions and classes, and what their modules do with global variables."""
+"""Finds the syntax trees of a project's functions and classes, and what its modules do with global variables."""
 
 from __future__ import annotations
 
 import ast
 import functools
+import importlib.util
 import linecache
 import os
 import site
@@ -14,28 +15,16 @@ from types import FunctionType
 from typing import Any
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+Namespace = Mapping[str, Any]
 
 LIBRARY = "littlehorse.durable.library."
-MUTATORS = frozenset((
+
+_MUTATORS = frozenset((
     "add", "append", "appendleft", "clear", "discard", "extend", "insert", "pop", "popitem", "popleft", "remove",
     "reverse", "setdefault", "sort", "update", "put", "put_nowait",
 ))  # fmt: skip
-
-_PATHS = (
-    *map(sysconfig.get_path, ("stdlib", "purelib", "platlib")),
-    *site.getsitepackages(),
-    site.getusersitepackages(),
-)
-_INSTALLED = tuple(path + os.sep for path in _PATHS)
-
-
-def is_own(module: str, file: str | None, package: str) -> bool:
-    """Returns whether a module is frozen with a workflow of this top-level package, rather than installed."""
-    top = module.partition(".")[0]
-    if file is None or top == "littlehorse":
-        return module.startswith(LIBRARY)
-    is_installed = file.startswith((*_INSTALLED, "<frozen")) or f"{os.sep}site-packages{os.sep}" in file
-    return top == package or not is_installed
+_FOLDERS = (os.path.dirname(os.__file__), sysconfig.get_path("stdlib"), *site.getsitepackages())
+_INSTALLED = ("<frozen", *(folder + os.sep for folder in _FOLDERS))
 
 
 class Module:
@@ -44,66 +33,70 @@ class Module:
     def __init__(self, text: str) -> None:
         self.lines, self.tree = text.splitlines(keepends=True), ast.parse(text)
         self.has_lazy_annotations = any(
-            isinstance(node, ast.ImportFrom)
-            and node.module == "__future__"
-            and "annotations" in [it.name for it in node.names]
+            isinstance(node, ast.ImportFrom) and "annotations" in [it.name for it in node.names]
             for node in self.tree.body
+            if getattr(node, "module", "") == "__future__"
         )
-
-    @functools.cached_property
-    def functions(self) -> dict[tuple[str, int], list[Function]]:
+        self.functions: dict[tuple[str, int], list[Function]] = {}
         """The functions by the name and the first line of their code."""
-        found: dict[tuple[str, int], list[Function]] = {}
-        for node in ast.walk(self.tree):
-            if isinstance(node, Function):
-                found.setdefault((getattr(node, "name", "<lambda>"), first_line(node)), []).append(node)
-        return found
-
-    @functools.cached_property
-    def classes(self) -> list[tuple[str, ast.ClassDef]]:
-        """The classes with their qualified names."""
-        return list(_classes(self.tree, ""))
-
-    @functools.cached_property
-    def _declarations(self) -> list[ast.Global | ast.Nonlocal]:
-        return [node for node in ast.walk(self.tree) if isinstance(node, (ast.Global, ast.Nonlocal))]
-
-    def declared(self, kind: type) -> set[str]:
-        """Returns the names of all `global` or `nonlocal` statements."""
-        return {name for node in self._declarations if isinstance(node, kind) for name in node.names}
-
-    @functools.cached_property
-    def changed(self) -> set[str]:
-        """The names that functions assign as globals, or whose objects they visibly change."""
-        names = self.declared(ast.Global)
-        for function in (each for same in self.functions.values() for each in same):
-            nodes = list(ast.walk(function))
-            own = {it.arg for it in nodes if isinstance(it, ast.arg)}
-            own |= {it.id for it in nodes if isinstance(it, ast.Name) and isinstance(it.ctx, ast.Store)}
-            names |= {root.id for node in nodes if (root := changed_root(node)) is not None} - own
-        return names
-
-    @functools.cached_property
-    def bindings(self) -> dict[str, list[ast.stmt]]:
+        self.classes: dict[str, list[ast.ClassDef]] = {}
+        """The classes by their qualified names."""
+        self.bindings: dict[str, list[ast.stmt]] = {}
         """The statements of the module itself that bind each name, or change its object."""
-        found: dict[str, list[ast.stmt]] = {}
+        self.changes: dict[tuple[str, ...], list[ast.AST]] = {}
+        """The functions that assign a global or visibly change its object, by what `changed_path` returns."""
+        self.declared: dict[type, set[str]] = {ast.Global: set(), ast.Nonlocal: set()}
+        """The names in all statements of these kinds."""
+        self.literals: set[tuple[str, str]] = set()
+        """The names and the representations of the values in all statements such as `x = 1`."""
         for statement in self.tree.body:
-            for node in () if isinstance(statement, (Function, ast.ClassDef)) else ast.walk(statement):
-                root = node if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store) else changed_root(node)
-                name = node.asname or node.name if isinstance(node, ast.alias) else getattr(root, "id", None)
-                if name is not None and statement not in found.setdefault(name, []):
-                    found[name].append(statement)
-        return found
+            for name in dict.fromkeys(path[0] for path in self._index(statement, "")):
+                self.bindings.setdefault(name, []).append(statement)
+
+    def _index(self, node: Any, prefix: str) -> list[tuple[str, ...]]:
+        """Lists the definitions in a node, and returns what it binds or changes in its own scope."""
+        name = getattr(node, "name", "<lambda>")
+        if isinstance(node, ast.Name):
+            return [] if isinstance(node.ctx, ast.Load) else [(node.id,)]
+        if isinstance(node, ast.alias):
+            return [(node.asname or name.partition(".")[0],)]
+        if isinstance(node, (ast.Global, ast.Nonlocal)):
+            self.declared[type(node)].update(node.names)
+        if isinstance(node, (ast.Assign, ast.AnnAssign)) and isinstance(node.value, ast.Constant):
+            target = node.targets[0] if isinstance(node, ast.Assign) else node.target
+            self.literals.add((getattr(target, "id", ""), repr(node.value.value)))
+        is_class, is_function = isinstance(node, ast.ClassDef), isinstance(node, Function)
+        inner = f"{prefix}{name}." if is_class else f"{prefix}{name}.<locals>." if is_function else prefix
+        paths = [path for child in ast.iter_child_nodes(node) for path in self._index(child, inner)]
+        if is_class:
+            self.classes.setdefault(prefix + name, []).append(node)
+        elif is_function:
+            self.functions.setdefault((name, first_line(node)), []).append(node)
+            own = {it[0] for it in paths if len(it) == 1} | {it.arg for it in ast.walk(node.args) if hasattr(it, "arg")}
+            for path in (it for it in paths if it[0] not in own - self.declared[ast.Global]):
+                self.changes.setdefault(path, []).append(node)
+        else:
+            return [*paths, changed] if (changed := changed_path(node)) else paths
+        return [(name,)]
 
 
-def changed_root(node: ast.AST) -> ast.Name | None:
-    """Returns `x` for `x[k] = v`, `x.a = v` and `x.a.append(v)`."""
-    is_store = isinstance(node, (ast.Attribute, ast.Subscript)) and not isinstance(node.ctx, ast.Load)
-    is_mutator = isinstance(node, ast.Call) and getattr(node.func, "attr", "") in MUTATORS
-    owner: Any = node.func if is_mutator and isinstance(node, ast.Call) else node if is_store else None
-    while isinstance(owner, (ast.Attribute, ast.Subscript)):
-        owner = owner.value
-    return owner if isinstance(owner, ast.Name) else None
+def path_of(node: ast.AST) -> tuple[str, ...]:
+    """Returns the names of `a.b.c`; none for any other expression."""
+    if isinstance(node, ast.Attribute):
+        return (*outer, node.attr) if (outer := path_of(node.value)) else ()
+    return (node.id,) if isinstance(node, ast.Name) else ()
+
+
+def changed_path(node: Any) -> tuple[str, ...]:
+    """Returns `x, a` for `x.a = v`, and `x, a, ""` for `x.a[k] = v` and `x.a.append(v)`; nothing for other nodes."""
+    if isinstance(node, ast.Call) and getattr(node.func, "attr", "") in _MUTATORS:
+        node = ast.Subscript(node.func.value, node, ast.Store())  # type: ignore[attr-defined]
+    if not isinstance(node, (ast.Attribute, ast.Subscript)) or isinstance(node.ctx, ast.Load):
+        return ()
+    owner = node
+    while not (path := path_of(owner)) and isinstance(owner, (ast.Attribute, ast.Subscript)):
+        owner = owner.value  # type: ignore[assignment]
+    return (*path, "") if path and owner is not node else path
 
 
 def first_line(node: Any) -> int:
@@ -111,48 +104,102 @@ def first_line(node: Any) -> int:
     return int(min(each.lineno for each in (node, *getattr(node, "decorator_list", ()))))
 
 
-def _classes(parent: ast.AST, prefix: str) -> Iterator[tuple[str, ast.ClassDef]]:
-    for node in ast.iter_child_nodes(parent):
-        if isinstance(node, ast.ClassDef):
-            yield prefix + node.name, node
-            yield from _classes(node, f"{prefix}{node.name}.")
-        elif isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
-            yield from _classes(node, f"{prefix}{node.name}.<locals>.")
-        elif not isinstance(node, ast.expr):
-            yield from _classes(node, prefix)
+def copied(node: Any) -> Any:
+    """Returns a deep copy of a tree, several times faster than `copy` does."""
+    if type(node) is list:
+        return list(map(copied, node))
+    if not isinstance(node, ast.AST):
+        return node
+    twin = ast.AST.__new__(type(node))
+    vars(twin).update({name: copied(value) for name, value in vars(node).items()})
+    return twin
+
+
+def globals_of(module: str) -> dict[str, Any]:
+    """Returns the globals of a module; none unless it is imported."""
+    return getattr(sys.modules.get(module), "__dict__", {})
+
+
+def attribute(owner: Any, *path: str) -> Any:
+    """Returns `owner.a.b`; None if there is none."""
+    return functools.reduce(lambda outer, name: getattr(outer, name, None), path, owner)
 
 
 _parsed = functools.lru_cache(maxsize=256)(Module)
 
 
-def module_of(namespace: Mapping[str, Any], file: str | None = None) -> Module | None:
-    """Returns the source of the module with these globals; None if it cannot be read."""
-    text = "".join(linecache.getlines(file or namespace.get("__file__") or "", dict(namespace)))
-    try:
-        return _parsed(text) if text else None
-    except SyntaxError:  # the file has changed since it was imported
-        return None
+class Project:
+    """The modules that are frozen with a workflow: those of its top-level package, and all that are not installed."""
+
+    def __init__(self, package: str) -> None:
+        self._package = package
+        self._modules: dict[str, Module | None] = {}
+
+    def _has(self, module: str, file: str | None) -> bool:
+        top = module.partition(".")[0]
+        if file is None or top == "littlehorse":
+            return module.startswith(LIBRARY)
+        return top == self._package or not (file.startswith(_INSTALLED) or f"-packages{os.sep}" in file)
+
+    def has_module(self, name: str) -> bool:
+        """Returns whether a module is one of these. It need not have been imported."""
+        top, variables = name.partition(".")[0], globals_of(name)
+        if variables:
+            return self._has(name, variables.get("__file__") or next(iter(variables.get("__path__", ())), None))
+        if top in sys.modules:
+            return top != name and self.has_module(top)
+        found = importlib.util.find_spec(top) if top.isidentifier() else None
+        return found is not None and self._has(top, found.origin if found.has_location else None)
+
+    def has_function(self, value: Any) -> bool:
+        """Returns whether a value is a function of these modules."""
+        is_function = type(value) is FunctionType
+        return is_function and self._has(str(value.__globals__.get("__name__")), value.__code__.co_filename)
+
+    def has_class(self, cls: type) -> bool:
+        """Returns whether a class is from one of these modules."""
+        return cls.__module__ in sys.modules and self.has_module(cls.__module__)
+
+    def is_foreign(self, namespace: Namespace) -> bool:
+        """Returns whether these are the globals of any other module."""
+        name = namespace.get("__name__")
+        return isinstance(name, str) and globals_of(name) is namespace and not self.has_module(name)
+
+    def source(self, namespace: Namespace, file: str | None = None) -> Module | None:
+        """Returns the source of the module with these globals; None if it is foreign or cannot be read."""
+        file = file or namespace.get("__file__") or ""
+        if file not in self._modules:
+            linecache.checkcache(file)
+            text = "" if self.is_foreign(namespace) else "".join(linecache.getlines(file, dict(namespace)))
+            try:
+                self._modules[file] = _parsed(text) if text else None
+            except SyntaxError:  # the file has changed since it was imported
+                self._modules[file] = None
+        return self._modules[file]
+
+    def function_tree(self, function: FunctionType) -> tuple[Module, Function] | None:
+        """Returns the definition of a function; None if it cannot be read."""
+        code = function.__code__
+        module = self.source(function.__globals__, code.co_filename)
+        found = module.functions.get((code.co_name, code.co_firstlineno), []) if module else []
+        if len(found) > 1:  # lambdas in one line: the innermost one that has all instructions
+            starts = [(line, column) for line, _, column, end in code.co_positions() if line and end]
+            found = [each for each in found if starts and _contains(each.body, starts)][:1]
+        return (module, found[0]) if module and found else None
+
+    def class_tree(self, cls: type) -> tuple[Module, ast.ClassDef] | None:
+        """Returns the definition of a class; None if it has none, or if it is unclear which one."""
+        module, name = self.source(globals_of(cls.__module__)), cls.__qualname__
+        found = module.classes.get(name, []) if module else []
+        is_current = "<locals>" in name or attribute(sys.modules.get(cls.__module__), *name.split(".")) is cls
+        return (module, found[0]) if module and len(found) == 1 and is_current else None
+
+    def family(self, cls: type) -> Iterator[type]:
+        """Yields a class, and the project's classes that derive from it."""
+        yield cls
+        for each in filter(self.has_class, type.__subclasses__(cls)):
+            yield from self.family(each)
 
 
-def function_tree(function: FunctionType) -> tuple[Module, Function] | None:
-    """Returns the definition of a function; None if it cannot be read."""
-    code = function.__code__
-    module = module_of(function.__globals__, code.co_filename)
-    found = module.functions.get((code.co_name, code.co_firstlineno), []) if module else []
-    if len(found) > 1:  # lambdas in one line: the innermost one that has all instructions
-        starts = [(line, column) for line, _, column, end in code.co_positions() if line and end and column is not None]
-        spans = [
-            (it, (it.body.lineno, it.body.col_offset), (it.end_lineno, it.end_col_offset))
-            for it in found
-            if isinstance(it, ast.Lambda)
-        ]
-        inside = [span for span in spans if all(span[1] <= start < span[2] for start in starts)]  # type: ignore[operator]
-        found = [max(inside, key=lambda span: span[1])[0]] if inside and starts else []
-    return (module, found[0]) if module and found else None
-
-
-def class_tree(cls: type) -> tuple[Module, ast.ClassDef] | None:
-    """Returns the definition of a class; None if it has none, or if it is unclear which one."""
-    module = module_of(getattr(sys.modules.get(cls.__module__), "__dict__", {}))
-    found = [node for name, node in module.classes if name == cls.__qualname__] if module else []
-    return (module, found[0]) if module and len(found) == 1 else None
+def _contains(node: Any, positions: list[Any]) -> bool:
+    return all((node.lineno, node.col_offset) <= each < (node.end_lineno, node.end_col_offset) for each in positions)
