@@ -1,80 +1,54 @@
-"""Compares generated programs with CPython on servers of its own: `make durable-seeds SEEDS=10000`."""
+"""Compares generated programs with CPython, as simulated runs or on servers of its own."""
 
 import argparse
 import asyncio
 import logging
 import sys
+import tempfile
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Sequence
+from concurrent.futures import ProcessPoolExecutor
 from functools import partial
+from pathlib import Path
 
-from littlehorse.config import LHConfig
-from littlehorse.testing import Server
 from tests.durable.generated.comparison import Finding, Verdict, compare
-from tests.durable.generated.programs import CONCURRENT_SHARE, generate
-from tests.durable.generated.shrinking import Compare, shrink
-
-PROGRAMS_PER_MODULE = 100
-PROGRAMS_PER_SERVER = 1000
-"""Bounds the memory for definitions, of which a server keeps all."""
+from tests.durable.generated.shares import PROGRAMS_PER_PROCESS, PROGRAMS_PER_SERVER, findings_of, on_new_server
+from tests.durable.generated.shrinking import shrink
 
 
-@asynccontextmanager
-async def _new_server() -> AsyncIterator[Compare]:
-    with Server() as server:
-        config = LHConfig()
-        config.load(server.settings)
-        try:
-            yield partial(compare, config=config)
-        finally:
-            await config.aclose()
-
-
-async def _search(seeds: range, concurrent_share: float) -> list[Finding]:
-    """Prints the counts of verdicts, and returns the faults."""
-    counts, faults = Counter[Verdict](), list[Finding]()
-    for first in range(0, len(seeds), PROGRAMS_PER_SERVER):
-        share = seeds[first : first + PROGRAMS_PER_SERVER]
-        async with _new_server() as run:
-            for start in range(0, len(share), PROGRAMS_PER_MODULE):
-                findings = await run(
-                    [generate(it, concurrent_share) for it in share[start : start + PROGRAMS_PER_MODULE]]
-                )
-                counts.update(finding.verdict for finding in findings)
-                faults += [finding for finding in findings if finding.is_fault]
-        listed = ", ".join(f"{counts[verdict]} {verdict.value}" for verdict in Verdict)
-        wrong = sum(fault.verdict is Verdict.REFUSED for fault in faults)
-        print(f"{counts.total()} programs: {listed}; {wrong} of the refused ones should be supported", flush=True)
-    return faults
-
-
-async def _report(faults: Sequence[Finding], shown: int) -> None:
+def _report(faults: Sequence[Finding], shown: int, on_server: bool) -> None:
     """Prints the seeds of each kind of fault, and its shortest programs after shrinking."""
     kinds = defaultdict[str, list[Finding]](list)
     for fault in sorted(faults, key=lambda fault: len(str(fault.program))):
         kinds[f"{fault.verdict.value}: {fault.kind}"].append(fault)
     for kind, found in kinds.items():
         print(f"{len(found)} {kind}; seeds {' '.join(str(fault.program.seed) for fault in found[:20])}", flush=True)
-    async with _new_server() as run:
-        for found in kinds.values():
-            for fault in found[:shown]:
-                print(f"\n{await shrink(fault, run)}", flush=True)
+        print(*(f"    {it.program.seed}: {it.details[-500:]}" for it in found[:10]), sep="\n")
+    logging.disable(logging.CRITICAL)
+    for fault in (each for found in kinds.values() for each in found[:shown]):
+        print(f"\n{shrink(fault, on_new_server if on_server else compare)}", flush=True)
 
 
-async def main() -> int:
+def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.durable.generated", description=__doc__)
     parser.add_argument("--seeds", type=int, default=1000, help="number of programs")
     parser.add_argument("--first", type=int, default=0, help="the first seed")
     parser.add_argument("--shrink", type=int, default=1, help="number of programs to shrink for each kind of fault")
-    parser.add_argument("--concurrent", type=float, default=CONCURRENT_SHARE, help="share of programs with asyncio")
-    arguments = parser.parse_args()
-    logging.getLogger("littlehorse").setLevel(logging.CRITICAL)  # tasks fail on purpose
-    faults = await _search(range(arguments.first, arguments.first + arguments.seeds), arguments.concurrent)
-    if faults:
-        await _report(faults, arguments.shrink)
+    parser.add_argument("--processes", type=int, default=1)
+    parser.add_argument("--server", action="store_true", help="use real servers; odd seeds get no shortcuts")
+    parser.add_argument("--disturb", type=int, default=0, metavar="N", help="restart every Nth server, and kill a worker")
+    given = parser.parse_args()
+    seeds, size = range(given.first, given.first + given.seeds), PROGRAMS_PER_SERVER if given.server else PROGRAMS_PER_PROCESS
+    counts, faults = Counter[Verdict](), list[Finding]()
+    with ProcessPoolExecutor(given.processes, max_tasks_per_child=1) as pool:
+        shares = [seeds[start : start + size] for start in range(0, len(seeds), size)]
+        for findings in pool.map(partial(findings_of, given.server, given.disturb), shares):
+            counts.update(finding.verdict for finding in findings)
+            faults += [finding for finding in findings if finding.is_fault]
+            print(f"{counts.total()} programs:", ", ".join(f"{counts[it]} {it.value}" for it in Verdict), flush=True)
+    _report(faults, given.shrink, given.server)
     return 1 if faults else 0
 
 
 if __name__ == "__main__":
-    sys.exit(asyncio.run(main()))
+    sys.exit(main())

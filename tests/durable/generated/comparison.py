@@ -1,4 +1,4 @@
-"""Executes programs in CPython and on a server, and compares their results, exceptions and calls of tasks."""
+"""Executes programs in CPython and as simulated runs, and compares their results, exceptions and calls of tasks."""
 
 from __future__ import annotations
 
@@ -11,38 +11,41 @@ import sys
 import tempfile
 import traceback
 import warnings
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from littlehorse.client import AsyncClient, RunFailed
-from littlehorse.config import LHConfig
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable import CompileError
-from littlehorse.durable.deployment import Deployment
-from littlehorse.worker import Workers
 from tests.durable.generated.concurrency import RACING
 from tests.durable.generated.library import CALLS
 from tests.durable.generated.programs import Program
 from tests.durable.generated.tree import NUMBER
-
-RUN_SECONDS_MAX = 60
-"""Time after which a run counts as stuck."""
-RUNS_AT_ONCE = 32
+from tests.durable.simulated.reference import in_cpython
+from tests.durable.simulated.runs import Failed, compiled, simulate
+from tests.durable.simulated.schedule import Stuck
+from tests.durable.simulated.workers import Mode
 
 _IMPORTS = """\
-import asyncio, json, math
+import asyncio, itertools, json, math
+from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import replace
 from littlehorse.durable import each, workflow
 from tests.durable.generated.library import *
 
 """
-_numbers = itertools.count()
+_MODES = ((Mode.TRACKED, Mode.RELOADED), (Mode.ALTERNATING, Mode.TRACKED), (Mode.RELOADED, Mode.CACHED))
+"""The modes of the executions of a program, by its seed."""
+
+numbers = itertools.count()
+
+Calls = list[tuple[str, int, str]]
 
 
 class Verdict(enum.Enum):
@@ -64,52 +67,22 @@ class Finding:
 
     @property
     def is_fault(self) -> bool:
-        return self.verdict is Verdict.DIFFERENT or (self.verdict is Verdict.REFUSED and not self.program.is_doubtful)
+        return self.verdict is not Verdict.EQUAL
 
     def __str__(self) -> str:
         return f"{str(self.program).rstrip()}\n# {self.verdict.value}: {self.details}"
 
 
-@dataclass(frozen=True)
-class Execution:
-    """What can be observed of one execution."""
-
-    ending: str
-    calls: dict[str, list[tuple[int, str]]]
-    """The calls of tasks in each lane whose progress does not depend on timing."""
-
-
-async def compare(programs: Sequence[Program], config: LHConfig) -> list[Finding]:
-    """Returns a finding for each program. All of them are one module, and run concurrently."""
-    numbers = [next(_numbers) for _ in programs]
-    sources = [
-        str(program.tree).replace(NUMBER, str(number)) for program, number in zip(programs, numbers, strict=True)
-    ]
-    findings: dict[int, Finding] = {}
-    functions: dict[str, Callable[..., Any]] = {}
-    with imported("\n".join(sources)) as module:
-        workflows = {index: getattr(module, f"main_{number}") for index, number in enumerate(numbers)}
-        for index, workflow in workflows.items():
-            if failure := _deploy(programs[index], workflow, config, functions):
-                findings[index] = failure
-        deployed = [index for index in workflows if index not in findings]
-        slots = asyncio.Semaphore(RUNS_AT_ONCE)
-
-        async def check(index: int) -> None:
-            async with slots:
-                findings[index] = await _compare(programs[index], workflows[index], vars(module), client)
-
-        if deployed:
-            async with Workers(functions, config), AsyncClient(config) as client:
-                await asyncio.gather(*map(check, deployed))
-    return [findings[index] for index in range(len(programs))]
+def compare(programs: Sequence[Program]) -> list[Finding]:
+    """Returns a finding for each program."""
+    return list(map(_compare, programs))
 
 
 @contextmanager
 def imported(source: str) -> Iterator[ModuleType]:
     """Imports functions from a file, since the compiler reads their source."""
     with tempfile.TemporaryDirectory() as folder:
-        path = Path(folder) / f"generated_{next(_numbers)}.py"
+        path = Path(folder) / f"generated_{next(numbers)}.py"
         path.write_text(_IMPORTS + source, encoding="utf-8")
         spec = importlib.util.spec_from_file_location(path.stem, path)
         assert spec is not None
@@ -127,64 +100,62 @@ def compile_quietly(source: str, file: str) -> Any:
         return compile(source, file, "exec", dont_inherit=True)
 
 
-def _deploy(
-    program: Program, workflow: Any, config: LHConfig, functions: dict[str, Callable[..., Any]]
-) -> Finding | None:
-    """Deploys a workflow and adds its task functions, or returns why that has failed."""
-    try:
-        deployment = Deployment([workflow])
-        deployment.register(config)
-        functions.update(deployment.task_functions())
-    except CompileError as error:
+def finding_of(program: Program, error: Exception) -> Finding:
+    """Returns the finding for a refusal or a crash."""
+    if isinstance(error, CompileError):
         return Finding(program, Verdict.REFUSED, re.sub(r"`[^`]*`|\d+", "", error.reason), str(error))
-    except Exception as error:
-        place = traceback.extract_tb(error.__traceback__)[-1]
-        details = "".join(traceback.format_exception(error, limit=-4))
-        return Finding(program, Verdict.DIFFERENT, f"{type(error).__name__} in {place.name}", details)
-    return None
+    kind = f"{type(error).__name__} in {traceback.extract_tb(error.__traceback__)[-1].name}"
+    return Finding(program, Verdict.DIFFERENT, kind, "".join(traceback.format_exception(error, limit=-4)))
 
 
-async def _compare(program: Program, workflow: Any, names: dict[str, Any], client: AsyncClient) -> Finding:
-    async def on_server(*arguments: Any) -> Any:
-        return await (await client.start(workflow, *arguments)).result(timeout=RUN_SECONDS_MAX)
-
-    for index, inputs in enumerate(program.inputs):
-        # The part after the colon decides which tasks fail.
-        lanes = [f"{next(_numbers)}:{program.seed}.{index}" for _ in range(2)]
-        expected, found = await asyncio.gather(
-            _observe(lanes[0], workflow(lanes[0], *eval(f"[{inputs}]", names))),
-            _observe(lanes[1], on_server(lanes[1], *eval(f"[{inputs}]", names))),
-        )
-        if expected != found:
-            return Finding(program, Verdict.DIFFERENT, *_difference(expected, found, inputs))
+def _compare(program: Program) -> Finding:
+    with imported(str(program.tree).replace(NUMBER, "0")) as module, warnings.catch_warnings(action="ignore"):
+        try:
+            compiled(module.main_0)
+            for index, (inputs, mode) in enumerate(zip(program.inputs, itertools.cycle(_MODES[program.seed % 3]))):
+                lane, seed, left = f":{program.seed}.{index}", 2 * program.seed + index, list[Any]()
+                arguments = partial(eval, f"[{lane!r}, {inputs}]", vars(module))
+                expected = _observe(partial(in_cpython, module.main_0, *arguments(), seed=seed, left=left))
+                found = _observe(partial(simulate, module.main_0, *arguments(), seed=seed, mode=mode))
+                if left:  # the run lets these asyncio tasks clean up
+                    del found[1][len(expected[1]) :]
+                if expected != found:
+                    kind, details = difference(expected, found)
+                    return Finding(program, Verdict.DIFFERENT, kind, f"with ({inputs}), {mode.value}: {details}")
+        except Exception as error:
+            return finding_of(program, error)
     return Finding(program, Verdict.EQUAL)
 
 
-async def _observe(lane: str, call: Awaitable[Any]) -> Execution:
+def _observe(execute: Callable[[], Any]) -> tuple[str, Calls]:
+    CALLS.clear()
     try:
-        result = await call
-        ending = f"returns {sorted(result) if isinstance(result, set) else result!r}"
-    except RunFailed as error:
-        ending = _ending_of(error)
-    except Exception as error:
-        ending = f"raises {class_name(type(error))}: {str(error)!r}"
-    lanes = [name for name in CALLS if name.partition("/")[0] == lane]
-    calls = {name.removeprefix(lane): CALLS.pop(name) for name in lanes}
-    return Execution(ending, {name: found for name, found in calls.items() if RACING not in name})
+        ending = returning(execute())
+    except Failed as error:
+        ending = failing(error.failure["classes"], error.failure["text"])
+    except Stuck:
+        ending = "is stuck"
+    except (Exception, asyncio.CancelledError) as error:
+        if execute.func is simulate:  # type: ignore[attr-defined]
+            raise
+        ending = failing([class_name(type(error))], str(error))
+    return ending, [call for call in CALLS.ordered if RACING not in call[0]]
 
 
-def _ending_of(error: RunFailed) -> str:
-    return f"raises {error.classes[0]}: {error.text!r}" if error.classes else f"fails {error}"
+def returning(result: Any) -> str:
+    return f"returns {sorted(result) if isinstance(result, set) else result!r}"
 
 
-def _difference(expected: Execution, found: Execution, inputs: str) -> tuple[str, str]:
+def failing(classes: Sequence[str], text: str) -> str:
+    return f"raises {classes[0]}: {text!r}" if classes else f"fails: {text}"
+
+
+def difference(expected: tuple[str, Calls], found: tuple[str, Calls]) -> tuple[str, str]:
     """Returns the kind and the description of the first difference."""
-    endings = f"with ({inputs}) CPython {expected.ending}, the server {found.ending}"
-    if found.ending.startswith("fails"):
-        return "the run fails without a Python exception", endings
-    for lane in sorted(expected.calls.keys() | found.calls.keys()):
-        pairs = itertools.zip_longest(expected.calls.get(lane, ()), found.calls.get(lane, ()))
-        for position, (one, other) in enumerate(pairs):
-            if one != other:
-                return "outcome", f"{endings}; call {position} in lane{lane} is {one} in CPython, {other} on the server"
+    endings = f"CPython {expected[0]}, the run {found[0]}"
+    if found[0].startswith("fails"):
+        return re.sub(r"\d+", "", found[0])[:70], endings
+    for position, (one, other) in enumerate(itertools.zip_longest(expected[1], found[1])):
+        if one != other:
+            return "outcome", f"{endings}; call {position} is {one} in CPython, {other} in the run"
     return "outcome", endings

@@ -88,7 +88,7 @@ class Concurrency:
         result, index, item, slots = (self._make.name() for _ in range(4))
         lane, before = f"{self._lane(scope)} + '.' + str({index})", ""
         call = f"pass_int({lane}, -1, {item})"
-        if self._draw.random() < 0.7 and not scope.nesting:  # a semaphore inside a block is refused
+        if self._draw.random() < 0.7:
             limited = f"limited_{NUMBER}_{len(self.definitions)}"
             self.definitions.append(
                 clause(

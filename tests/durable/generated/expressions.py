@@ -47,7 +47,7 @@ class Scope:
     is_in_f_string: bool = False
     is_in_handler: bool = False
     may_alias: bool = False
-    """Whether any object may be changed in place. Such a program may be refused."""
+    """Whether any object may be changed in place."""
 
     def plus(self, *variables: Variable) -> Scope:
         names = {variable.name for variable in variables}
@@ -57,11 +57,12 @@ class Scope:
 class Expressions:
     """The source of the expressions, names and sites of one program."""
 
-    def __init__(self, draw: random.Random) -> None:
-        self._draw = draw
+    def __init__(self, draw: random.Random, is_simple: bool = False) -> None:
+        """Most expressions of a simple program are variables and literals, for which the server has shortcuts."""
+        self._draw, self._is_simple = draw, is_simple
         self._sites = itertools.count(1)
         self._names = itertools.count(1)
-        self._call_share = draw.choice((0.0, 0.15, 0.4))
+        self._call_share = 0 if is_simple else draw.choice((0.0, 0.15, 0.4))
 
     def begin_function(self) -> None:
         """Begins to use the same names again, so that the variables of functions collide unless they are kept apart."""
@@ -76,7 +77,7 @@ class Expressions:
     def value(self, kind: str, scope: Scope, depth: int = DEPTH_MAX, is_stored: bool = True) -> Node:
         """Returns an expression. If it `is_stored`, it shares no object with a variable that is changed in place."""
         found, draw = TYPES[kind], self._draw
-        if depth <= 0 or draw.random() < (0.5 if scope.may_alias else 0.3):
+        if depth <= 0 or draw.random() < (0.8 if self._is_simple else 0.5 if scope.may_alias else 0.3):
             names = [it.name for it in scope.variables if it.type == kind and not (is_stored and it.is_owner)]
             return Node(kind, (draw.choice(names if names and draw.random() < 0.8 else found.literals),))
         choice = draw.random()

@@ -9,7 +9,7 @@ Placeholders, each followed by the name of a type:
 | `&` | a variable that the statement changes |
 
 Strings have single quotes and f-strings double quotes, since Python 3.11 cannot nest equal quotes. No form multiplies
-two unbounded integers: a run fails beyond 64 bits, by design.
+two unbounded integers: the argument of a task has 64 bits.
 """
 
 from dataclasses import dataclass
@@ -288,53 +288,3 @@ CAUGHT = _forms("""
     KeyError ¦ IndexError ¦ ValueError ¦ ZeroDivisionError ¦ ArithmeticError ¦ OSError ¦ TimeoutError
     Throttled ¦ TypeError ¦ (CardDeclined, ValueError) ¦ (LookupError, RuntimeError, ZeroDivisionError)
 """)
-
-DOUBTFUL = _forms("""
-    a = [$int]; b = a; b.append($int); show(a)
-    a = [$int]; b = a; a += [$int]; show(b)
-    a = [$int]; b = a; a = a + [$int]; show(b)
-    a = [$int]; b = a if $bool else [1]; a[0] = 9; show(b)
-    a = [$int]; b = a or [1]; b.clear(); show(a)
-    a = [$int]; b = [a, a]; b[0].append(1); show(b)
-    a = [[0]] * 2; a[0].append($int); show(a)
-    a = [$int]; b = Order(Item('a', 1), a); a.append(2); show(b)
-    a = Order(Item('a', $int)); b = a.first; b.count += 1; show(a)
-    a = Order(Item('a', $int)); b = replace(a, discount=1); b.sizes.append(1); show(a)
-    a = Item('a', $int); b = [a]; a.count = 9; show(b)
-    a = [Item('a', $int)]; b = list(a); b[0].count = 9; show(a)
-    a = [Item('a', $int)]; b = sorted(a, key=lambda c: c.count); b[0].count = 9; show(a)
-    a = [Item('a', $int)]; for b in a: b.count += 1; show(a)
-    a = {'a': [$int]}; b = a['a']; b.append(1); show(a)
-    a = {'a': [$int]}; a.get('a', []).append(1); show(a)
-    a = {'a': [$int]}; a.setdefault('b', []).append(1); show(a)
-    a = b = [$int]; a.append(1); show(b)
-    a = [$int, 2, 3]; for b in a: a.pop(); show(a)
-    a = {'a': $int}; for b in a: a['b'] = 1; show(a)
-    a = [$int, 2]; b = len(a) + a.pop() + len(a); show(b)
-    a = [$int]; await grow(a); show(a)
-    a = [$int]; grow_now(a); show(a)
-    a = [$int]; b = await same(a); b.append(1); show(a)
-    a = [$int]; b = same_now(a); b.append(1); show(a)
-    a = [$int]; b = list(a); show(a is b)
-    if $bool: a = $int; show(a)
-    for a in range($int % 2): pass; show(a)
-    a = $int; del a; show(a)
-    a = $int; a = a / 2; show(a)
-    a = $int; if $bool: a = 0.5; show(a)
-    a: float = $int; show(a)
-    a = 0; a += $float; show(a)
-    a = $int if $bool else $str; show(a)
-    a = [$int, $float, $bool]; show(a)
-    a = max($int, $float); show(a)
-    a = $bool or $int; show(a)
-    a = Item('a', 1, $int); show(a.price)
-    a = $int ** ($int % 3 - 1) if $bool else 1; show(a > 0)
-    a = {$int: $str, 2: 'b'}; show(a)
-    a = ($int, $str); show(a)
-    a = {$int % 5, 2}; show(sorted(a))
-    a = (b for b in @ints); show(sum(a) + sum(a))
-    a = 1e308 * $float * 100; show(a)
-    a = 1; b = a + (a := $int) + a; show(b)
-    a = []; for b in range(2): a.append(lambda: note(lane, -1, str(b))); for c in a: await c()
-""")
-"""Statements that may be refused but must not differ. `; ` separates lines, and `show` passes a value to a task."""

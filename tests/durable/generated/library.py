@@ -7,6 +7,8 @@ number of earlier calls, so it behaves alike in CPython and on a server.
 
 import zlib
 from collections import defaultdict
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from datetime import date, timedelta
 from decimal import Decimal
@@ -17,9 +19,20 @@ from pydantic import BaseModel
 
 from littlehorse.durable import task
 
-CALLS: defaultdict[str, list[tuple[int, str]]] = defaultdict(list)
-"""The site and the argument of each call, by lane."""
-CALLS_MAX = 500
+
+class _Calls:
+    """The site and the argument of each call."""
+
+    def __init__(self) -> None:
+        self.clear()
+
+    def clear(self) -> None:
+        self.by_lane = defaultdict[str, list[tuple[int, str]]](list)
+        self.ordered: list[tuple[str, int, str]] = []
+
+
+CALLS = _Calls()
+CALLS_MAX = 200
 """Number of calls in a lane after which all fail."""
 FAILURE_PERCENT = 3
 RISKY_SITE_MIN = 1000
@@ -121,9 +134,80 @@ async def same(values: list[int]) -> list[int]:
     return values
 
 
+async def grow_each(*lists: list[int]) -> None:
+    list(map(grow_now, lists))
+
+
+async def spread(first: int, /, *others: int, **named: int) -> str:
+    return f"{first} {others} {named}"
+
+
+def chain_of(error: BaseException | None) -> list[Any]:
+    """Describes an exception with its causes."""
+    if error is None:
+        return []
+    return [repr(error), error.__suppress_context__, chain_of(error.__cause__), chain_of(error.__context__)]
+
+
+class Ledger:
+    """A plain class that awaits in its methods, as a context manager and as an iterator."""
+
+    def __init__(self, lane: str, first: int, suppresses: bool = False) -> None:
+        self.lane, self.entries, self.__suppresses = lane, [first], suppresses
+
+    @property
+    def total(self) -> int:
+        return sum(self.entries)
+
+    async def add(self, amount: int) -> int:
+        self.entries.append(await pass_int(self.lane, -1, amount))
+        return len(self.entries)
+
+    async def add_twice(self, amount: int) -> int:
+        return await self.add(amount) + await self.add(amount + 1)
+
+    async def __aenter__(self) -> "Ledger":
+        await self.add(0)
+        return self
+
+    async def __aexit__(self, cls: Any, error: Any, traceback: Any) -> bool:
+        await note(self.lane, 1, f"{error!r} {self.entries}")
+        return self.__suppresses and isinstance(error, Exception)
+
+    def __aiter__(self) -> "Ledger":
+        return self
+
+    async def __anext__(self) -> int:
+        if await self.add(1) > self.entries[0] + 1:
+            raise StopAsyncIteration
+        return self.total
+
+
+@contextmanager
+def noting(notes: list[str], suppresses: bool) -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        notes.append(repr(error))
+        if not suppresses:
+            raise
+
+
+@asynccontextmanager
+async def leased(lane: str, suppresses: bool) -> AsyncIterator[int]:
+    try:
+        yield await pass_int(lane, -1, 1)
+    except PaymentError as error:
+        if not suppresses:
+            raise SoldOut(await pass_str(lane, -1, str(error))) from error
+    finally:
+        await note(lane, 2, "released")
+
+
 def _record(lane: str, site: int, value: object) -> None:
-    calls = CALLS[lane]
+    calls = CALLS.by_lane[lane]
     calls.append((site, repr(value)))
+    CALLS.ordered.append((lane, *calls[-1]))
     if len(calls) > CALLS_MAX:
         raise RuntimeError("too many calls")
     draw = zlib.crc32(f"{lane.partition(':')[2]} {site} {sum(call[0] == site for call in calls)}".encode())

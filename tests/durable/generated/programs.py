@@ -6,17 +6,18 @@ import random
 import re
 from dataclasses import dataclass
 
+from tests.durable.generated import snippets
 from tests.durable.generated.concurrency import Concurrency
 from tests.durable.generated.expressions import Expressions, Function, Scope, Variable
-from tests.durable.generated.forms import DOUBTFUL, FREQUENT, MUTABLE, TYPES
+from tests.durable.generated.forms import FREQUENT, MUTABLE, TYPES
 from tests.durable.generated.statements import Statements
 from tests.durable.generated.tree import MODULE, NUMBER, Node, block, clause, statement
 
-DOUBTFUL_SHARE = 0.05
-"""Share of programs that begin with one of `forms.DOUBTFUL`."""
-ALIASING_SHARE = 0.1
+SIMPLE_SHARE = 0.2
+"""Share of programs for which the server has many shortcuts."""
+ALIASING_SHARE = 0.5
 """Share of programs that change any object in place."""
-CONCURRENT_SHARE = 0.25
+CONCURRENT_SHARE = 0.4
 EXECUTIONS = 2
 """Number of executions of a program, each with its own inputs and failures of tasks."""
 _MAIN_LENGTHS = (1, 2, 2, 2, 3, 3, 4, 6)
@@ -32,24 +33,23 @@ class Program:
     """The functions. The workflow to start is `main_NUMBER`."""
     inputs: tuple[str, ...] = ("",)
     """The arguments after the lane as source text, for each execution."""
-    is_doubtful: bool = False
-    """Whether it may be refused."""
 
     def __str__(self) -> str:
         return f"# seed {self.seed}, inputs {' and '.join(f'({it})' for it in self.inputs)}\n{self.tree}"
 
 
-def generate(seed: int, concurrent_share: float = CONCURRENT_SHARE) -> Program:
-    """Returns the program of a seed. It depends on nothing else."""
+def generate(seed: int, concurrent_share: float = CONCURRENT_SHARE, may_race: bool = True) -> Program:
+    """Returns the program of a seed. Unless it `may_race`, its effects do not depend on the order of outcomes."""
     draw = random.Random(seed)
-    expressions = Expressions(draw)
-    statements = Statements(draw, expressions)
+    is_simple = draw.random() < SIMPLE_SHARE
+    expressions = Expressions(draw, is_simple)
+    statements = Statements(draw, expressions, is_simple)
     concurrency = Concurrency(draw, expressions, statements)
-    is_doubtful, is_concurrent = draw.random() < DOUBTFUL_SHARE, draw.random() < concurrent_share
-    may_alias = not is_concurrent and draw.random() < ALIASING_SHARE
+    is_concurrent = not is_simple and draw.random() < concurrent_share
+    may_alias = not is_simple and (may_race or not is_concurrent) and draw.random() < ALIASING_SHARE
     if is_concurrent:
         statements.compound += concurrency.rules
-    names = [f"helper_{NUMBER}_{index}" for index in range(draw.choice((0, 0, 0, 1, 1, 2)))]
+    names = [f"helper_{NUMBER}_{index}" for index in range(0 if is_simple else draw.choice((0, 0, 0, 1, 1, 2)))]
     names += [f"child_{NUMBER}"] if is_concurrent and draw.random() < 0.4 else []
     draw.shuffle(names)
     functions: list[Function] = []
@@ -62,26 +62,30 @@ def generate(seed: int, concurrent_share: float = CONCURRENT_SHARE) -> Program:
         parameters = tuple(Variable(expressions.name(), kind) for kind in kinds)
         function = Function(name, tuple(kinds), draw.choice(FREQUENT))
         scope = Scope(function.result, parameters, tuple(functions), nesting=0 if is_main else 1, may_alias=may_alias)
-        first = [statements.doubtful(scope, draw.choice(DOUBTFUL))] if is_main and is_doubtful else []
+        first = []
+        if is_main and not is_simple:
+            forms = snippets.RACING if is_concurrent and may_race else snippets.SEQUENTIAL
+            statements.compound += [lambda inner: statements.snippet(inner, draw.choice(forms))] * 8  # noqa: B023
+            first.append(statements.snippet(scope, draw.choice(forms))[0])
         length = draw.choice(_MAIN_LENGTHS) if is_main else draw.randint(1, 2)
-        body, scope = statements.sequence(scope, length + (3 if may_alias else 0))
+        body, scope = statements.sequence(scope, length + may_alias)
         shown = [statements.show(variable) for variable in _assigned(scope, body)] if is_main else []
         last = statement("return ", expressions.value(function.result, scope))
         definitions.append(clause(_signature(function, parameters), block(*first, *body, *shown, last), "\n\n"))
         functions.append(function)
     literals = [TYPES[kind].literals for kind in functions[-1].parameters]
     inputs = tuple(", ".join(draw.choice(choices) for choices in literals) for _ in range(EXECUTIONS))
-    return Program(seed, Node(MODULE, (*concurrency.definitions, *definitions)), inputs, is_doubtful or may_alias)
+    return Program(seed, Node(MODULE, (*concurrency.definitions, *definitions)), inputs)
 
 
-def only_doubtful(form: str) -> Program:
-    """Returns a program that has nothing but one of `forms.DOUBTFUL`."""
-    draw = random.Random(form)
+def only(snippet: str) -> Program:
+    """Returns a program that has nothing but one of `snippets.py`."""
+    draw = random.Random(snippet)
     expressions = Expressions(draw)
     parameters = tuple(Variable(expressions.name(), kind) for kind in ("int", "bool", "float"))
-    body = Statements(draw, expressions).doubtful(Scope("int", parameters), form)
+    body, _ = Statements(draw, expressions).snippet(Scope("int", parameters), snippet)
     head = _signature(Function(f"main_{NUMBER}", (), "int"), parameters)
-    return Program(0, clause(head, block(body, statement("return 0"))), ("3, True, 0.5", "-2, False, 2.0"), True)
+    return Program(0, clause(head, block(body, statement("return 0"))), ("3, True, 0.5", "-2, False, 2.0"))
 
 
 def _assigned(scope: Scope, body: list[Node]) -> list[Variable]:

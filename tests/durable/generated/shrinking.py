@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from tests.durable.generated.comparison import Finding, compile_quietly
@@ -14,16 +14,16 @@ from tests.durable.generated.tree import NUMBER, reductions
 
 CANDIDATES_AT_ONCE = 6
 CANDIDATES_MAX = 400
-"""Number of programs that are tried for one fault. Each costs a deployment."""
+"""Number of programs that are tried for one fault."""
 
-Compare = Callable[[Sequence[Program]], Awaitable[list[Finding]]]
+Compare = Callable[[Sequence[Program]], list[Finding]]
 
 
-async def shrink(finding: Finding, compare: Compare) -> Finding:
+def shrink(finding: Finding, compare: Compare) -> Finding:
     """Returns the finding of the shortest program that was found to have the same kind of fault."""
     tried: set[str] = set()
     while len(tried) < CANDIDATES_MAX and (candidates := _candidates(finding.program, tried)):
-        same = [it for it in await compare(candidates) if (it.verdict, it.kind) == (finding.verdict, finding.kind)]
+        same = [it for it in compare(candidates) if (it.verdict, it.kind) == (finding.verdict, finding.kind)]
         finding = same[0] if same else finding
     return finding
 
@@ -60,7 +60,7 @@ def _is_complete(function: ast.AsyncFunctionDef) -> bool:
                 read.add(name)
             case ast.arg(arg=name) | ast.MatchAs(name=str(name)) | ast.ExceptHandler(name=str(name)):
                 bound.add(name)
-            case ast.AsyncFunctionDef(name=name):
+            case ast.AsyncFunctionDef(name=name) | ast.FunctionDef(name=name) | ast.ClassDef(name=name):
                 bound.add(name)
     changed = {id(node.target) for node in ast.walk(function) if isinstance(node, ast.AugAssign)}
     stored = (node for node in ast.walk(function) if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store))

@@ -7,9 +7,10 @@ import re
 from collections.abc import Callable
 from dataclasses import replace
 
-from tests.durable.generated import forms
+from tests.durable.generated import forms, snippets
 from tests.durable.generated.expressions import Expressions, Scope, Variable
 from tests.durable.generated.forms import FREQUENT, MUTABLE, TYPES
+from tests.durable.generated.library import RISKY_SITE_MIN
 from tests.durable.generated.tree import CLAUSE, STATEMENT, Node, block, clause, statement
 
 NESTING_MAX = 3
@@ -24,7 +25,7 @@ Rule = Callable[[Scope], Result | None]
 class Statements:
     """The source of the statements of one program."""
 
-    def __init__(self, draw: random.Random, expressions: Expressions) -> None:
+    def __init__(self, draw: random.Random, expressions: Expressions, is_simple: bool = False) -> None:
         self._draw = draw
         self._make = expressions
         self.simple: list[Rule] = [
@@ -32,14 +33,18 @@ class Statements:
             self._swap, self._assertion, self._narrowing,
         ]  # fmt: skip
         self.compound: list[Rule] = [*[self._if, self._try] * 3, self._for, self._for, self._while, self._match]
-        self.compound += [self._saga, self._closure, self._suppression]
+        if is_simple:
+            self.simple = [*[self._call] * 4, self._assignment, self._assignment, self._declaration]
+        else:
+            self.compound += [self._saga, self._closure, self._suppression]
+            self.compound += [lambda scope: self.snippet(scope, draw.choice(snippets.SEQUENTIAL))] * 12
 
     def sequence(self, scope: Scope, count: int) -> tuple[list[Node], Scope]:
         """Returns statements, and the scope after them."""
         found: list[Node] = []
         while len(found) < count:
             is_compound = scope.nesting < NESTING_MAX and self._draw.random() < 0.45 - 0.1 * scope.nesting
-            simple = self.simple + [self._declaration, self._change] * (8 if scope.may_alias else 0)
+            simple = self.simple + [self._declaration, self._change] * (3 if scope.may_alias else 0)
             if result := self._draw.choice(self.compound if is_compound else simple)(scope):
                 found.append(result[0])
                 scope = result[1]
@@ -56,12 +61,28 @@ class Statements:
         """Returns a call that records the value of a variable and never fails."""
         return statement(f"await pass_{variable.type}(lane, -1, {variable.name})")
 
-    def doubtful(self, scope: Scope, form: str) -> Node:
-        """Returns the statements of one of `forms.DOUBTFUL`."""
-        names = {letter: self._make.name() for letter in "abc"}
-        form = re.sub(r"(?<![\w'])[abc](?![\w'])", lambda it: names[it[0]], form)
-        form = re.sub(r"show\((.*)\)$", r"await note(lane, -1, str(\1))", form).replace("; ", "\n")
-        return self._make.fill(STATEMENT, form, scope, 1)[0]
+    def snippet(self, scope: Scope, form: str) -> Result:
+        """Returns the statements of one of `snippets.py`."""
+        names = {letter: self._make.name() for letter in "ABCDEFGH"}
+        form = re.sub(r"\b[A-H]\b", lambda it: names[it[0]], form)
+        form = re.sub(r"show\((.*)\)$", r"await note(lane, -1, repr(\1))", form, flags=re.MULTILINE)
+        form = form.replace("safe(", "pass_int(lane, -1, ")
+        form = re.sub(r"risky\(", lambda _: f"pass_int(lane, {RISKY_SITE_MIN + self._make.site(scope)}, ", form)
+        parts: list[str | Node] = []
+        for piece in re.split(r"(\n *BODY|\n *INNER)", form):
+            if piece.strip() not in ("BODY", "INNER"):
+                parts += self._make.fill(STATEMENT, piece, scope, 1)[0].parts
+                continue
+            inner = replace(scope, nesting=max(scope.nesting, 1))
+            if piece.strip() == "INNER":
+                variables = tuple(replace(it, is_assignable=False) for it in scope.variables)
+                inner = replace(inner, variables=variables, result="int", loops=0, is_in_handler=False)
+            depth = piece.count(" ") // 4
+            body = self.body(inner) if depth else clause("\n", self.sequence(inner, 1)[0][0])
+            for _ in range(depth - 1):
+                body = block(body)
+            parts.append(body)
+        return statement(*parts), scope
 
     def _jump(self, scope: Scope) -> Node:
         error = self._draw.choice(forms.RAISED)
@@ -157,9 +178,10 @@ class Statements:
             replace(it, is_assignable=False) if it.is_owner and it.name in read else it for it in scope.variables
         )
         inner = replace(scope, variables=kept, loops=scope.loops + 1).plus(*bound)
-        # A list may grow through an alias in each round. Then the task ends the loop, after CALLS_MAX calls.
-        colon = ":\n    await note(lane, -1, '')" if scope.may_alias else ":"
-        return statement("for ", head, colon, self.body(inner, 0.1), *self._else(scope, 0.25)), scope
+        start, colon, name = "for ", ":", self._make.name()
+        if scope.may_alias:  # a list may grow through an alias in each round
+            start, colon = f"{name} = 0\nfor ", f":\n    if ({name} := {name} + 1) > 4:\n        break"
+        return statement(start, head, colon, self.body(inner, 0.1), *self._else(scope, 0.25)), scope
 
     def _while(self, scope: Scope) -> Result | None:
         if scope.loops >= LOOPS_MAX:

@@ -15,7 +15,7 @@ from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from tests.durable.simulated.runs import completed
 from tests.durable.simulated.schedule import Open, Schedule, Stuck
 
-_call_task = TaskDefinition.__call__
+_call_task, _call_workflow = TaskDefinition.__call__, WorkflowDefinition.__call__
 
 
 class _Work(asyncio.Future[Any]):
@@ -108,18 +108,22 @@ async def _operation(definition: Any, /, *args: Any, **kwargs: Any) -> Any:
     return await loop.start(lambda: in_cpython(definition, *args, seed=loop.seed, **kwargs))
 
 
-def in_cpython(definition: WorkflowDefinition[..., Any], /, *args: Any, seed: int | None = None, **kwargs: Any) -> Any:
-    """Returns the result of a workflow that leaves no asyncio task behind, or raises its exception or Stuck."""
+def in_cpython(
+    definition: WorkflowDefinition[..., Any], /, *args: Any, seed: int | None = None, left: Any = None, **kwargs: Any
+) -> Any:
+    """Returns the result of a workflow, or raises its exception or Stuck. The list `left` gets the tasks that remain."""
     loop = _Loop(seed)
     with (
         mock.patch.object(TaskDefinition, "__call__", _operation),
         mock.patch.object(WorkflowDefinition, "__call__", _operation),
     ):
-        main = loop.create_task(definition.function(*args, **kwargs), context=contextvars.Context())
+        main = loop.create_task(_call_workflow(definition, *args, **kwargs), context=contextvars.Context())
         try:
             loop.run_until_idle()
             while not main.done():
                 loop.advance(main.done)
             return main.result()
         finally:
+            if left is not None:
+                left += asyncio.all_tasks(loop)
             loop.close()

@@ -1,0 +1,138 @@
+"""Compares programs with CPython on a real server. Their effects must not depend on the order of outcomes.
+
+As a program, it executes the activations of the workflows in a file: `python -m ...on_server FILE`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import os
+import subprocess
+import sys
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+from unittest import mock
+
+from littlehorse.client import AsyncClient, RunFailed
+from littlehorse.config import LHConfig
+from littlehorse.definitions.spec_extensions import class_name
+from littlehorse.durable.compiler import shortcuts
+from littlehorse.durable.deployment import Deployment
+from littlehorse.worker import Workers
+from tests.durable.generated import comparison
+from tests.durable.generated.comparison import Calls, Finding, Verdict
+from tests.durable.generated.concurrency import RACING
+from tests.durable.generated.library import CALLS
+from tests.durable.generated.programs import Program
+from tests.durable.generated.tree import NUMBER
+from tests.support.driver import ServerProcess
+
+RUN_SECONDS_MAX = 240
+"""Time after which a run counts as stuck. The activation of a killed worker waits for its timeout."""
+RUNS_AT_ONCE = 32
+
+
+def _deployment(workflow: Any) -> Deployment:
+    """Compiles a workflow. One with an odd number gets no shortcuts."""
+    with mock.patch.object(shortcuts, "IS_ENABLED", int(workflow.__name__.removeprefix("main_")) % 2 == 0):
+        return Deployment([workflow])
+
+
+async def compare(programs: Sequence[Program], config: LHConfig, disturbed: ServerProcess | None = None) -> list[Finding]:
+    """Returns a finding for each program. With `disturbed`, that server restarts, and a worker is killed."""
+    numbers = [2 * next(comparison.numbers) + program.seed % 2 for program in programs]
+    source = "\n".join(str(it.tree).replace(NUMBER, str(number)) for it, number in zip(programs, numbers, strict=True))
+    findings: dict[int, Finding] = {}
+    functions: dict[str, Callable[..., Any]] = {}
+    slots = asyncio.Semaphore(RUNS_AT_ONCE)
+
+    async def check(index: int) -> None:
+        async with slots:
+            findings[index] = await _compare(programs[index], workflows[index], vars(module), client)
+
+    with comparison.imported(source) as module:
+        workflows = [getattr(module, f"main_{number}") for number in numbers]
+        for index, workflow in enumerate(workflows):
+            try:
+                (deployment := _deployment(workflow)).register(config)
+                functions.update(deployment.task_functions())
+            except Exception as error:
+                findings[index] = comparison.finding_of(programs[index], error)
+        served = {name: it for name, it in functions.items() if not (disturbed and _is_activation(name))}
+        async with Workers(served, config), AsyncClient(config) as client, asyncio.TaskGroup() as group:
+            if disturbed is not None:
+                group.create_task(_disturb(disturbed, module, lambda: len(findings) / len(programs)))
+            for index in (each for each in range(len(programs)) if each not in findings):
+                group.create_task(check(index))
+    return [findings[index] for index in range(len(programs))]
+
+
+def _is_activation(task_def: str) -> bool:
+    return task_def.endswith("-python-step")
+
+
+async def _disturb(server: ServerProcess, module: ModuleType, progress: Callable[[], float]) -> None:
+    """Has another process execute the activations, and kills it once. Then restarts the server."""
+
+    async def reach(share: float) -> None:
+        while progress() < share:  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+
+    host, _, port = server.address.rpartition(":")
+    command = [sys.executable, "-m", __name__, str(module.__file__)]
+    for share in (0.25, 1):
+        with subprocess.Popen(command, env=os.environ | {"LHC_API_HOST": host, "LHC_API_PORT": port}) as worker:
+            try:
+                if share == 1:
+                    await reach(0.5)
+                    await asyncio.to_thread(lambda: (server.terminate(), server.start()))
+                await reach(share)
+            finally:
+                worker.kill()
+
+
+async def _compare(program: Program, workflow: Any, names: dict[str, Any], client: AsyncClient) -> Finding:
+    async def on_server(*arguments: Any) -> Any:
+        return await (await client.start(workflow, *arguments)).result(timeout=RUN_SECONDS_MAX)
+
+    for index, inputs in enumerate(program.inputs):
+        # The part after the colon decides which tasks fail.
+        lanes = [f"{next(comparison.numbers)}:{program.seed}.{index}" for _ in range(2)]
+        expected, found = await asyncio.gather(
+            _observe(lanes[0], workflow(lanes[0], *eval(f"[{inputs}]", names))),
+            _observe(lanes[1], on_server(lanes[1], *eval(f"[{inputs}]", names))),
+        )
+        if expected != found:
+            kind, details = comparison.difference(expected, found)
+            return Finding(program, Verdict.DIFFERENT, kind, f"with ({inputs}): {details}")
+    return Finding(program, Verdict.EQUAL)
+
+
+async def _observe(lane: str, call: Awaitable[Any]) -> tuple[str, Calls]:
+    """Returns the ending, and the calls lane by lane."""
+    try:
+        ending = comparison.returning(await call)
+    except RunFailed as error:
+        ending = comparison.failing(error.classes, error.text if error.classes else str(error))
+    except Exception as error:
+        ending = comparison.failing([class_name(type(error))], str(error))
+    lanes = sorted(name for name in CALLS.by_lane if name.partition("/")[0] == lane and RACING not in name)
+    return ending, [(name.removeprefix(lane), *each) for name in lanes for each in CALLS.by_lane.pop(name)]
+
+
+async def _serve(file: Path) -> None:
+    sys.path.append(str(file.parent))
+    functions: dict[str, Callable[..., Any]] = {}
+    for name, workflow in vars(importlib.import_module(file.stem)).items():
+        with suppress(Exception):  # the parent reports a program that cannot be compiled
+            functions.update(_deployment(workflow).task_functions() if name.startswith("main_") else {})
+    async with Workers({name: it for name, it in functions.items() if _is_activation(name)}, LHConfig()):
+        await asyncio.Future()
+
+
+if __name__ == "__main__":
+    asyncio.run(_serve(Path(sys.argv[1])))

@@ -1,0 +1,45 @@
+"""Compares a range of seeds in a process of its own."""
+
+import asyncio
+import logging
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from tests.durable.generated.comparison import Finding, compare
+from tests.durable.generated.programs import Program, generate
+
+PROGRAMS_PER_PROCESS = 250
+"""Bounds the memory for code, of which a process keeps all."""
+PROGRAMS_PER_SERVER = 100
+
+
+def on_new_server(programs: Sequence[Program], is_disturbed: bool = False) -> list[Finding]:
+    from littlehorse.config import LHConfig  # simulated runs need no gRPC
+    from tests.durable.generated import on_server
+    from tests.support.driver import ServerProcess
+
+    async def run() -> list[Finding]:
+        config, (host, _, port) = LHConfig(), server.address.rpartition(":")
+        config.load({"LHC_API_HOST": host, "LHC_API_PORT": port})
+        try:
+            return await on_server.compare(programs, config, server if is_disturbed else None)
+        finally:
+            await config.aclose()
+
+    with tempfile.TemporaryDirectory() as folder:
+        server = ServerProcess(Path(folder) / "data", "--shards", "1")
+        try:
+            server.start()
+            return asyncio.run(run())
+        finally:
+            server.kill()
+
+
+def findings_of(on_server: bool, disturbed_every: int, seeds: range) -> list[Finding]:
+    logging.disable(logging.CRITICAL)  # tasks fail on purpose
+    programs = [generate(seed, may_race=not on_server) for seed in seeds]
+    is_disturbed = disturbed_every > 0 and seeds.start // PROGRAMS_PER_SERVER % disturbed_every == 0
+    return on_new_server(programs, is_disturbed) if on_server else compare(programs)
+
+
