@@ -1,6 +1,7 @@
 """Compares a range of seeds in a process of its own."""
 
 import asyncio
+import gc
 import logging
 import tempfile
 from collections.abc import Sequence
@@ -38,6 +39,7 @@ def on_new_server(programs: Sequence[Program], is_disturbed: bool = False) -> li
 
 def findings_of(on_server: bool, disturbed_every: int, seeds: range) -> list[Finding]:
     logging.disable(logging.CRITICAL)  # tasks fail on purpose
+    gc.set_threshold(50_000, 20, 100)  # syntax trees make the collector slow
     programs = [generate(seed, may_race=not on_server) for seed in seeds]
     is_disturbed = disturbed_every > 0 and seeds.start // PROGRAMS_PER_SERVER % disturbed_every == 0
     return on_new_server(programs, is_disturbed) if on_server else compare(programs)

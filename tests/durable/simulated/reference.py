@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import copy
 import itertools
 import math
+import sys
+import traceback
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 from unittest import mock
 
@@ -15,20 +19,21 @@ from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from tests.durable.simulated.runs import completed
 from tests.durable.simulated.schedule import Open, Schedule, Stuck
 
-_call_task, _call_workflow = TaskDefinition.__call__, WorkflowDefinition.__call__
+_call_workflow = WorkflowDefinition.__call__
 
 
 class _Work(asyncio.Future[Any]):
     """A task or a child run. One that has begun takes time to stop."""
 
     operation: Open
-    has_begun = False
+    has_begun = is_late = False
     message: Any = None
 
     def cancel(self, msg: Any = None) -> bool:
         if self.done() or not self.has_begun:
             return super().cancel(msg)
         self.operation.is_stopping, self.message = True, msg
+        self.is_late |= any(frame.f_code.co_name == "_on_timeout" for frame, _ in traceback.walk_stack(sys._getframe()))
         return True
 
     def end(self, outcome: tuple[Any, BaseException | None] | None) -> None:
@@ -104,8 +109,23 @@ async def _operation(definition: Any, /, *args: Any, **kwargs: Any) -> Any:
     loop: Any = asyncio.get_running_loop()
     args, kwargs = copy.deepcopy((args, kwargs))
     if isinstance(definition, TaskDefinition):
-        return await loop.start(lambda: completed(_call_task(definition, *args, **kwargs)))
-    return await loop.start(lambda: in_cpython(definition, *args, seed=loop.seed, **kwargs))
+        work = loop.start(lambda: completed(definition._call(partial(definition.function, *args, **kwargs))))
+    else:
+        work = loop.start(lambda: in_cpython(definition, *args, seed=loop.seed, **kwargs))
+    result = await work
+    if work.is_late:
+        raise asyncio.CancelledError
+    if work.operation.is_stopping:  # work that was done counts, and the next await is cancelled instead
+        task: Any = asyncio.current_task()
+        task.cancel(work.message)
+        task.uncancel()
+    return result
+
+
+def _discard(coroutine: Any) -> None:
+    """Ends a coroutine now rather than during a later test. Without a loop, its cleanup starts nothing."""
+    with contextlib.suppress(BaseException):
+        coroutine.close()
 
 
 def in_cpython(
@@ -124,6 +144,9 @@ def in_cpython(
                 loop.advance(main.done)
             return main.result()
         finally:
+            remaining = asyncio.all_tasks(loop)
+            for task in remaining:
+                _discard(task.get_coro())
             if left is not None:
-                left += asyncio.all_tasks(loop)
+                left += remaining
             loop.close()

@@ -39,7 +39,7 @@ class Fleet:
         self.changes: list[StateChange] = []
         self._mode, self._count = mode, 0
         shares = {Mode.RELOADED: [False], Mode.ALTERNATING: [True, False]}.get(mode, [True])
-        self._programs = [Program(code.bundle, code, shares_classes=each) for each in shares]
+        self.programs = [Program(code.bundle, code, shares_classes=each) for each in shares]
         self._states: dict[int, RunState] = {}
 
     @contextmanager
@@ -55,7 +55,7 @@ class Fleet:
     def activate(self, request: ActivationRequest) -> ActivationResult:
         """Executes an activation, and stores its change."""
         self._count += 1
-        worker = self._count % len(self._programs)
+        worker = self._count % len(self.programs)
         state = self._states[worker] = self._state(worker)
         request.state = state.id
         result = activate(state, request)
@@ -67,7 +67,7 @@ class Fleet:
         return result
 
     def _state(self, worker: int) -> RunState:
-        program, state = self._programs[worker], self._states.get(worker)
+        program, state = self.programs[worker], self._states.get(worker)
         if not self.changes:
             return RunState(program)
         is_dropped = self._mode is Mode.RELOADED or (self._mode is Mode.TRACKED and self._count % 7 == 0)

@@ -16,9 +16,13 @@ def own_nodes(*roots: ast.AST | None) -> Iterator[ast.AST]:
     pending = [root for root in reversed(roots) if root is not None]
     while pending:
         yield (node := pending.pop())
-        body: Any = node.body if isinstance(node, SCOPES) else ()
-        inner = set(map(id, body if isinstance(body, (list, tuple)) else [body]))
-        pending += reversed([child for child in ast.iter_child_nodes(node) if id(child) not in inner])
+        for name in reversed(node._fields):
+            if name == "body" and isinstance(node, SCOPES):
+                continue
+            if type(part := getattr(node, name, None)) is list:
+                pending += [each for each in reversed(part) if isinstance(each, ast.AST)]
+            elif isinstance(part, ast.AST) and name != "ctx":
+                pending.append(part)
 
 
 def body_of(node: Any) -> list[Any]:

@@ -167,8 +167,9 @@ class Task(Future):
         if self.done():
             return False
         touch(self).cancels += 1
+        self.value = msg
         if self.waiter is None or not self.waiter.cancel(msg):
-            self.must_cancel, self.value = True, msg
+            self.must_cancel = True
         return True
 
     def cancelling(self) -> int:

@@ -163,7 +163,7 @@ def _class_parts(cls: type) -> list[Any]:
     module = getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__)
     members = {
         name: member
-        for name, member in vars(cls).items()
+        for name, member in sorted(vars(cls).items())
         if name not in _DERIVED_MEMBERS and type(member) is not types.MemberDescriptorType
     }
     head = module, cls.__qualname__, type(cls) is abc.ABCMeta, vars(cls).get("__slots__"), cls.__bases__

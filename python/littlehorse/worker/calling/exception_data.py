@@ -159,7 +159,7 @@ class _Writer:
         """
         own, received = _public(_attributes(error)), vars(error).get(RECEIVED)
         skipped = {*sent, *(vars(type(error)) if received else ())}
-        is_text = list(map(type, error.args)) == [str] and error.args[0] == text_of(error)
+        is_text = list(map(type, error.args)) == [str] and error.args[0] == text_of(error) != ""
         attributes: dict[str, Any] = {} if is_text else {"args": error.args}
         if isinstance(error, BaseExceptionGroup):
             attributes, skipped = {"message": error.message}, skipped | {"split", "subgroup"}

@@ -10,7 +10,7 @@ from littlehorse.durable.compiler.names import COMPREHENSIONS, SCOPES, own_nodes
 
 _CONSUMERS = frozenset((
     "all", "any", "dict", "extend", "frozenset", "join", "list", "max", "min", "next", "set", "sorted", "sum", "tuple",
-    "update", "Counter", "each", "deque",
+    "update", "Counter", "deque",
 ))  # fmt: skip
 """Functions that do not keep their first argument, which therefore stays a native generator."""
 
@@ -28,7 +28,7 @@ class Comprehensions(ast.NodeTransformer):
             return node
         if isinstance(node, ast.Starred):
             self._consumed.add(node.value)
-        if isinstance(node, ast.Call) and getattr(node.func, "id", getattr(node.func, "attr", "")) in _CONSUMERS:
+        if isinstance(node, ast.Call) and _name(node) in _CONSUMERS and not suspends(*node.args[1:], *node.keywords):
             self._consumed.update(node.args[:1])
         if not isinstance(node, COMPREHENSIONS):
             return self.generic_visit(node)
@@ -49,6 +49,10 @@ class Comprehensions(ast.NodeTransformer):
         self.functions += [it for each in assigned for it in statements("if False: N = None", node, N=each)]
         call = f"{name}(_rt_.aiter(S))" if first.is_async else f"{name}(_rt_.iterate(S))"
         return expression(call if is_lazy else f"await {call}", node, S=source)
+
+
+def _name(call: ast.Call) -> str:
+    return str(getattr(call.func, "id", getattr(call.func, "attr", "")))
 
 
 def _loops(node: Any) -> list[Any]:

@@ -9,11 +9,14 @@ from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.names import own_nodes
 
 
-def _reads(node: ast.AST) -> set[str]:
-    names = {it.id for it in ast.walk(node) if isinstance(it, ast.Name) and isinstance(it.ctx, ast.Load)}
-    return names | {
-        it.target.id for it in ast.walk(node) if isinstance(it, ast.AugAssign) and isinstance(it.target, ast.Name)
-    }
+def _reads(statement: ast.AST) -> set[str]:
+    names = set()
+    for node in ast.walk(statement):
+        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load):
+            names.add(node.id)
+        elif isinstance(node, ast.AugAssign) and isinstance(node.target, ast.Name):
+            names.add(node.target.id)
+    return names
 
 
 def successors(statement: ast.AST) -> Iterator[int]:
@@ -25,37 +28,41 @@ def successors(statement: ast.AST) -> Iterator[int]:
                 yield int(operands[0 if kind == "jump" else 1] or 0)
 
 
-def _live_before(statement: ast.AST, after: set[str], live: list[set[str]]) -> set[str]:
-    jumps = {name for block in successors(statement) for name in live[block]}
-    if isinstance(statement, ast.Assign):
-        targets = [it for target in statement.targets for it in getattr(target, "elts", [target])]
-        return after - {it.id for it in targets if isinstance(it, ast.Name)} | _reads(statement)
-    return (set() if isinstance(statement, ast.Return) else after) | _reads(statement) | jumps
+def _flow(block: list[ast.stmt]) -> tuple[set[str], dict[int | None, set[str]]]:
+    """Returns what a block reads before assigning it, and what it has assigned when it continues at each other one.
+
+    None stands for the end of a handler, which continues the action that it has interrupted.
+    """
+    read, assigned, exits = set[str](), set[str](), dict[int | None, set[str]]()
+    for statement in block:
+        read |= _reads(statement) - assigned
+        is_handler_end = isinstance(statement, ast.Return) and isinstance(statement.value, ast.Call)
+        for label in (None,) if is_handler_end else successors(statement):
+            exits.setdefault(label, set(assigned))
+        if isinstance(statement, ast.Return):
+            break
+        if isinstance(statement, ast.Assign):
+            targets = [it for target in statement.targets for it in getattr(target, "elts", [target])]
+            assigned |= {it.id for it in targets if isinstance(it, ast.Name)}
+    return read, exits
 
 
 def find_live_variables(function: Blocks) -> None:
     """Sets `live` of all sites."""
-    live: list[set[str]] = [set() for _ in function.blocks]
-    # A `finally` block continues wherever something has left its `try`.
-    leaving = {
-        block
-        for number, body in enumerate(function.blocks)
-        for it in body
-        for block in successors(it)
-        if any(kind == "finally" for kind, _ in function.handlers_of.get(number, ()))
+    flows = list(map(_flow, function.blocks))
+    leaving = {  # a `finally` block continues wherever something has left its `try`
+        label
+        for number, handlers in function.handlers_of.items()
+        if any(kind == "finally" for kind, _ in handlers)
+        for label in flows[number][1]
+        if label is not None
     }
-    is_changed = True
-    while is_changed:
-        is_changed = False
-        for number, block in reversed(list(enumerate(function.blocks))):
-            handlers = [label for _, label in function.handlers_of.get(number, ()) if label is not None]
-            names: set[str] = set()
-            for statement in reversed(block):
-                names = _live_before(statement, names, live)
-                if isinstance(statement, ast.Return) and isinstance(statement.value, ast.Call):
-                    names = names.union(*(live[each] for each in leaving))
-            names = names.union(*(live[label] for label in handlers))
-            is_changed |= names != live[number]
-            live[number] = names
+    live = [set(read) for read, _ in flows]
+    size = -1
+    while size < (size := sum(map(len, live))):
+        for number, (_, exits) in reversed(list(enumerate(flows))):
+            for label, assigned in exits.items():
+                live[number] |= set().union(*(live[each] for each in (leaving if label is None else [label]))) - assigned
+            live[number].update(*(live[it] for _, it in function.handlers_of.get(number, ()) if it is not None))
     for number, site in function.sites.items():
         site.live = frozenset(live[number] & {*function.locals, *function.temporaries})

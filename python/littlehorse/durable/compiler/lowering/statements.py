@@ -10,6 +10,7 @@ from typing import Any
 from littlehorse.durable.compiler.lowering.expressions import Expressions
 from littlehorse.durable.compiler.lowering.templates import expression, statements
 from littlehorse.durable.compiler.names import SCOPES, own_nodes, static_value, suspends
+from littlehorse.durable.library.substitutes import substitute
 
 _WITH = """\
 MANAGER = E
@@ -173,7 +174,7 @@ class Statements(Expressions):
         """Returns whether an expression calls a global or local generator function by its name."""
         function = getattr(source, "func", None)
         if hasattr(function, "static_") or not isinstance(function, ast.Name):
-            return inspect.isgeneratorfunction(static_value(function))
+            return inspect.isgeneratorfunction(value := static_value(function)) and substitute(value) is value
         return function.id in self.generators
 
     def _with(self, node: Any) -> None:
