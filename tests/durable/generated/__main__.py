@@ -1,15 +1,12 @@
 """Compares generated programs with CPython, as simulated runs or on servers of its own."""
 
 import argparse
-import asyncio
 import logging
 import sys
-import tempfile
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
-from pathlib import Path
 
 from tests.durable.generated.comparison import Finding, Verdict, compare
 from tests.durable.generated.shares import PROGRAMS_PER_PROCESS, PROGRAMS_PER_SERVER, findings_of, on_new_server
@@ -36,9 +33,14 @@ def main() -> int:
     parser.add_argument("--shrink", type=int, default=1, help="number of programs to shrink for each kind of fault")
     parser.add_argument("--processes", type=int, default=1)
     parser.add_argument("--server", action="store_true", help="use real servers; odd seeds get no shortcuts")
-    parser.add_argument("--disturb", type=int, default=0, metavar="N", help="restart every Nth server, and kill a worker")
+    parser.add_argument(
+        "--disturb", type=int, default=0, metavar="N", help="restart every Nth server, and kill a worker"
+    )
     given = parser.parse_args()
-    seeds, size = range(given.first, given.first + given.seeds), PROGRAMS_PER_SERVER if given.server else PROGRAMS_PER_PROCESS
+    seeds, size = (
+        range(given.first, given.first + given.seeds),
+        PROGRAMS_PER_SERVER if given.server else PROGRAMS_PER_PROCESS,
+    )
     counts, faults = Counter[Verdict](), list[Finding]()
     with ProcessPoolExecutor(given.processes, max_tasks_per_child=1) as pool:
         shares = [seeds[start : start + size] for start in range(0, len(seeds), size)]

@@ -42,7 +42,9 @@ def _deployment(workflow: Any) -> Deployment:
         return Deployment([workflow])
 
 
-async def compare(programs: Sequence[Program], config: LHConfig, disturbed: ServerProcess | None = None) -> list[Finding]:
+async def compare(
+    programs: Sequence[Program], config: LHConfig, disturbed: ServerProcess | None = None
+) -> list[Finding]:
     """Returns a finding for each program. With `disturbed`, that server restarts, and a worker is killed."""
     numbers = [2 * next(comparison.numbers) + program.seed % 2 for program in programs]
     source = "\n".join(str(it.tree).replace(NUMBER, str(number)) for it, number in zip(programs, numbers, strict=True))

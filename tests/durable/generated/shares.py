@@ -43,5 +43,3 @@ def findings_of(on_server: bool, disturbed_every: int, seeds: range) -> list[Fin
     programs = [generate(seed, may_race=not on_server) for seed in seeds]
     is_disturbed = disturbed_every > 0 and seeds.start // PROGRAMS_PER_SERVER % disturbed_every == 0
     return on_new_server(programs, is_disturbed) if on_server else compare(programs)
-
-

@@ -23,7 +23,10 @@ from tests.durable.generated.comparison import imported
 from tests.durable.simulated.runs import SimulatedRun
 from tests.durable.simulated.workers import Mode
 
-FILES = (*(f"test_asyncio/test_{it}" for it in ("taskgroups", "timeouts", "locks", "queues", "waitfor")), "test_contextlib_async")
+FILES = (
+    *(f"test_asyncio/test_{it}" for it in ("taskgroups", "timeouts", "locks", "queues", "waitfor")),
+    "test_contextlib_async",
+)
 
 _ASSERTIONS = unittest.TestCase()
 _WORKFLOW = """
@@ -52,18 +55,18 @@ class _Raises:
 class Case:
     """Stands for `unittest.TestCase`, whose context managers a run cannot store."""
 
-    async def asyncSetUp(self) -> None: ...  # noqa: N802
+    async def asyncSetUp(self) -> None: ...
 
     def __getattr__(self, name: str) -> Any:
         return getattr(_ASSERTIONS, name)
 
-    def subTest(self, *_: Any, **__: Any) -> Any:  # noqa: N802
+    def subTest(self, *_: Any, **__: Any) -> Any:
         return nullcontext()
 
-    def assertRaises(self, expected: Any, *call: Any, **named: Any) -> Any:  # noqa: N802
+    def assertRaises(self, expected: Any, *call: Any, **named: Any) -> Any:
         return self.assertRaisesRegex(expected, "", *call, **named)
 
-    def assertRaisesRegex(self, expected: Any, pattern: str, *call: Any, **named: Any) -> Any:  # noqa: N802
+    def assertRaisesRegex(self, expected: Any, pattern: str, *call: Any, **named: Any) -> Any:
         if not call:
             return _Raises(expected, pattern)
         with _Raises(expected, pattern):
@@ -90,6 +93,10 @@ def _members(cls: ast.ClassDef, classes: dict[str, ast.ClassDef]) -> list[ast.st
     return [*(member for base in bases for member in _members(base, classes)), *cls.body]
 
 
+def _is_called(function: Any, test: str) -> bool:
+    return bool(function.name in (f"{test} asyncSetUp make_tasks") and function.name != "setUp")
+
+
 def adapted(path: Path) -> Iterator[Adapted]:
     """Yields the tests of a file. Each gets a class of its own, so that no other test is frozen with it."""
     tree = ast.parse(path.read_text(encoding="utf-8"))
@@ -103,8 +110,12 @@ def adapted(path: Path) -> Iterator[Adapted]:
         for test in tests:
             test.decorator_list = [it for it in test.decorator_list if ast.unparse(it) != "_async_test"]
             method, cls = ast.unparse(test), ast.parse("class Adapted(Case): pass").body[0]
-            used = [it for it in members if it not in tests and not isinstance(it, ast.ClassDef | ast.Expr)]
-            needed = [it for it in used if re.search(getattr(it, "name", ""), f"{method} asyncSetUp make_tasks")]
+            used = [it for it in members if it not in tests and not isinstance(it, ast.Expr)]
+            needed = [
+                it
+                for it in used
+                if not isinstance(it, ast.FunctionDef | ast.AsyncFunctionDef) or _is_called(it, method)
+            ]
             vars(cls)["body"] = [*needed, test]
             main = _WORKFLOW.format(wait="await " * isinstance(test, ast.AsyncFunctionDef), name=test.name)
             module = f"from {__name__} import Case\n{shared}\n{ast.unparse(cls)}\n{main}"
@@ -115,7 +126,10 @@ def _reload(program: Any) -> None:
     """Replaces all objects of the current run by those that their rows give. Only the loop keeps its identity."""
     loop, name_of, entry = scope.loop, program.name_of, program.entry
     root = [{name: getattr(loop, name) for name in Loop.__slots__}, scope.ready, scope.moved]
-    names = {"name_of": lambda it: "loop" if it is loop else name_of(it), "entry": lambda it: loop if it == "loop" else entry(it)}
+    names = {
+        "name_of": lambda it: "loop" if it is loop else name_of(it),
+        "entry": lambda it: loop if it == "loop" else entry(it),
+    }
     with mock.patch.dict(vars(program), names):
         rows = json.loads(json.dumps(Heap(program).write_all(root)))
         slots, scope.ready, scope.moved = loading.load(Heap(program), {int(at): row for at, row in rows.items()})

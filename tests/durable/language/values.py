@@ -15,6 +15,7 @@ from contextvars import ContextVar
 from datetime import datetime, timedelta
 from decimal import Decimal
 from fractions import Fraction
+from http import HTTPMethod
 from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -125,7 +126,7 @@ async def sharing_and_cycles() -> str:
 async def loops_over_mappings() -> str:
     ordered, seen = OrderedDict(a=1, b=2, c=3), list[Any]()
     ordered.move_to_end("a")
-    for source in (ordered, ordered.items(), ordered.values(), Doubling(a=1, b=2).items(), Counter("ab")):
+    for source in (ordered, ordered.items(), ordered.values(), Doubling(a=1, b=2).items(), Counter("ab"), HTTPMethod):
         seen += [(item, await echo(1)) for item in source]
     seen += [(key, await echo(1)) for key in reversed(ordered)]
     for table in (ordered, dict(ordered)):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import abc
 import decimal
 import functools
 import sys
@@ -87,15 +88,26 @@ def asynccontextmanager(function: Any) -> Any:
     return functools.wraps(function)(lambda *args, **kwargs: _AsyncContext(function, args, kwargs))
 
 
-class AbstractAsyncContextManager:
+class AbstractAsyncContextManager(abc.ABC):
+    __slots__ = ()
+
     def __class_getitem__(cls, item: Any) -> Any:
         return cls
 
     async def __aenter__(self) -> Any:
         return self
 
+    @abc.abstractmethod
+    async def __aexit__(self, *error: Any) -> Any:
+        return None
 
-class nullcontext:  # noqa: N801
+    @classmethod
+    def __subclasshook__(cls, other: type) -> Any:
+        has_methods = getattr(other, "__aenter__", None) and getattr(other, "__aexit__", None)
+        return bool(has_methods) if cls is AbstractAsyncContextManager else NotImplemented
+
+
+class nullcontext:
     def __init__(self, enter_result: Any = None) -> None:
         self.enter_result = enter_result
 
@@ -112,7 +124,7 @@ class nullcontext:  # noqa: N801
         return None
 
 
-class aclosing:  # noqa: N801
+class aclosing:
     def __init__(self, thing: Any) -> None:
         self.thing = thing
 
@@ -123,7 +135,7 @@ class aclosing:  # noqa: N801
         await self.thing.aclose()
 
 
-class localcontext:  # noqa: N801
+class localcontext:
     def __init__(self, ctx: decimal.Context | None = None, **fields: Any) -> None:
         self._context = (ctx or decimal.getcontext()).copy()
         for name, value in fields.items():

@@ -82,7 +82,7 @@ def pairwise(iterable: Any, /) -> Iterator[Any]:
         before = item
 
 
-class islice:  # noqa: N801
+class islice:
     def __init__(self, iterable: Any, /, *bounds: Any) -> None:
         given = slice(*bounds)
         if given.step == 0 or any(it is not None and operator.index(it) < 0 for it in bounds):
@@ -129,7 +129,7 @@ def zip_longest(*iterables: Any, fillvalue: Any = None) -> Iterator[Any]:
         yield tuple(fillvalue if item is END else item for item in row)
 
 
-class groupby:  # noqa: N801
+class groupby:
     """`_item` was read but not handed out, and `_key` is its key. `_groups` counts the groups so far."""
 
     def __init__(self, iterable: Any, key: Any = None) -> None:

@@ -12,7 +12,7 @@ import time
 from typing import Any
 
 from littlehorse.durable import primitives as direct
-from littlehorse.durable.library import contexts, iterators, predicates, locks, primitives, tasks, timeouts
+from littlehorse.durable.library import contexts, iterators, locks, predicates, primitives, tasks, timeouts
 from littlehorse.durable.machine import runtime
 
 

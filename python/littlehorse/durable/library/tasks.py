@@ -58,6 +58,12 @@ def _error_of(future: Future) -> BaseException | None:
     return future.cancelled_error() if future.cancelled() else future.exception()
 
 
+def _outcome_of(future: Future) -> Any:
+    if future.cancelled():
+        return CancelledError("" if future.value is None else future.value)
+    return future.result() if future.exception() is None else future.exception()
+
+
 class _Gathering(Future):
     __slots__ = ("children", "is_cancelled", "left", "returns_exceptions")
 
@@ -90,9 +96,7 @@ class _Gathering(Future):
         elif not self.left and self.is_cancelled:
             self.set_exception(child.cancelled_error() if child.cancelled() else CancelledError())
         elif not self.left:
-            errors = [_error_of(each) for each in self.children]
-            pairs = zip(self.children, errors, strict=True)
-            self.set_result([each.result() if error is None else error for each, error in pairs])
+            self.set_result([_outcome_of(each) for each in self.children])
 
 
 def gather(*coros_or_futures: Any, return_exceptions: bool = False) -> Future:

@@ -7,6 +7,7 @@ import gc
 import itertools
 import operator
 from collections import Counter, OrderedDict, defaultdict
+from types import GeneratorType
 from typing import Any, NoReturn, Self
 
 from littlehorse.durable.machine.tracking import Tracked, touch
@@ -123,4 +124,6 @@ def iterate(iterable: Any) -> Any:
         return KeyCursor(iterable, "keys")
     if cls in VIEWS:
         return KeyCursor(gc.get_referents(iterable)[0], VIEWS[cls])
-    return iter(touch(iterable))
+    iterator = iter(touch(iterable))
+    # A collection of an installed package, such as an enumeration, may use a generator that a run cannot store.
+    return Cursor(list(iterator)) if type(iterator) is GeneratorType and hasattr(cls, "__len__") else iterator

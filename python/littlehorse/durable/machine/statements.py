@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import Any
-
-from littlehorse.durable.machine.frames import throw
+from typing import Any, NoReturn
 
 
 def exit_method(manager: Any, prefix: str) -> Any:
@@ -48,11 +46,7 @@ class Star:
 
     def raise_part(self) -> None:
         """Makes the part the current exception."""
-        context = self.part.__context__
-        try:
-            raise self.part
-        finally:
-            self.part.__context__ = context
+        _raise_as_it_is(self.part)
 
     def add_raised(self) -> None:
         """Records the exception with which a clause has ended."""
@@ -66,7 +60,15 @@ class Star:
             ids = {id(leaf) for each in kept for leaf in leaves(each)}
             kept = [self.whole.subgroup(lambda error: id(error) in ids)]
         if errors := self.new + kept:
-            throw(errors[0] if len(errors) == 1 else BaseExceptionGroup("", errors))
+            _raise_as_it_is(errors[0] if len(errors) == 1 else BaseExceptionGroup("", errors))
+
+
+def _raise_as_it_is(error: BaseException) -> NoReturn:
+    context = error.__context__
+    try:
+        raise error
+    finally:
+        error.__context__ = context
 
 
 def leaves(error: BaseException) -> list[BaseException]:

@@ -55,7 +55,7 @@ class Lowering(ast.NodeTransformer):
         self.functions.append(function)
         return node
 
-    visit_AsyncFunctionDef = visit_FunctionDef  # noqa: N815
+    visit_AsyncFunctionDef = visit_FunctionDef
 
 
 class Assembly(ast.NodeTransformer):
@@ -80,7 +80,7 @@ class Assembly(ast.NodeTransformer):
         vars(assembled)["kind_"] = node.kind_
         return ast.copy_location(assembled, node)
 
-    visit_AsyncFunctionDef = visit_FunctionDef  # noqa: N815
+    visit_AsyncFunctionDef = visit_FunctionDef
 
 
 def _reported(block: list[ast.stmt], function: Statements) -> list[ast.stmt]:

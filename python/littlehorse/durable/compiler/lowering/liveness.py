@@ -62,7 +62,9 @@ def find_live_variables(function: Blocks) -> None:
     while size < (size := sum(map(len, live))):
         for number, (_, exits) in reversed(list(enumerate(flows))):
             for label, assigned in exits.items():
-                live[number] |= set().union(*(live[each] for each in (leaving if label is None else [label]))) - assigned
+                live[number] |= (
+                    set().union(*(live[each] for each in (leaving if label is None else [label]))) - assigned
+                )
             live[number].update(*(live[it] for _, it in function.handlers_of.get(number, ()) if it is not None))
     for number, site in function.sites.items():
         site.live = frozenset(live[number] & {*function.locals, *function.temporaries})

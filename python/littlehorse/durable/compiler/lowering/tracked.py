@@ -104,7 +104,7 @@ class Tracking(ast.NodeTransformer):
         node.test = self._through("inspected", test)
         return node
 
-    visit_While = visit_IfExp = visit_If  # noqa: N815
+    visit_While = visit_IfExp = visit_If
 
     def visit_Call(self, node: ast.Call) -> Any:
         """Leaves arguments to a callee that reports its own reads."""
