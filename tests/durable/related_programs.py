@@ -92,6 +92,11 @@ async def subscriber(topic: str) -> list[int]:
 
 
 @workflow(masked="count")
+async def discreet(count: int) -> None:
+    await listener.with_options(key="discreet").start(count)
+
+
+@workflow
 async def launcher(key: str, count: int) -> list[str]:
     ids = [await listener.with_options(key=key).start(count), await listener.with_options(key=key).start(9)]
     await receive("end")

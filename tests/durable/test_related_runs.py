@@ -68,10 +68,14 @@ def test_a_started_run_outlives_the_one_that_started_it(site: Site, end: str) ->
         assert parent.wait(SECONDS) == "EXCEPTION"
     else:
         parent.delete()
-    with pytest.raises(MaskedValue):
-        started.variable("count")
     started.send_event("number", 4)
-    assert started.wait(SECONDS) == "COMPLETED"
+    assert started.result(timeout=SECONDS) == [4]
+
+
+def test_a_masked_input_stays_masked_in_a_started_run(site: Site) -> None:
+    assert site.client.start(programs.discreet, 1234).wait(SECONDS) == "COMPLETED"
+    with pytest.raises(MaskedValue):
+        site.client.run("discreet").variable("count")
 
 
 def test_events_reach_another_run_once_and_in_order(site: Site) -> None:
@@ -117,7 +121,7 @@ def test_each_request_gets_its_own_reply(site: Site) -> None:
         run.request("add", Item("unicorn", 1), timeout=SECONDS)
     assert (refused.value.is_instance(SoldOutError), refused.value.fields) == (True, {"name": "unicorn"})
     with pytest.raises(RequestFailed, match="The request add is not a valid Item"):
-        run.request("add", 7, timeout=SECONDS)
+        run.request("add", {"name": "pen"}, timeout=SECONDS)
     run.send_event("request-add", "no id")
     with pytest.raises(TimedOut, match="has not replied to hang"):
         run.request("hang", key="hanging", timeout=0)
@@ -184,10 +188,10 @@ def test_a_child_that_continues_as_new_keeps_its_parent_and_its_place_in_a_serie
 def test_a_form_of_an_earlier_generation_answers_nothing(site: Site) -> None:
     run = site.client.start(programs.approvals, 2)
     (first,) = eventually(lambda: list(site.client.user_tasks(user="ada")))
-    first.complete({"is_granted": True}, user="ada")
+    first.complete("ada", {"is_granted": True})
     eventually(lambda: run.variable("left") == 1 and run.waits_for("approval"))
     with pytest.raises(NotFound):
-        first.complete({"is_granted": True}, user="ada")
+        first.complete("ada", {"is_granted": True})
     run.cancel()
     assert run.wait(SECONDS) == "EXCEPTION"
 
@@ -223,12 +227,16 @@ def test_a_run_continues_only_as_its_own_workflow() -> None:
         asyncio.run(impostor())
 
 
-def test_runs_nest_80_deep(site: Site) -> None:
+def test_a_child_that_is_too_deep_names_the_limit(site: Site) -> None:
     """03/E-1166."""
-    deepest, too_deep = site.client.start(programs.nested, 79), site.client.start(programs.nested, 80)
-    assert deepest.result(timeout=SECONDS) == 79
     with pytest.raises(RunFailed, match="can be nested 80 deep"):
-        too_deep.result(timeout=SECONDS)
+        site.client.start(programs.nested, 80).result(timeout=SECONDS)
+
+
+@pytest.mark.slow
+def test_runs_nest_80_deep(site: Site) -> None:
+    deepest = site.client.start(programs.nested, 79)
+    assert deepest.result(timeout=SECONDS) == 79
     while children := [each.run_child_wf for each in node_runs(site, deepest) if each.HasField("run_child_wf")]:
         deepest = site.client.run_by_id(f"{deepest.id}_{children[0].child_wf_run_id.id}")
     assert deepest.id.count("_") == 79
