@@ -185,6 +185,14 @@ def test_a_child_that_continues_as_new_keeps_its_parent_and_its_place_in_a_serie
     assert run.result(timeout=SECONDS) == [0, 1, 2]
 
 
+def test_a_rerun_does_not_get_the_events_of_an_earlier_generation(site: Site) -> None:
+    run = site.client.start(programs.collector, [], [], 3)
+    assert [run.request("add", number, timeout=SECONDS) for number in range(3)] == [1, 2, 3]
+    assert run.result(timeout=SECONDS)[0] == [0, 1, 2]
+    again = run.rerun("idempotency-key")
+    assert again.result(timeout=SECONDS)[0] == [0, 1, 2]
+
+
 def test_a_form_of_an_earlier_generation_answers_nothing(site: Site) -> None:
     run = site.client.start(programs.approvals, 2)
     (first,) = eventually(lambda: list(site.client.user_tasks(user="ada")))
@@ -199,7 +207,9 @@ def test_a_form_of_an_earlier_generation_answers_nothing(site: Site) -> None:
 @pytest.mark.slow
 def test_a_long_history_is_dropped_in_parts(site: Site) -> None:
     run = site.client.start(programs.lengthy, 600)
-    assert run.result(timeout=5 * SECONDS) == 1
+    # A search has the NodeRuns stored, in records of their own.
+    eventually(lambda: list(site.client.runs(programs.lengthy, status="COMPLETED")), seconds=5 * SECONDS)
+    assert run.result(timeout=SECONDS) == 1
     assert len(node_runs(site, run)) < 10
 
 

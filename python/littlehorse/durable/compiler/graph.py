@@ -48,6 +48,7 @@ _MARKS = {
     SEND: [names.AWAITED, names.SENDING],
     REPLY: [names.AWAITED, names.REPLYING],
 }
+_LABELS = {INDEPENDENT: "start {}", RENEW: "continue as new", SEND: "send {}", REPLY: "reply to {}"}
 _LATEST = -1
 """Major version that the server replaces by the child's latest one when the parent is registered (03/E-481)."""
 
@@ -95,6 +96,7 @@ class Graph:
 
     def _add_step(self, place: Place, target: Any) -> None:
         label, node = self._node(place, target)
+        label = _LABELS.get(place.kind, "{}").format(label)
         marks = [names.GUARDED, *_MARKS.get(place.kind, [names.AWAITED])]
         name = awaited = self._add_named(label, node, *marks)
         if place.kind == CHILD:

@@ -16,6 +16,9 @@ from littlehorse.values.converter import codec_for
 from littlehorse.values.converter.json_values import to_json_value
 from littlehorse.values.converter.type_hints import to_typed_value
 
+_DEPTH_MAX = 80
+"""Maximum number of runs above each other (03/E-1166)."""
+
 
 def as_sent(content: Any) -> Any:
     """Returns the JSON data that a run gets for the content that a client sends. Raises SerdeException."""
@@ -41,6 +44,8 @@ def recipient(run_id: str | None, run_key: Key | None, key: Key | None) -> tuple
         raise TypeError("send_event() needs exactly one of run_id, run_key and key")
     if not isinstance(run_id, (str, type(None))):
         raise TypeError(f"run_id is a str, not {type(run_id).__name__}")
+    if run_id is not None and run_id.count("_") >= _DEPTH_MAX:
+        raise ValueError(f"run_id has more than {_DEPTH_MAX} parts, which no run has")
     return run_id if run_key is None else id_of_key(run_key), None if key is None else key_text(key)
 
 

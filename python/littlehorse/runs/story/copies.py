@@ -63,7 +63,7 @@ def _reads(part: object, variable: str) -> bool:
 
 def _open_children(call: Call, run: WfRun, step: NodeRun) -> list[tuple[WfRunId, int]]:
     """Returns the runs and threads that a step has started, unless they have ended for good."""
-    if step.run_child_wf.HasField("child_wf_run_id"):
+    if step.run_child_wf.child_wf_run_id.HasField("parent_wf_run_id"):
         child = find_run(call, step.run_child_wf.child_wf_run_id)
         return [] if child is None or child.status in (COMPLETED, EXCEPTION) else [(child.id, 0)]
     started = {*step.start_multiple_threads.child_thread_ids, step.start_thread.child_thread_id} - {0}

@@ -135,7 +135,9 @@ class StepDetails:
             is_timed_out=awaited.timed_out,
         )
 
-    def _thrown_event(self, node: NodeRun) -> ThrownEvent:
+    def _thrown_event(self, node: NodeRun) -> ThrownEvent | None:
+        if not node.throw_event.HasField("workflow_event_id"):  # it sends an event or a reply
+            return None
         event_id = node.throw_event.workflow_event_id
         event = self._thrown.get((event_id.workflow_event_def_id.name, event_id.number))
         return ThrownEvent(

@@ -1,21 +1,54 @@
 //! Executes the nodes by which a workflow starts an independent run, sends an event or replies to a request (03/E-1162
 //! to E-1164). The first two send a message to the shard of their target, and wait for its answer.
 
-use super::{NodeProgress, run_child_wf};
+use super::{NodeProgress, run_child_wf, throw_event};
 use crate::{
     effects::PendingMessage,
+    extensions,
     internal::{Delivery, NodeRequest, node_request::Target, receive_message::Message},
     key,
     pb::{self, variable_assignment::Source, variable_value::Value},
     placement,
-    run::{NodeRunRef, Run, events, failure, scope::RunScope, timestamp},
+    run::{NodeRunRef, Run, activation::renewal, events, failure, scope::RunScope, timestamp},
     state::Context,
     trace,
     value::{self, VarSubError},
 };
 
+fn has_mark(run: &Run, node_ref: NodeRunRef, mark: &str) -> bool {
+    run.spec.is_resumable && run.node_of(node_ref).is_some_and(|node| extensions::has_mark(node, mark))
+}
+
+/// Executes the arrival at a RUN_CHILD_WF node, as its marks say.
+pub(super) fn run_workflow(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    node: &pb::RunChildWfNode,
+    context: &mut Context<'_>,
+) -> Result<(), pb::Failure> {
+    match (has_mark(run, node_ref, extensions::DETACHED), has_mark(run, node_ref, extensions::RENEWING)) {
+        (true, _) => start(run, node_ref, node, context),
+        (_, true) => renewal::begin(run, node_ref, node, context),
+        _ => run_child_wf::arrive(run, node_ref, node, context),
+    }
+}
+
+/// Executes the arrival at a THROW_EVENT node, as its marks say.
+pub(super) fn throw(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    node: &pb::ThrowEventNode,
+    context: &mut Context<'_>,
+) -> Result<(), pb::Failure> {
+    match (has_mark(run, node_ref, extensions::SENDING), has_mark(run, node_ref, extensions::REPLYING)) {
+        (true, _) => send_event(run, node_ref, node, context),
+        (_, true) => reply(run, node_ref, node, context),
+        _ => throw_event::arrive(run, node_ref, node, context),
+    }
+}
+
 /// Has the workflow of a RUN_CHILD_WF node started as a run without a parent.
-pub(super) fn start(
+fn start(
     run: &mut Run,
     node_ref: NodeRunRef,
     node: &pb::RunChildWfNode,
@@ -31,7 +64,7 @@ pub(super) fn start(
 }
 
 /// Sends the event of a THROW_EVENT node to a run, which is given as WF_RUN_ID, or to a correlation key.
-pub(super) fn send_event(
+fn send_event(
     run: &mut Run,
     node_ref: NodeRunRef,
     node: &pb::ThrowEventNode,
@@ -39,7 +72,12 @@ pub(super) fn send_event(
 ) -> Result<(), pb::Failure> {
     let (definition, address, content) = evaluate(run, node_ref, node, context).map_err(invalid)?;
     let (root, target) = match address {
-        Value::WfRunId(id) => (key::root_id(&id).to_owned(), Target::Run(id)),
+        Value::WfRunId(id) => {
+            // The receiver could not decode a message with a much deeper id.
+            run_child_wf::require_depth(&id, context.machine_version)
+                .map_err(|refused| invalid(VarSubError::new(refused.message)))?;
+            (key::root_id(&id).to_owned(), Target::Run(id))
+        }
         Value::Str(key) => (
             placement::correlation_root(&definition.name, &key),
             Target::Key(pb::CorrelatedEventId { key, external_event_def_id: Some(definition.clone()) }),
@@ -53,7 +91,7 @@ pub(super) fn send_event(
 }
 
 /// Stores a reply as a claimed ExternalEvent of the run, under the guid at which the caller looks for it.
-pub(super) fn reply(
+fn reply(
     run: &mut Run,
     node_ref: NodeRunRef,
     node: &pb::ThrowEventNode,
@@ -88,6 +126,9 @@ fn evaluate(
     let scope = RunScope::of(run, node_ref.thread, context);
     let address = value::resolve::resolve(address, &scope)?.value.ok_or_else(missing)?;
     let content = value::resolve::resolve(content, &scope)?;
+    if matches!(content.value, Some(Value::WfRunId(_) | Value::Struct(_) | Value::Array(_) | Value::Map(_))) {
+        return Err(VarSubError::new("The content of the event must be a scalar or JSON."));
+    }
     value::check_named("The content of the event".to_owned(), &content).map_err(VarSubError::new)?;
     let name = node.event_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
     Ok((pb::ExternalEventDefId { name }, address, content))

@@ -19,7 +19,7 @@ mod wait_for_condition;
 pub(crate) mod wait_for_threads;
 
 use crate::{
-    extensions, pb,
+    pb,
     run::{NodeRunRef, Run, activation, control::abandonment},
     state::Context,
 };
@@ -59,9 +59,8 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
     let Some(node_run) = run.nodes.get_mut(&node_ref).and_then(|record| record.node_run.as_mut()) else {
         return Ok(());
     };
-    let node = spec.node(&node_run.thread_spec_name, &node_run.node_name);
-    let has_mark = |mark| spec.is_resumable && node.is_some_and(|node| extensions::has_mark(node, mark));
-    match chosen.as_ref().or(node.and_then(|node| node.node.as_ref())) {
+    let node = spec.node(&node_run.thread_spec_name, &node_run.node_name).and_then(|node| node.node.as_ref());
+    match chosen.as_ref().or(node) {
         // The contract reports a NOP as `entrypoint` (03 section 5).
         Some(Node::Entrypoint(_) | Node::Nop(_)) => {
             node_run.node_type = Some(NodeType::Entrypoint(pb::EntrypointRun {}));
@@ -101,11 +100,7 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
         }
         Some(Node::RunChildWf(child)) => {
             node_run.node_type = Some(NodeType::RunChildWf(pb::RunChildWfNodeRun::default()));
-            match (has_mark(extensions::DETACHED), has_mark(extensions::RENEWING)) {
-                (true, _) => delivery::start(run, node_ref, child, context),
-                (_, true) => activation::renewal::begin(run, node_ref, child, context),
-                _ => run_child_wf::arrive(run, node_ref, child, context),
-            }
+            delivery::run_workflow(run, node_ref, child, context)
         }
         Some(Node::WaitForChildWf(wait)) => {
             node_run.node_type = Some(NodeType::WaitForChildWf(pb::WaitForChildWfNodeRun::default()));
@@ -117,11 +112,7 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
         }
         Some(Node::ThrowEvent(throw)) => {
             node_run.node_type = Some(NodeType::ThrowEvent(pb::ThrowEventNodeRun::default()));
-            match (has_mark(extensions::SENDING), has_mark(extensions::REPLYING)) {
-                (true, _) => delivery::send_event(run, node_ref, throw, context),
-                (_, true) => delivery::reply(run, node_ref, throw, context),
-                _ => throw_event::arrive(run, node_ref, throw, context),
-            }
+            delivery::throw(run, node_ref, throw, context)
         }
         Some(Node::UserTask(task)) => {
             node_run.node_type = Some(NodeType::UserTask(pb::UserTaskNodeRun::default()));

@@ -245,7 +245,7 @@ impl<'a> Builder<'a> {
                     *is_awaited.entry(key::path(id)).or_insert(true) &= self.is_closed(at) || has_outcome;
                 }
                 Some(NodeType::RunChildWf(pb::RunChildWfNodeRun { child_wf_run_id: Some(id), .. }))
-                    if self.is_kept(at) =>
+                    if self.is_kept(at) && id.parent_wf_run_id.is_some() =>
                 {
                     started.push((&node_run.node_name, id));
                 }
@@ -545,6 +545,10 @@ impl<'a> Builder<'a> {
             }
             if !self.had_arrived(event) {
                 return None;
+            }
+            // No node has claimed a reply, or an event from before the run continued as new.
+            if self.run.spec.is_resumable && event.claimed && event.thread_run_number.is_none() {
+                return Some(posted);
             }
             if std::mem::replace(&mut event.claimed, false) {
                 (event.thread_run_number, event.node_run_position) = (None, None);
