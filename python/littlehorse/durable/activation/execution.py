@@ -23,6 +23,7 @@ from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import Borders, json_data, json_value, read_value, result_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
+from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, frames_of
 from littlehorse.durable.activation.unstorable import require_storable
 from littlehorse.durable.activation.variables import Variables
@@ -63,6 +64,7 @@ class _Activation:
         self._borders = Borders(state.program, self._masks)
         self._variables = Variables(state, self._masks)
         self._steps = Steps(state.loop, state.program, self._borders, self._masks)
+        self._shortcuts = Shortcuts(state, request, self._variables, self._masks)
         self._idle = {request.branch} - {0}
         self._timers: list[Operation] | None = None
 
@@ -72,7 +74,7 @@ class _Activation:
         decimal.setcontext(self._program.decimal_context.copy())
         try:
             self._bind_variables()
-            for outcome in self._request.outcomes:
+            for outcome in self._shortcuts.outcomes(self._start):
                 if self._error() is None or not failures.is_rescuable(failures.failure_data(self._error())[0]):  # type: ignore[arg-type]
                     self._deliver(outcome)
                     self._continue()
@@ -91,7 +93,7 @@ class _Activation:
 
     def _bind_variables(self) -> None:
         loop, cells = self._loop, self._cells()
-        for variable in self._request.variables:
+        for variable in (each for each in self._request.variables if not each.name.startswith(HIDDEN)):
             name = self._program.facts["variables"][variable.name]
             value = self._variables.read(variable, cells.get(name))
             if loop.inputs is not None:
@@ -229,6 +231,7 @@ class _Activation:
         )
         result.variables.extend(self._variables.changed(self._cells(), shown, not kinds & {TASK, CHILD}, is_over))
         if not is_over:
+            self._shortcuts.allow(result)
             result.change.CopyFrom(self._state.change(rows))
         if result.ByteSize() > RESULT_BYTES_MAX:
             raise Fault(

@@ -88,11 +88,17 @@ class Variables:
         self._state, self._masks, self._facts = state, masks, state.program.facts
         self._annotations = state.program.types | {it[0]: it[3] for it in state.program.signature.parameters}
         self._parameters = {each[0] for each in state.program.signature.parameters}
+        self._bound: set[str] = set()
+
+    def annotation_of(self, name: str) -> Any:
+        """Returns the annotation by which a variable is read."""
+        return self._annotations.get(name, Any)
 
     def read(self, variable: ActivationVariable, cell: CellType | None) -> Any:
         """Returns what the server has written, as the type that the source shows, or else that of the present value."""
         name = self._facts["variables"][variable.name]
-        annotation = self._annotations.get(name, Any)
+        annotation = self.annotation_of(name)
+        self._bound.add(name)  # the server has another value, even if the activation restores the stored one
         if variable.is_corrected and cell is not None and annotation in (Any, list, dict):
             with contextlib.suppress(ValueError, IndexError):
                 present = type_of_value(gc.get_referents(cell)[0])
@@ -132,7 +138,7 @@ class Variables:
             shown = (
                 VariableValue(str=f"<{type(value).__name__}, shown when the run waits or ends>")
                 if size is None
-                else self._value(name, value)
+                else self.value_of(name, value)
             )
             if (total := total + shown.ByteSize()) > _BYTES_MAX and name not in self._facts["searchable"]:
                 total, shown = (
@@ -150,7 +156,7 @@ class Variables:
     def _is_changed(self, name: str, entry: Any, rows: Rows) -> bool:
         if entry.number not in rows and name not in self._state.reach:
             self._measure(name, entry, None)
-        return entry.number in rows or not rows.keys().isdisjoint(self._state.reach[name])
+        return entry.number in rows or name in self._bound or not rows.keys().isdisjoint(self._state.reach[name])
 
     def _measure(self, name: str, entry: Any, limit: int | None) -> int | None:
         """Records the rows of a variable, and returns the number of its parts; None if they are more than `limit`."""
@@ -166,7 +172,8 @@ class Variables:
         self._state.reach[name] = numbers
         return size
 
-    def _value(self, name: str, value: Any) -> VariableValue:
+    def value_of(self, name: str, value: Any) -> VariableValue:
+        """Returns a variable as the server gets it."""
         if name in self._parameters and value is not None:
             annotation = self._annotations[name]
             with contextlib.suppress(*_ERRORS):  # the workflow has assigned something else

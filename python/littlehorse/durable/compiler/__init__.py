@@ -8,6 +8,7 @@
 | `flow.py` | finds which of them can follow which, for the diagram |
 | `lowering/` | rewrites coroutines and generators into blocks |
 | `graph.py`, `interfaces.py`, `source_map.py` | build the WfSpec, its variables, events and forms, and its source |
+| `shortcuts/` | adds the edges by which the server continues without a worker |
 | `bundling.py` | writes the frozen code |
 """
 
@@ -34,6 +35,7 @@ from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.names import UNKNOWN, local_names, own_nodes
 from littlehorse.durable.compiler.places import Place, Places
 from littlehorse.durable.compiler.refusal import CompileError, Location
+from littlehorse.durable.compiler.shortcuts import Shortcuts
 from littlehorse.durable.compiler.source_map import source_map
 from littlehorse.durable.compiler.sources import Project
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
@@ -70,9 +72,13 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
     for place in places.all:
         for target in (it for it in place.targets if isinstance(it, (TaskDefinition, WorkflowDefinition))):
             interfaces.require_signature(target, Location(place.unit.file, place.line) if place.unit else location)
-    flow = Flow(places, main.tree)
+    flow, shortcuts = Flow(places, main.tree), Shortcuts(definition, freezer, main.tree)
     sites = _lower(freezer, places, None if is_wrapped else main)
     graph = Graph(definition, places.all, interfaces)
+    freezer.refusals.check()
+    declared = dict(annotations)
+    facts["shortcuts"] = {} if is_wrapped else shortcuts.add_to(graph, facts["variables"], annotations)
+    facts["types"] |= _types(freezer, {name: it for name, it in annotations.items() if declared.get(name) is not it})
     _declare_variables(definition, graph, interfaces, facts["variables"], annotations, location)
     freezer.refusals.check()
     graph.draw(flow)
@@ -136,15 +142,19 @@ def _facts(
             name: name for name in local_names(main.tree) if name not in {*parameters, *variables, *hidden, "_"}
         }
     table = ConstantTable(freezer, Unit("", None))
-    types = {name: rows for name, each in annotations.items() if name in variables and (rows := table.rows(each))}
     return {
         "workflow": definition.name,
         "signature": table.signature_rows(stand_in(definition)),
         "variables": variables,
-        "types": types,
+        "types": _types(freezer, {name: each for name, each in annotations.items() if name in variables}),
         "masked": sorted(definition.options.masked),
         "searchable": sorted(definition.options.searchable),
     }
+
+
+def _types(freezer: Freezer, annotations: dict[str, Any]) -> dict[str, Any]:
+    table = ConstantTable(freezer, Unit("", None))
+    return {name: rows for name, each in annotations.items() if (rows := table.rows(each))}
 
 
 def _lower(freezer: Freezer, places: Places, main: Unit | None) -> dict[tuple[Blocks, int], Place]:

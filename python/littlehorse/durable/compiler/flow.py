@@ -118,7 +118,7 @@ class Flow(ast.NodeVisitor):
             if place.unit is None and any(each is value for each in place.targets):
                 self._fork(self._enter(place, self._walk.front))
 
-    visit_Attribute = visit_Name  # noqa: N815
+    visit_Attribute = visit_Name
 
     def visit_Call(self, node: ast.Call) -> None:
         """Starts a branch, which the `await` around it may continue."""
@@ -143,7 +143,8 @@ class Flow(ast.NodeVisitor):
             self._join(node.value)
         else:
             walk.branches, walk.forks = outer
-            return self._join(node.value)
+            self._join(node.value)
+            return
         walk.branches, walk.forks = outer
 
     def visit_FunctionDef(self, node: Any) -> None:
@@ -155,7 +156,7 @@ class Flow(ast.NodeVisitor):
                 self._link(self._call(node), [END_NODE])
         self._walk.front = front
 
-    visit_AsyncFunctionDef = visit_ClassDef = visit_FunctionDef  # noqa: N815
+    visit_AsyncFunctionDef = visit_ClassDef = visit_FunctionDef
 
     def visit_If(self, node: Any) -> None:
         """Follows both cases."""
@@ -163,7 +164,7 @@ class Flow(ast.NodeVisitor):
         cases = (node.body, node.orelse) if isinstance(node, ast.If) else ([node.body], [node.orelse])
         self._walk.front = self._body(cases[0], front) | self._body(cases[1], front)
 
-    visit_IfExp = visit_If  # noqa: N815
+    visit_IfExp = visit_If
 
     def visit_BoolOp(self, node: ast.BoolOp) -> None:
         """Continues after any operand."""
@@ -205,7 +206,7 @@ class Flow(ast.NodeVisitor):
             self._walk.front = self._walk.take("branches")
         self._loop(None, node.body, node.orelse)
 
-    visit_AsyncFor = visit_For  # noqa: N815
+    visit_AsyncFor = visit_For
 
     def generic_visit(self, node: Any) -> None:
         """Follows the parts of a node in their order, and leaves at a jump."""
@@ -213,7 +214,8 @@ class Flow(ast.NodeVisitor):
             self._body([each.iter for each in node.generators], self._walk.front)
             parts = [test for each in node.generators for test in each.ifs]
             parts += [node.key, node.value] if isinstance(node, ast.DictComp) else [node.elt]
-            return self._loop(None, parts, [])
+            self._loop(None, parts, [])
+            return
         super().generic_visit(node)
         name = {ast.Return: "returned", ast.Raise: "raised", ast.Break: "broken", ast.Continue: "continued"}.get(
             type(node)
@@ -244,4 +246,4 @@ class Flow(ast.NodeVisitor):
             setattr(walk, name, stops | (last if last is not None and getattr(walk, name) else getattr(walk, name)))
         walk.front = last if last is not None and front else front
 
-    visit_TryStar = visit_Try  # noqa: N815
+    visit_TryStar = visit_Try

@@ -78,8 +78,9 @@ class Graph:
         for place in sorted(places, key=lambda it: (it.unit is None, it.unit and int(it.unit.name[2:]), it.line)):
             for target in place.targets if place.kind else ():
                 self._add_step(place, target)
-        self._add(names.RETURN_NODE, Node(exit={"return_content": UNSET}))
-        self._add(names.END_NODE, Node(exit={"return_content": literal(VariableValue())}))
+        is_void = definition.signature.return_annotation in (None, type(None))  # all EXIT nodes must agree on that
+        self._add(names.RETURN_NODE, Node(exit={"return_content": None if is_void else UNSET}))
+        self._add(names.END_NODE, Node(exit={"return_content": None if is_void else literal(VariableValue())}))
         self._add(names.RAISE, Node(exit={"failure_def": {"failure_name": names.RAISE, "content": UNSET}}))
 
     def _add(self, name: str, node: Node, *marks: str) -> str:
@@ -136,7 +137,7 @@ class Graph:
         steps: dict[Any, list[Step]] = {}
         for step in self.steps:
             steps.setdefault(step.place, []).append(step)
-            if site := step.place.site:  # of the awaits of a `with` statement, the last is its regular end
+            if site := step.place.site:  # the last await of a `with` statement is its regular end
                 steps[site.operand] = steps[site.statement] = [step]
 
         def nodes(stop: Any, attribute: str) -> list[str]:

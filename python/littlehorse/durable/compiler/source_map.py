@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import SourceNode, WfSpecSource
+from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.durable.compiler.freezing import Unit
 from littlehorse.durable.compiler.graph import ENTRYPOINT, START, Graph
 from littlehorse.durable.compiler.places import WAIT, Place
@@ -66,6 +67,10 @@ def source_map(main: Unit, graph: Graph, places: list[Place], variables: dict[st
             if (call := step.place.call) is not None and name == step.name:
                 entry.call_end_line, entry.call_end_column = call.end_lineno or 0, call.end_col_offset or 0
             entry.frames.extend([message.places[step.place.number]] if step.place.unit else [])
+    for name in graph.request.thread_specs.keys() - {ENTRYPOINT, PYTHON_RULES}:  # a `gather` that needs no worker
+        message.threads[name].label = "gather"
+        for node in graph.request.thread_specs[name].nodes.keys() - {START}:
+            message.threads[name].nodes[node].CopyFrom(thread.nodes.get(node, SourceNode(is_hidden=True)))
     for stored, name in variables.items():
         message.variables[stored].name = name
     return message

@@ -56,6 +56,8 @@ class Blocks:
         """The `try` statements that are open at some point of each block."""
         self.sites: dict[int, Site] = {}
         """By the block that follows."""
+        self.live: list[set[str]] = []
+        """The variables that may be read from the start of each block on."""
         self.temporaries: set[str] = set()
         self.at: Any = node
         self.current = 0

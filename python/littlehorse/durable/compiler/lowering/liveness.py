@@ -36,6 +36,11 @@ def _flow(block: list[ast.stmt]) -> tuple[set[str], dict[int | None, set[str]]]:
     read, assigned, exits = set[str](), set[str](), dict[int | None, set[str]]()
     for statement in block:
         read |= _reads(statement) - assigned
+        match statement:
+            case ast.If(ast.UnaryOp(_, ast.Compare(ast.NamedExpr(ast.Name(item))))):  # the head of a `for` statement
+                assigned.add(item)
+            case ast.If(ast.UnaryOp(ast.Not(), ast.Constant(True)), [ast.Return()], []):  # that of `while True`
+                continue
         is_handler_end = isinstance(statement, ast.Return) and isinstance(statement.value, ast.Call)
         for label in (None,) if is_handler_end else successors(statement):
             exits.setdefault(label, set(assigned))
@@ -57,7 +62,7 @@ def find_live_variables(function: Blocks) -> None:
         for label in flows[number][1]
         if label is not None
     }
-    live = [set(read) for read, _ in flows]
+    live = function.live = [set(read) for read, _ in flows]
     size = -1
     while size < (size := sum(map(len, live))):
         for number, (_, exits) in reversed(list(enumerate(flows))):

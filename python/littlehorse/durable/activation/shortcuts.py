@@ -1,0 +1,268 @@
+"""Allows the server to take shortcuts, and moves the workflow function to where they have led (03/E-1132, E-1133)."""
+
+from __future__ import annotations
+
+import base64
+import functools
+import gc
+import hashlib
+from collections.abc import Callable
+from types import NoneType
+from typing import Any, cast
+
+from littlehorse.connection.admin.workflow_activation_pb2 import (
+    ActivationRequest,
+    ActivationResult,
+    ActivationVariable,
+    OperationOutcome,
+)
+from littlehorse.durable.activation.borders import json_value, read_value
+from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.steps import MAIN_BRANCH
+from littlehorse.durable.activation.variables import Variables
+from littlehorse.durable.machine.cursors import Cursor, iterate
+from littlehorse.durable.machine.frames import Awaiting, Frame
+from littlehorse.durable.machine.futures import Task
+from littlehorse.durable.machine.operations import RECEIVE, SLEEP, TASK, Call, Definition, Operation
+from littlehorse.durable.machine.scope import Fault, Request, scope
+from littlehorse.durable.machine.tracking import touch
+from littlehorse.durable.values.differences import differences
+from littlehorse.durable.values.unions import members_of
+from littlehorse.model import VariableValue
+
+HIDDEN = "_@"
+"""Prefix of the variables that have the cursors and temporaries of the function."""
+
+_BYTES_MAX = 1 << 20
+"""Size of the variables that shortcuts read, above which a worker does not allow them."""
+
+_BYTES_PER_ACTIVATION = 8 << 10
+"""Size of the variables whose check each activation pays for. Larger ones are checked less often."""
+
+_SCALARS = (NoneType, bool, int, float, str)
+
+
+class _Inexact(Exception):
+    """The server cannot have a value as the workflow sees it."""
+
+
+class _Converted(Awaiting):
+    """Awaits a call, and converts its result. It is never stored, because the outcome has already arrived."""
+
+    def __init__(self, call: Call, convert: Callable[[Any], Any]) -> None:
+        super().__init__(call)
+        self._convert = convert
+
+    def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
+        kind, out = super().resume(value, error)
+        return kind, self._convert(out) if kind == "return" else out
+
+
+def _digest(value: VariableValue) -> str:
+    return hashlib.blake2b(value.SerializeToString(), digest_size=8).hexdigest()
+
+
+class Shortcuts:
+    """The shortcuts around one activation. The run's notes have digests of what the server's variables hold."""
+
+    def __init__(self, state: RunState, request: ActivationRequest, variables: Variables, masks: Masks) -> None:
+        self._state, self._request, self._variables, self._masks = state, request, variables, masks
+        self._loop, self._program, self._notes = state.loop, state.program, state.notes
+        self._facts = state.program.facts["shortcuts"]
+
+    def outcomes(self, start: Callable[[], None]) -> list[OperationOutcome]:
+        """Returns the outcomes to deliver, after moving the function. Named variables must have been bound.
+
+        A request may lack the outcome that says where the function is. What depends on that is kept until then.
+        """
+        request, notes = self._request, self._notes
+        hidden = [each for each in request.variables if each.name.startswith(HIDDEN)]
+        hidden += [ActivationVariable.FromString(base64.b64decode(each)) for each in notes.pop("hidden", ())]
+        cancellation = OperationOutcome(kind=OperationOutcome.RUN_CANCELLED, branch=MAIN_BRANCH)
+        outcomes = [cancellation] * notes.pop("is_cancelled", False) + list(request.outcomes)
+        own = next((it for it in outcomes if it.branch == MAIN_BRANCH and it.kind != it.RUN_CANCELLED), None)
+        if own is None and request.branch == MAIN_BRANCH and (notes.get("is_behind") or self._loop.main is None):
+            notes |= {"hidden": [base64.b64encode(it.SerializeToString()).decode() for it in hidden]} if hidden else {}
+            notes |= {"is_cancelled": True} if cancellation in outcomes else {}
+            return [each for each in outcomes if each != cancellation]
+        if own is not None:
+            notes.pop("is_behind", None)
+        if own is not None and own.follows_shortcuts:
+            if self._loop.main is None:
+                self._begin(start)
+            self._move(own, {each.name: each for each in reversed(hidden)})
+        return outcomes
+
+    def _begin(self, start: Callable[[], None]) -> None:
+        start()
+        scope.ready.clear()
+        if self._facts["has_definitions"] and (frame := self._loop.frame) is not None:
+            frame.step(frame, None)
+
+    def _move(self, outcome: OperationOutcome, hidden: dict[str, ActivationVariable]) -> None:
+        loop, point = self._loop, self._facts["points"][outcome.node_name]
+        main, frame = touch(cast(Task, loop.main)), touch(cast(Frame, loop.frame))
+        if isinstance(main.waiter, Operation):
+            loop.remove_operation(main.waiter)
+        call, frame.inner = self._call(outcome, point)
+        main.waiter = call.operation = operation = Operation(call, MAIN_BRANCH, Request(outcome.node_name, b""))
+        loop.operations[outcome.operation] = loop.operations.pop(operation.number)
+        operation.number, main.node = outcome.operation, outcome.node_name
+        operation.add_done_callback(main)
+        # No shortcut enters a handler, so the frame already has what such a one has interrupted.
+        frame.blocks = tuple(
+            frame.blocks[at] if it[1] is None else tuple(it) for at, it in enumerate(point["handlers"])
+        )
+        frame.pc, frame.is_awaiting = point["pc"], True
+        for name, source in point["kept"].items():
+            if source in hidden:
+                self._bind(name, self._read(hidden[source]))
+        for name in sorted(point["loops"], key=lambda it: int(it.strip("_t"))):  # outer loops first
+            self._advance(name, hidden, *point["loops"][name])
+        for name, source in point["copies"].items():
+            self._bind(name, self._value(source))
+
+    def _call(self, outcome: OperationOutcome, point: dict[str, Any]) -> tuple[Call, Any]:
+        """Returns the call that a node has executed, and what the frame waits for."""
+        node = self._program.facts["nodes"].get(outcome.node_name, {})
+        annotation = self._program.types.get(f"_@output{point['pc']}")
+        if point.get("entry"):
+            definition = self._program.entry(point["entry"])
+            return (call := Call(definition.kind, definition, ())), call
+        if node.get("kind") == RECEIVE:
+            call, what = Call(RECEIVE, node["target"], (outcome.key or None,)), f"The event {node['target']}"
+            return call, _Converted(call, lambda it: annotation and scope.host.read_content(it, annotation, what))
+        if annotation is not None:
+            call = Call(TASK, Definition(TASK, ("gather", "gather"), ((), annotation), True), ())
+            return call, _Converted(call, lambda it: it and list(it))
+        return (call := Call(SLEEP, None, (0,))), call
+
+    def _read(self, variable: ActivationVariable) -> Any:
+        value = read_value(variable.value, self._program.types.get(variable.name, Any), "a value in the workflow")
+        if variable.is_masked:
+            self._masks.on_variable(variable.name, value)
+        return value
+
+    def _value(self, name: str) -> Any:
+        """Returns a variable of the function; `_Inexact` itself if it has no value."""
+        return next(iter(gc.get_referents(self._cells[name])), _Inexact)
+
+    @functools.cached_property
+    def _cells(self) -> dict[str, Any]:
+        return self._loop.frame.cells() if self._loop.frame is not None else {}
+
+    def _bind(self, name: str, value: Any) -> None:
+        self._cells[name].cell_contents = value
+        scope.changed.add(id(self._cells[name]))
+
+    def _advance(
+        self, name: str, hidden: dict[str, Any], stored: str, step: int, origin: list[str], target: str
+    ) -> None:
+        """Rebuilds the cursor of a loop. Its list and its item are the objects that the variables have."""
+        if stored not in hidden:
+            return
+        names = self._program.facts["variables"]
+        corrected = {names.get(each.name) for each in self._request.variables if each.is_corrected}
+        if f"{stored}-end" not in hidden:
+            end = self._value(name).items.stop if step else self._value(name).items
+        elif origin and origin[0] not in corrected:
+            end = functools.reduce(getattr, origin[1:], self._value(origin[0]))
+        else:
+            end = self._read(hidden[f"{stored}-end"])
+        index = self._read(hidden[stored])
+        self._bind(name, iterate(range(index, end, step)) if step else Cursor(end, index))
+        if target and target not in corrected and index:
+            self._bind(target, end[index - 1])
+
+    def allow(self, result: ActivationResult) -> None:
+        """Allows shortcuts if they are exact, and adds the variables that they read and the server lacks."""
+        points, notes = self._facts.get("points", {}), self._notes
+        if not points:
+            return
+        digests = {} if self._request.is_rescued else notes.pop("digests", {})
+        needed = _needed(self._program)
+        digests |= {
+            it.name: _digest(it.value) for it in (*self._request.variables, *result.variables) if it.name in needed
+        }
+        notes["digests"] = digests
+        point = points.get(self._awaited_node(result))
+        if point is None or point["needs"] is None or notes.get("withheld"):
+            return
+        if point["needs"] and (pause := notes.pop("pause", 0)):
+            notes |= {"pause": pause - 1} if pause > 1 else {}
+            return
+        try:
+            variables = self._exact(point)
+        except _Inexact:
+            return
+        for each in (it for it in variables if digests.get(it.name, _digest(VariableValue())) != _digest(it.value)):
+            digests[each.name] = _digest(each.value)
+            others = [it for it in result.variables if it.name != each.name]
+            del result.variables[:]
+            result.variables.extend([*others, each])
+        result.allows_shortcuts = notes["is_behind"] = True
+
+    def _awaited_node(self, result: ActivationResult) -> str | None:
+        """Returns the node that the workflow function has just entered, if nothing else can happen while it waits."""
+        loop, main = self._loop, self._loop.main
+        if main is None or len(loop.tasks) != 1 or len(loop.operations) != 1 or loop.conditions or loop.unread:
+            return None
+        if (
+            loop.neglected
+            or main.callbacks
+            or main.cancels
+            or main.must_cancel
+            or not isinstance(main.waiter, Operation)
+        ):
+            return None
+        point = self._facts["points"].get(main.waiter.node, {})
+        is_new = any(it.operation == main.waiter.number and it.action == it.ENTER for it in result.steps)
+        return main.waiter.node if is_new and loop.frame is not None and loop.frame.pc == point.get("pc") else None
+
+    def _exact(self, point: dict[str, Any]) -> list[ActivationVariable]:
+        """Returns the variables that the shortcuts from a point read. Raises _Inexact."""
+        for name, source in point["copies"].items():
+            copy, value = self._value(name), self._value(source)
+            if copy is not value and (type(copy) not in _SCALARS or differences(copy, value)):
+                raise _Inexact
+        values = {hidden: self._value(name) for name, hidden in point["kept"].items()}
+        for name, (stored, step, *_) in point["loops"].items():
+            values[stored], values[f"{stored}-end"] = _position(self._value(name), step)
+        found, size = [], 0
+        for stored in point["needs"]:
+            name = self._program.facts["variables"].get(stored, stored)
+            value = values[name] if name in values else self._value(name)
+            value = None if value is _Inexact and name in self._facts["unbound"] else value
+            try:
+                written = self._written(name, value)
+                size += written.ByteSize()
+                again = read_value(written, annotation := self._variables.annotation_of(name), name)
+            except (Exception, Fault) as error:  # the code of a class may raise anything
+                raise _Inexact from error
+            self._notes |= {"pause": size // _BYTES_PER_ACTIVATION} if size >= _BYTES_PER_ACTIVATION else {}
+            is_scalar = any(each in _SCALARS[1:] for each in members_of(annotation))
+            if size > _BYTES_MAX or differences(value, again) or (is_scalar and type(value) not in _SCALARS):
+                raise _Inexact
+            found.append(
+                ActivationVariable(name=stored, value=written, is_masked=self._masks.hides_variable(name, value))
+            )
+        return found
+
+    def _written(self, name: str, value: Any) -> VariableValue:
+        if not name.startswith(HIDDEN):
+            return self._variables.value_of(name, value)
+        is_list = name.endswith("-end") and isinstance(value, list)  # reading an item of an Array takes constant time
+        return VariableValue(array={"items": [json_value(each) for each in value]}) if is_list else json_value(value)
+
+
+def _position(cursor: Any, step: int | None) -> tuple[int, Any]:
+    """Returns the next number and the stop of a range, or the next index and the items."""
+    if type(cursor) is not Cursor or type(items := cursor.items) not in ((range,) if step else (list, tuple)):
+        raise _Inexact
+    return (items.start + cursor.index * step, items.stop) if step else (cursor.index, list(items))
+
+
+@functools.lru_cache(maxsize=256)
+def _needed(program: Any) -> frozenset[str]:
+    return frozenset(name for point in program.facts["shortcuts"]["points"].values() for name in point["needs"] or ())

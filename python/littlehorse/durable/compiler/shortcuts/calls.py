@@ -1,0 +1,151 @@
+"""Gives nodes the arguments with which shortcuts and corrections enter them."""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import math
+from collections.abc import Callable
+from functools import partial
+from types import NoneType
+from typing import Any, get_origin
+
+from littlehorse.definitions.spec_extensions import NOW
+from littlehorse.durable.compiler.graph import Graph, Step
+from littlehorse.durable.compiler.interfaces import evaluated
+from littlehorse.durable.compiler.names import static_value
+from littlehorse.durable.compiler.shortcuts import terms
+from littlehorse.durable.compiler.shortcuts.expressions import Value
+from littlehorse.durable.compiler.shortcuts.paths import Locals, Path, Point
+from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, leaves, message, term, variable
+from littlehorse.durable.machine.operations import CHILD, RECEIVE, SLEEP, TASK
+from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
+from littlehorse.worker.task_definition import input_name
+
+_SLEEP_SECONDS_MAX = 1e10
+
+Operand = Callable[[Path], Term]
+
+
+def is_plain(step: Step) -> bool:
+    """Returns whether awaiting a call does nothing but execute its node."""
+    call, kind = step.place.call, step.place.kind
+    if call is None or kind not in (SLEEP, RECEIVE):
+        is_call = call is not None and kind in (TASK, CHILD) and static_value(call.func) is step.target
+        return is_call and not step.target.overrides
+    if kind == SLEEP:
+        return len(call.args) == 1 and not call.keywords and not isinstance(call.args[0], ast.Starred)
+    return all(each.arg == "key" for each in call.keywords) and result_of(step) in terms.SCALARS
+
+
+def result_of(step: Step) -> Any:
+    """Returns the annotation of what awaiting a step gives."""
+    if step.place.kind in (TASK, CHILD):
+        return NoneType if step.target.signature.return_annotation in (None, NoneType) else step.target.result_type
+    given = step.place.call.args[1:] if step.place.call else []
+    return evaluated(given[0], step.place.unit) if given and step.place.unit else NoneType
+
+
+def result(step: Step, path: Path) -> Value:
+    """Returns what awaiting a step gives."""
+    found, annotation = terms.output(step.awaited), result_of(step)
+    if annotation is NoneType:
+        return Value(terms.constant(None), NoneType)
+    if step.place.kind == RECEIVE:
+        path.require(term("not", term("is_none", found)))
+        return path.part(found, annotation, ())
+    path.check(found, annotation)
+    return path.stored(found, annotation)
+
+
+def passed(node: Any, annotation: Any, path: Path) -> Term:
+    """Returns an argument or a result that leaves the run."""
+    return path.passed(node, annotation, accepts_int=True).term
+
+
+def inputs_of(step: Step) -> dict[str, tuple[Any, Operand]]:
+    """Returns the expression and the operand of each input of a task or a child run."""
+    call, signature = step.place.call, step.target.signature
+    if call is None or any(isinstance(each, ast.Starred) for each in call.args):
+        raise Unsupported
+    try:
+        given = signature.bind(*call.args, **{str(each.arg): each.value for each in call.keywords}).arguments
+    except TypeError as error:
+        raise Unsupported from error
+    nodes = [(each, given.get(name) or ast.Constant(each.default)) for name, each in signature.parameters.items()]
+    return {input_name(each): (node, partial(passed, node, each.annotation)) for each, node in nodes}
+
+
+def filled(node: Node, inputs: dict[str, Term]) -> Node:
+    """Returns a copy of a node, with the inputs if it starts a task or a child run."""
+    (copy := Node()).CopyFrom(node)
+    for index, (name, each) in enumerate(inputs.items() if not node.HasField("wait_for_child_wf") else ()):
+        (copy.task.variables[index] if node.HasField("task") else copy.run_child_wf.inputs[name]).CopyFrom(
+            message(each)
+        )
+    return copy
+
+
+def _from_variables(operand: Operand, variables: Locals, result: Any = None) -> Term:
+    """Returns an operand as a node evaluates it. At a correction, a large list may be only a description."""
+    found = operand(Path(variables, Point(0, {}, result=result)))
+    read = set(leaves(found, "@variable"))
+    for name, stored in variables.stored.items() if len(read) > 1 else ():
+        if stored in read and get_origin(terms.plain(variables.annotations.get(name, Any))):
+            found = term("if", term("ok", term("concat", "", variable(stored))), term("argument"), found)
+    return found
+
+
+def correctable(step: Step, variables: Locals, visible: set[str], is_repeatable: bool) -> dict[str, Term]:
+    """Returns inputs of a task that show which variables they read (03/E-1134).
+
+    `visible` has the variables that mean the same as when the call was made. A worker can evaluate the call again if
+    it `is_repeatable`.
+    """
+    inputs = {}
+    for name, (expression, operand) in inputs_of(step).items():
+        read = {it.id for it in ast.walk(expression) if isinstance(it, ast.Name) and not hasattr(it, "static_")}
+        stored = sorted(variables.stored[each] for each in read & visible if is_repeatable)
+        inputs[name] = term("argument", *map(variable, stored))
+        with contextlib.suppress(Unsupported):
+            inputs[name] = _from_variables(operand, variables) if read and read <= visible else inputs[name]
+    return inputs
+
+
+class Arrival:
+    """The nodes and ThreadSpecs that a path needs at its end. `writes` has the hidden variables that they read."""
+
+    def __init__(self, path: Path, graph: Graph, prefix: str) -> None:
+        self.path, self.graph, self._prefix = path, graph, prefix
+        self.writes: dict[str, Term] = {}
+        self.nodes: dict[str, Node] = {}
+        self.threads: dict[str, ThreadSpec] = {}
+
+    def operand(self, operand: Operand, is_direct: bool = True, has_outputs: bool = True) -> Term:
+        """Returns a term that the node can evaluate after the mutations of the edge.
+
+        That is the expression itself if it reads only variables, so that corrections reach it, or only an output.
+        """
+        self.path.require(term("ok", found := operand(self.path)))
+        with contextlib.suppress(Unsupported):
+            own = _from_variables(operand, self.path.variables, self.path.start.result)
+            if is_direct and not (any(leaves(own, "@output")) and (any(leaves(own, "@variable")) or not has_outputs)):
+                return own
+        self.writes[hidden := f"{self._prefix}-{len(self.writes)}"] = found
+        return variable(hidden)
+
+    def enter(self, step: Step) -> None:
+        """Prepares the node of a plain call."""
+        call, kind = step.place.call, step.place.kind
+        assert call is not None
+        inputs = {name: self.operand(it[1]) for name, it in inputs_of(step).items()} if kind in (TASK, CHILD) else {}
+        self.nodes[step.name] = node = filled(self.graph.thread.nodes[step.name], inputs)
+        if kind == SLEEP:
+            seconds = self.path.evaluate(call.args[0]) and static_value(call.args[0])
+            if type(seconds) not in (int, float) or not 0 < seconds < _SLEEP_SECONDS_MAX:
+                raise Unsupported
+            node.sleep.timestamp.CopyFrom(message(term("add", variable(NOW), math.ceil(seconds * 1000))))
+        elif node.external_event.HasField("correlation_key"):
+            key = partial(passed, call.keywords[0].value, str)
+            self.path.require(term("not", term("is_none", key(self.path))))
+            node.external_event.correlation_key.CopyFrom(message(self.operand(key)))

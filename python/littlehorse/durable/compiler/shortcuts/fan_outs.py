@@ -1,0 +1,120 @@
+"""Executes a plain `gather`, `each` or list comprehension of calls as threads of the contract (03/E-1133)."""
+
+from __future__ import annotations
+
+import ast
+import asyncio
+import itertools
+from types import GenericAlias, NoneType
+from typing import Any, get_args
+
+from littlehorse.definitions.spec_extensions import AT_ONCE, AWAITED, INDEX_VARIABLE
+from littlehorse.durable import primitives
+from littlehorse.durable.compiler.graph import START, Step
+from littlehorse.durable.compiler.interfaces import local_of
+from littlehorse.durable.compiler.names import static_value
+from littlehorse.durable.compiler.shortcuts.calls import Arrival, Operand, filled, inputs_of, result_of
+from littlehorse.durable.compiler.shortcuts.expressions import Value
+from littlehorse.durable.compiler.shortcuts.paths import Path, Point
+from littlehorse.durable.compiler.shortcuts.terms import (
+    Term,
+    Unsupported,
+    constant,
+    message,
+    output,
+    plain,
+    term,
+    variable,
+)
+from littlehorse.durable.machine.operations import CHILD, TASK
+from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
+
+_THREADS_MAX, _AT_ONCE_MAX = 10_000, 1_024
+"""The server's limits for the threads of one node (03/E-441, E-1005)."""
+
+_ITEM_NODES = (ast.Name, ast.Attribute, ast.Constant, ast.JoinedStr, ast.FormattedValue, ast.Load)
+"""What an argument that reads the item may consist of. A thread cannot leave a failed computation to a worker."""
+
+
+class FanOut:
+    """The threads of one await. `comprehension` is the one that lowering has replaced by it. Raises Unsupported."""
+
+    def __init__(self, pc: int, operand: Any, comprehension: Any, steps: dict[Any, Step], is_read: bool) -> None:
+        self.name, self.awaited = f"{pc}-threads-INTERNAL", f"{pc}-gather-WAIT_FOR_THREADS"
+        self._pc, self._is_read, self._at_once, self._target = pc, is_read, _AT_ONCE_MAX, ""
+        callee, self._source = static_value(getattr(operand, "func", None)), None
+        match operand:
+            case ast.Call(_, [ast.Call(_, [source])]) if comprehension and isinstance(comprehension.elt, ast.Await):
+                calls, self._source, self._at_once = [self._element(comprehension).value], source, 1
+            case ast.Call(_, [ast.Starred(inner)], []) if callee is asyncio.gather:
+                calls = [self._element(inner)]
+            case ast.Call(_, [_, *_], []) if callee is asyncio.gather:
+                calls = operand.args
+            case ast.Call(_, [inner], [ast.keyword("at_once", limit)]) if callee is primitives.each:
+                calls, self._at_once = [self._element(inner)], static_value(limit)
+            case _:
+                raise Unsupported
+        self._steps = [steps[each] for each in calls if each in steps and steps[each].place.kind in (TASK, CHILD)]
+        if len(self._steps) < len(calls) or self._at_once not in range(1, _AT_ONCE_MAX + 1):
+            raise Unsupported
+        self._results = tuple(Any if each is NoneType else plain(each) for each in map(result_of, self._steps))
+        is_uniform = len(set(self._results)) == 1
+        self.annotation = GenericAlias(list, self._results[0]) if is_uniform else GenericAlias(tuple, self._results)
+
+    def _element(self, node: Any) -> Any:
+        match node:
+            case ast.ListComp(element, [loop]) | ast.GeneratorExp(element, [loop]) if not (loop.ifs or loop.is_async):
+                if isinstance(loop.target, ast.Name):
+                    self._source, self._target = loop.iter, loop.target.id
+                    return element
+        raise Unsupported
+
+    def result(self, path: Path) -> Value:
+        """Returns the list of the results."""
+        found, results = output(self.awaited), () if self._source else self._results
+        parts = tuple(path.part(term("getitem", found, index), each, ()) for index, each in enumerate(results))
+        return Value(found, self.annotation if self.annotation.__origin__ is list else tuple, (), parts)
+
+    def enter(self, arrival: Arrival) -> None:
+        """Prepares the nodes and the ThreadSpec. Its nodes have the names of those that a worker would use."""
+        path, index = arrival.path, f"{INDEX_VARIABLE}{self._pc}"
+        inner, iterable = Path(path.variables, Point(0, {})), term("list", *range(len(self._steps)))
+        if self._source is not None:
+            source, iterable = path.items(self._source), variable(items := f"_@items{self._pc}")
+            path.require(term("le", term("len", source.term), _THREADS_MAX))
+            arrival.writes[items] = term("array", source.term)
+            item = term("getitem", iterable, variable(index))
+            inner.values[self._target] = inner.stored(item, get_args(source.annotation)[0])
+        thread = ThreadSpec(variable_defs=[local_of(index, int, False)], nodes={START: Node(entrypoint={})})
+        for number, step in enumerate(self._steps):
+            is_chosen = None if self._source else message(term("eq", variable(index), number))
+            thread.nodes[START].outgoing_edges.add(sink_node_name=step.name, condition=is_chosen)
+            terms = {name: self._operand(arrival, inner, *each) for name, each in inputs_of(step).items()}
+            for name, sink in itertools.pairwise(
+                dict.fromkeys((step.name, step.awaited, end := f"{number}-exit-EXIT"))
+            ):
+                (node := thread.nodes[name]).CopyFrom(filled(arrival.graph.thread.nodes[name], terms))
+                del node.failure_handlers[:], node.outgoing_edges[:]
+                node.outgoing_edges.add(sink_node_name=sink)
+            content = output(step.awaited) if self._is_read and result_of(step) is not NoneType else constant(None)
+            thread.nodes[end].exit.return_content.CopyFrom(message(content))
+        arrival.threads[name := f"gather-{self._pc}"] = thread
+        limit = {AT_ONCE: message(constant(int(self._at_once)))}
+        arrival.nodes[self.name] = Node(
+            start_multiple_threads={"thread_spec_name": name, "iterable": message(iterable), "variables": limit},
+            outgoing_edges=[{"sink_node_name": self.awaited}],
+        )
+        arrival.nodes[self.awaited] = Node(
+            wait_for_threads={"thread_list": message(output(self.name), is_part=True)},
+            failure_handlers=[{"specific_failure": AWAITED}],
+        )
+
+    def _operand(self, arrival: Arrival, inner: Path, expression: Any, operand: Operand) -> Term:
+        parts = list(ast.walk(expression))
+        if not any(isinstance(each, ast.Name) and each.id == self._target for each in parts):
+            return arrival.operand(operand, has_outputs=False)
+        if not all(isinstance(each, _ITEM_NODES) for each in parts):
+            raise Unsupported
+        for each in (it for it in parts if isinstance(it, ast.Name) and it.id != self._target):
+            arrival.path.require(term("ok", arrival.path.evaluate(each).term))
+        return operand(inner)
