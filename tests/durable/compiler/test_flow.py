@@ -21,7 +21,7 @@ CASES = {
         "entrypoint>a entrypoint>c a>b a>gather b>gather c>gather gather>d d>@return"
     ),
     "async with asyncio.TaskGroup() as group:\n    group.create_task(a())\n    group.create_task(b())\nawait c()": (
-        "entrypoint>a entrypoint>b a>wait b>wait wait>c c>@return"
+        "entrypoint>a entrypoint>b a>TaskGroup b>TaskGroup TaskGroup>c c>@return"
     ),
     "try:\n    await a()\n    await b()\nexcept ValueError:\n    await c()\n    raise\nfinally:\n    await d()": (
         "entrypoint>a a>b a>c b>c b>d c>d d>@return d>@raise"
