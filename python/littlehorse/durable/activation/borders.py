@@ -14,7 +14,7 @@ from types import CodeType, NoneType, TracebackType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
-from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.masks import MASK, Masks
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine.operations import (
     ASK,
@@ -37,11 +37,11 @@ from littlehorse.durable.state import tracebacks
 from littlehorse.durable.values.assignments import argument, literal
 from littlehorse.durable.values.assignments import call as server_call
 from littlehorse.durable.values.contents import form_name, read_data, recipient
-from littlehorse.durable.values.failures import failure_of
+from littlehorse.durable.values.failures import failure_of, failure_of_class
 from littlehorse.durable.values.losses import Unstorable
 from littlehorse.durable.values.passing import Passage, is_checked
 from littlehorse.exceptions import SerdeException
-from littlehorse.model import TypeDefinition, UTActionTrigger, VariableValue
+from littlehorse.model import TypeDefinition, UTActionTrigger, VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_id_of
@@ -59,12 +59,14 @@ _reader = functools.lru_cache(maxsize=4096)(value_reader)
 
 
 @contextlib.contextmanager
-def _converting(what: str = "") -> Iterator[None]:
+def _converting(what: str, is_masked: bool) -> Iterator[None]:
     """Ends the run for a value that cannot cross its border, since Python would not have raised anything."""
     try:
         yield
-    except (Unstorable, SerdeException, TypeError, ValueError, RecursionError) as error:
-        raise Fault(f"{what}: {error}" if what and not isinstance(error, Unstorable) else str(error)) from error
+    except (SerdeException, TypeError, ValueError, RecursionError) as error:
+        if is_masked:
+            raise Fault(f"{what}: {MASK}") from None
+        raise Fault(str(error) if isinstance(error, Unstorable) else f"{what}: {error}") from error
 
 
 def json_data(value: VariableValue) -> Any:
@@ -83,27 +85,26 @@ def json_value(data: Any) -> VariableValue:
     return to_typed_value(data, TypeDefinition())
 
 
-def read_value(value: VariableValue, annotation: Any, what: str) -> Any:
+def read_value(value: VariableValue, annotation: Any, what: str, is_masked: bool = False) -> Any:
     """Returns an input or a result as a value of its annotation. Raises Fault."""
     if annotation in (None, NoneType):
         return None
-    with _converting(f"{what} is not a valid {getattr(annotation, '__name__', annotation)}"):
+    with _converting(f"{what} is not a valid {getattr(annotation, '__name__', annotation)}", is_masked):
         return codec_for(annotation).read(value) if is_checked(annotation) else _reader(annotation)(value)
 
 
-def result_value(value: Any, definition: Definition) -> VariableValue:
+def result_argument(value: Any, definition: Definition, is_masked: bool) -> VariableAssignment:
     """Returns the result of a run, which has no declared type. Raises Fault."""
     annotation, what = definition.result, f"the result of {definition.__name__}"
-    if annotation in (None, NoneType) and value is not None:
+    if value is None:
+        return argument(VariableValue(), is_masked)
+    if annotation in (None, NoneType):
         raise Fault(f"{what} is declared as None, but is a {type(value).__qualname__}: change the annotation")
-    with _converting(f"{what} cannot be stored"):
-        if value is None:
-            return VariableValue()
+    with _converting(f"{what} cannot be stored", is_masked):
         _passage(annotation, what).check_json(value)
         codec = codec_for(annotation)
-        if isinstance(codec, UnionCodec) and not codec.stands_alone:
-            return json_value({WRAPPER: value})
-        return VariableValue(bytes=value) if isinstance(value, bytes) else json_value(value)
+        data = {WRAPPER: value} if isinstance(codec, UnionCodec) and not codec.stands_alone else value
+        return argument(VariableValue(bytes=data) if isinstance(data, bytes) else json_value(data), is_masked)
 
 
 @functools.lru_cache(maxsize=4096)
@@ -127,19 +128,21 @@ def _addressed(address: VariableValue, content: VariableValue) -> Node:
     return Node(throw_event={"content": server_call("to", literal(address), literal(content))})
 
 
-def _reply(kind: str = "", value: Any = None) -> VariableValue:
+def _reply(masks: Masks, kind: str = "", value: Any = None) -> VariableValue:
     """Returns the reply with a result, with an exception, or with neither. A result that is no data is an exception."""
+    if kind == "failure" and masks.hides_error(value):
+        return json_value({kind: failure_of_class(type(value), MASK)})
     try:
         return json_value({kind: failure_of(value) if kind == "failure" else value} if kind else {})
     except (SerdeException, TypeError, ValueError, RecursionError) as error:
-        return _reply("failure", TypeError(f"The reply cannot be sent: {error}"))
+        return _reply(masks, "failure", TypeError(f"The reply cannot be sent: {error}"))
 
 
 class Borders:
     """The `Host` of the machine for one activation."""
 
     def __init__(self, program: Program, masks: Masks) -> None:
-        self._program, self._masks = program, masks
+        self._program, self.masks = program, masks
         self.run_id = ""
         self.uses_context = bool(program.facts["uses_context"])
 
@@ -164,22 +167,27 @@ class Borders:
             )
         elif call.kind in (CHILD, START, RENEW):
             key = dict(target.options).get("key")
-            arguments = Node(run_child_wf={"inputs": self._inputs(call, node), "child_id": key and literal(VariableValue(str=key))})
+            arguments = Node(
+                run_child_wf={"inputs": self._inputs(call, node), "child_id": key and literal(VariableValue(str=key))}
+            )
         elif call.kind == REPLY:
-            arguments = _addressed(VariableValue(str=REPLY_PREFIX + id_of_key(given[0])), _reply(*given[1:]))
+            arguments = _addressed(
+                VariableValue(str=REPLY_PREFIX + id_of_key(given[0])), _reply(self.masks, *given[1:])
+            )
         elif call.kind in (SLEEP, DEADLINE):
             due = math.ceil(min(given[0] * 1000, _LAST_MILLISECOND))
             arguments = Node(sleep={"timestamp": literal(VariableValue(int=max(due, 0)))})
         elif call.kind == RECEIVE and given[0] is not None:
-            key = argument(_text(given[0], "the key of an event"), self._masks.hides_argument(node, "key", given[0]))
+            key = argument(_text(given[0], "the key of an event"), self.masks.hides_argument(node, "key", given[0]))
             arguments = Node(external_event={"correlation_key": key})
         elif call.kind in (RECEIVE, HANDLE):
             arguments = Node(external_event={})
         elif call.kind in (EMIT, SEND):
-            with _converting(f"the event {name} cannot be stored"):
+            is_masked = self.masks.hides_argument(node, "content", given[0])
+            with _converting(f"the event {name} cannot be stored", is_masked):
                 is_native = isinstance(given[0], (bytes, datetime))
                 content = to_typed_value(given[0], TypeDefinition()) if is_native else json_value(given[0])
-            arguments = Node(throw_event={"content": argument(content, self._masks.hides_argument(node, 1, given[0]))})
+            arguments = Node(throw_event={"content": argument(content, is_masked)})
             if call.kind == SEND:
                 id, text = recipient(*given[1:])
                 arguments = _addressed(
@@ -199,19 +207,20 @@ class Borders:
                 raise TypeError(f"{definition.__name__}() {error}") from None
             bound.apply_defaults()
             values = bound.arguments.values()
-        with _converting():
-            return {
-                stored: argument(
-                    _passage(annotation, f"the parameter {name} of {definition.__name__}").send(value),
-                    self._masks.hides_argument(node, name, value),
-                )
-                for (name, _, stored, annotation, *_), value in zip(definition.parameters, values, strict=True)
-            }
+        inputs = {}
+        for (name, _, stored, annotation, *_), value in zip(definition.parameters, values, strict=True):
+            what, is_masked = (
+                f"the parameter {name} of {definition.__name__}",
+                self.masks.hides_argument(node, name, value),
+            )
+            with _converting(f"{what} cannot be stored", is_masked):
+                inputs[stored] = argument(_passage(annotation, what).send(value), is_masked)
+        return inputs
 
     def _user_task(self, node: str, user: Any, group: Any, notes: Any, delay: Any, successor: Any) -> Node:
         given = {"user": user, "group": group, "notes": notes, "reassign_to": successor}
         texts = {
-            name: argument(_text(value, name), self._masks.hides_argument(node, name, value))
+            name: argument(_text(value, name), self.masks.hides_argument(node, name, value))
             for name, value in given.items()
             if value is not None
         }

@@ -20,7 +20,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
 )
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
-from littlehorse.durable.activation.borders import Borders, json_data, json_value, read_value, result_value
+from littlehorse.durable.activation.borders import Borders, json_data, json_value, read_value, result_argument
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
@@ -145,8 +145,7 @@ class _Activation:
         node = self._program.facts["nodes"].get(outcome.node_name, {})
         if node.get("kind") != HANDLE and (operation is not None or not outcome.operation):
             self._idle.add(outcome.branch)
-        if outcome.is_masked:
-            self._masks.on_outcome(operation.node if operation else outcome.node_name, json_data(outcome.value))
+        self._masks.on_outcome(outcome)
         if node.get("kind") in (RECEIVE, HANDLE) and outcome.kind == OperationOutcome.FINISHED:
             self._deliver_event(node, operation, outcome)
         elif operation is not None:
@@ -171,15 +170,12 @@ class _Activation:
             operation.end_cancelled()
         elif outcome.kind == OperationOutcome.FAILED:
             form = form_name(operation.target) if operation.kind == ASK else None
-            operation.set_exception(
-                failures.exception_of(outcome.value.json_obj, operation.number, form, self._program)
-            )
+            operation.set_exception(failures.exception_of(outcome, form, self._program))
         elif outcome.kind != OperationOutcome.FINISHED:
             self._redirect(operation, "after" if outcome.kind == OperationOutcome.SKIPPED else "again")
         elif operation.kind in (TASK, CHILD):
-            operation.set_result(
-                read_value(outcome.value, operation.target.result, f"the result of {operation.target.__name__}")
-            )
+            what = f"the result of {operation.target.__name__}"
+            operation.set_result(read_value(outcome.value, operation.target.result, what, outcome.is_masked))
         elif operation.kind == START:
             operation.set_result(outcome.value.wf_run_id.id)
         elif operation.kind in (SLEEP, DEADLINE):
@@ -256,14 +252,14 @@ class _Activation:
             unread = [UnreadEvent(name=event, key=key, content=json_value(it)) for event, key, it in self._loop.unread]
             return BranchStep(branch=MAIN_BRANCH, node_name=name, arguments=arguments, unread=unread)
         value = main.result()
-        content = argument(result_value(value, self._program.signature), self._masks.hides_result(value))
+        content = result_argument(value, self._program.signature, self._masks.hides_result(value))
         has_result = value is not None or self._program.signature.result not in (None, NoneType)
         node = Node(exit={"return_content": content} if has_result else {})
         return BranchStep(branch=MAIN_BRANCH, node_name=RETURN_NODE, arguments=node.SerializeToString())
 
     def _raising(self, error: BaseException) -> tuple[bytes, list[int]]:
         """Returns the arguments of the node that fails the run, and the operations that a rescue retries."""
-        failure, operations = failures.failure_data(error)
+        failure, operations = failures.failure_data(error, self._masks)
         content = argument(VariableValue(json_obj=json.dumps(failure)), self._masks.hides_error(error))
         return Node(exit={"failure_def": {"failure_name": RAISE, "content": content}}).SerializeToString(), operations
 

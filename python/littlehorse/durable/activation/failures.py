@@ -7,9 +7,11 @@ from asyncio import CancelledError
 from collections.abc import Iterator
 from typing import Any
 
+from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.definitions.spec_extensions import TASK_FRAMES, WORKFLOW_FRAMES
 from littlehorse.durable.activation.borders import json_data
 from littlehorse.durable.activation.exceptions import ExceptionReader
+from littlehorse.durable.activation.masks import MASKED_FAILURE, Masks
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.primitives import UserTaskCancelled
@@ -33,9 +35,9 @@ class ServerFault(Fault):
     """A failure of the server, such as a missing definition, for which Python has no exception."""
 
 
-def exception_of(text: str, operation: int, form: str | None, program: Program) -> BaseException:
+def exception_of(outcome: OperationOutcome, form: str | None, program: Program) -> BaseException:
     """Returns the exception for the failure of an operation. `form` names its user task. Raises ServerFault."""
-    failure = json.loads(text)
+    failure = json.loads(outcome.value.json_obj)
     if form is not None and failure["name"] == "user-task-cancelled":
         return UserTaskCancelled(f"The user task {form} was cancelled")
     try:
@@ -43,20 +45,20 @@ def exception_of(text: str, operation: int, form: str | None, program: Program) 
     except (AttributeError, LookupError, TypeError, ValueError):  # no worker of ours has described it
         error = ExceptionReader(program).read(failure | {"classes": ["Exception"], "fields": {}})
     failure["fields"] = {name: value for name, value in failure["fields"].items() if name == TASK_FRAMES}
-    vars(error)[_SOURCE] = operation, json.dumps(failure)
+    vars(error).update({_SOURCE: (outcome.operation, json.dumps(failure)), MASKED_FAILURE: outcome.is_masked})
     if isinstance(error, ServerFault):
         raise error
     return error
 
 
-def _related(error: BaseException | None, seen: set[int]) -> Iterator[BaseException]:
-    """Yields an exception, and those that have led to it."""
+def _related(error: BaseException | None, seen: set[int], has_contexts: bool = False) -> Iterator[BaseException]:
+    """Yields an exception, and those that have led to it; with `has_contexts`, also the context beside a cause."""
     if error is not None and id(error) not in seen:
         seen.add(id(error))
         yield error
         members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
-        for other in (*members, error.__cause__ or error.__context__):
-            yield from _related(other, seen)
+        for other in (*members, error.__cause__, error.__context__ if has_contexts or not error.__cause__ else None):
+            yield from _related(other, seen, has_contexts)
 
 
 def _own_failure(error: BaseException) -> dict[str, Any]:
@@ -74,13 +76,17 @@ def _own_failure(error: BaseException) -> dict[str, Any]:
     return failure | {"name": "cancelled"} if isinstance(error, CancelledError) else failure
 
 
-def failure_data(error: BaseException) -> tuple[dict[str, Any], list[int]]:
-    """Returns the failure with which an exception ends a run, and the failed operations that have caused it."""
+def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict[str, Any], list[int]]:
+    """Returns the failure with which an exception ends a run, and the failed operations that have caused it.
+
+    With `masks`, it has no causes if one of them is masked.
+    """
     sources = [vars(each)[_SOURCE] for each in _related(error, set()) if _SOURCE in vars(each)]
     first = json.loads(sources[0][1]) if sources else {}
     failure = first if _SOURCE in vars(error) else _own_failure(error) | {"origin": first.get("origin")}
     if not isinstance(error, Fault):
-        failure["fields"] = fields_of(error, failure["fields"])
+        has_causes = masks is None or not any(map(masks.hides_error, _related(error, set(), has_contexts=True)))
+        failure["fields"] = fields_of(error, failure["fields"], has_causes=has_causes)
     failure["fields"][WORKFLOW_FRAMES] = tracebacks.entries_of(error.__traceback__)
     return failure, [operation for operation, _ in sources]
 

@@ -1,42 +1,178 @@
-"""Decides which of the values that leave a run clients must not see."""
+"""Decides which of the values that leave a run clients must not see (03/E-1136).
+
+`compiler/derivation.py` has listed the sources of each such value. A run remembers which sources were masked.
+"""
 
 from __future__ import annotations
 
+import contextlib
+import hashlib
+import itertools
+import logging
+import re
+from collections.abc import Iterable
 from typing import Any
 
+from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.options import RESULT
+from littlehorse.durable.state import tracebacks
+from littlehorse.model import VariableValue
+from littlehorse.values.converter import json_text
+from littlehorse.worker.calling.exception_data import text_of
+
+MASK = "*****"
+
+MASKED_FAILURE = "_lh_is_masked"
+"""Attribute of an exception that an operation has raised: whether its failure was masked."""
+
+_EVERYTHING = "*"
+"""The source of a masked value whose place is unknown."""
+
+_TEXTS_MAX = 32
+"""Number of masked texts that a run recognises. Each takes a pass over each value."""
+
+_TEXT = re.compile(r'"((?:[^"\\]|\\.)*+)"(:?)')
+_TEXT_LENGTH_MIN = 12
+"""Length from which a text does not occur by chance."""
+
+
+def _json(value: Any) -> str:
+    """Returns the JSON text of a value; nothing if it has none."""
+    if isinstance(value, VariableValue):
+        if value.json_obj or value.json_arr:
+            return value.json_obj or value.json_arr
+        value = value.str
+    with contextlib.suppress(Exception):  # a serializer of a model may raise anything
+        return json_text(value)
+    return ""
+
+
+def _fingerprint(text: str) -> list[Any]:
+    return [text[:2], len(text), hashlib.sha256(text.encode(errors="replace")).hexdigest()[:8]]
+
+
+def _occurs(fingerprint: list[Any], text: str) -> bool:
+    start, length, _ = fingerprint
+    found = re.finditer(f"(?={re.escape(start)})", text)
+    return any(_fingerprint(text[it.start() : it.start() + length]) == fingerprint for it in found)
 
 
 class Masks:
-    """What is masked in one run. `notes` are stored with it."""
+    """What is masked in one run. `notes` are stored with it.
+
+    A masked text is also recognised inside any value, in case it has taken a way that the source does not show.
+    """
 
     def __init__(self, program: Program, notes: dict[str, Any]) -> None:
-        self._notes, self._declared = notes, set(program.facts["masked"])
+        self._program, self._notes, self._flows = program, notes, program.bundle.lines["flows"]
+        self._declared = set(program.facts["masked"])
+        self._sources = {*notes.get("masked", ()), *self._declared} - {RESULT}
+        if notes.get("masked_in", program.bundle.code_digest) != program.bundle.code_digest:
+            self._add(*(each.rstrip("0123456789") for each in self._sources if "#" in each))  # places have moved
+
+    @property
+    def has_sources(self) -> bool:
+        """Whether any value of the run is masked."""
+        return bool(self._sources)
+
+    def _add(self, *sources: str) -> None:
+        self._sources.update(sources)
+        self._notes |= {"masked": sorted(self._sources), "masked_in": self._program.bundle.code_digest}
+
+    def _add_texts(self, value: Any) -> None:
+        texts = (it[1] for it in _TEXT.finditer(_json(value)) if len(it[1]) >= _TEXT_LENGTH_MIN and not it[2])
+        known = self._notes.setdefault("texts", [])
+        new = (it for it in map(_fingerprint, texts) if it not in known)
+        known += itertools.islice(new, _TEXTS_MAX - len(known))
 
     def on_variable(self, name: str, value: Any) -> None:
         """Records that a masked input or variable has arrived."""
-        self._notes["is_masked"] = True
+        is_named = name in self._program.facts["variables"].values()
+        self._add(*([name] if is_named else self._flows["unnamed"]))
+        self._add_texts(value)
 
-    def on_outcome(self, node: str, value: Any) -> None:
-        """Records that an operation has given a masked value or exception."""
-        self._notes["is_masked"] = True
+    def on_public(self, value: Any) -> None:
+        """Records that a value has arrived without a mask, so that its texts are no secrets."""
+        if known := self._notes.get("texts"):
+            text = _json(value)
+            known[:] = [each for each in known if not _occurs(each, text)]
 
-    def _any(self) -> bool:
-        return bool(self._notes.get("is_masked") or self._declared - {RESULT})
+    def on_outcome(self, outcome: OperationOutcome) -> None:
+        """Records what an operation has given."""
+        if not outcome.is_masked:
+            return self.on_public(outcome.value)
+        nodes = self._program.facts["nodes"]
+        node = next((name for name, it in nodes.items() if outcome.node_name in (name, it["awaited"])), None)
+        if outcome.kind == OperationOutcome.FINISHED:
+            self._add_texts(outcome.value)
+        prefix = "" if outcome.kind == OperationOutcome.FINISHED else "!"
+        sources = self._flows["unnamed"] if node is None else [self._source_of(node)]
+        self._add(*(prefix + it if it in self._flows["arguments"] else _EVERYTHING for it in sources))
+
+    def _source_of(self, node: str) -> str:
+        facts = self._program.facts["nodes"][node]
+        place = "" if facts["place"] is None else facts["place"]
+        named = f"{facts['target']}#{place}"
+        return named if named in self._flows["arguments"] else f"#{place}"
+
+    def _hides(self, sources: Iterable[str] | None, value: Any) -> bool:
+        """Returns whether a value with these sources is masked; None stands for any."""
+        masked = self._sources
+        if not masked or sources is None or _EVERYTHING in masked:
+            return bool(masked)
+        if any(each in masked or ("#" in each and each.rstrip("0123456789") in masked) for each in sources):
+            return True
+        text = _json(value) if self._notes.get("texts") else ""
+        return any(_occurs(each, text) for each in self._notes.get("texts", ()))
 
     def hides_argument(self, node: str, name: str | int, value: Any) -> bool:
         """Returns whether an argument of an operation is masked."""
-        return self._any()
+        if not self._sources:
+            return False
+        by_line = self._flows["arguments"].get(self._source_of(node), {})
+        frame = scope.task.coroutine if scope.task is not None and scope.task is scope.loop.main else None
+        line = str(self._program.line(frame.step.__code__, frame.pc)) if hasattr(frame, "pc") else None  # type: ignore[union-attr]
+        calls = [by_line[line]] if line in by_line else by_line.values()
+        sources = [it for call in calls for each in ([call[name]] if name in call else call.values()) for it in each]
+        return self._hides(sources if by_line else None, value)
 
     def hides_variable(self, name: str, value: Any) -> bool:
-        """Returns whether a variable of the workflow function is masked."""
-        return self._any()
+        """Returns whether a variable of the workflow function is masked. It then stays so."""
+        if name in self._sources:
+            self._add_texts(value if name in self._declared else None)
+        elif self._hides(self._flows["variables"].get(name), value):
+            self._add(name)
+        return name in self._sources
 
     def hides_result(self, value: Any) -> bool:
         """Returns whether the result of the run is masked."""
-        return self._any() or RESULT in self._declared
+        results = self._flows["results"]
+        return RESULT in self._declared or self._hides(results.get(str(scope.return_line), results[""]), value)
 
     def hides_error(self, error: BaseException) -> bool:
-        """Returns whether the text of the exception that ends the run is masked."""
-        return self._any()
+        """Returns whether an exception is masked: if the line that has raised it computes with a masked value."""
+        if isinstance(error, BaseExceptionGroup) and any(map(self.hides_error, error.exceptions)):
+            return True
+        if not self._sources:
+            return False
+        places = (f"{file}:{line}" for file, line, _ in reversed(tracebacks.entries_of(error.__traceback__)))
+        sources = next((self._flows["lines"][it] for it in places if it in self._flows["lines"]), None)
+        # The text of a Fault has no values, and the machine raises these others without any.
+        is_plain = MASKED_FAILURE in vars(error) or isinstance(error, Fault) or not (error.args or vars(error))
+        said = [text_of(error), *(each for each in (*error.args, *vars(error).values()) if isinstance(each, str))]
+        return bool(vars(error).get(MASKED_FAILURE)) or self._hides(() if is_plain else sources, said)
+
+
+def _without_masked_text(record: logging.LogRecord) -> bool:
+    """Replaces an exception that the machine logs in an activation by its class, if the run has masked values."""
+    masks, error = getattr(getattr(scope, "host", None), "masks", None), record.exc_info and record.exc_info[1]
+    if masks is not None and masks.has_sources and isinstance(error, BaseException):
+        record.msg, record.args = f"{record.msg}: {type(error).__name__}: {MASK}", record.args
+        record.exc_info = None
+    return True
+
+
+for _name in ("asyncio", "littlehorse.workflow"):
+    logging.getLogger(_name).addFilter(_without_masked_text)

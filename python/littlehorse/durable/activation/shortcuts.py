@@ -139,7 +139,8 @@ class Shortcuts:
         return (call := Call(SLEEP, None, (0,))), call
 
     def _read(self, variable: ActivationVariable) -> Any:
-        value = read_value(variable.value, self._program.types.get(variable.name, Any), "a value in the workflow")
+        annotation = self._program.types.get(variable.name, Any)
+        value = read_value(variable.value, annotation, "a value in the workflow", variable.is_masked)
         if variable.is_masked:
             self._masks.on_variable(variable.name, value)
         return value
@@ -232,6 +233,8 @@ class Shortcuts:
         found, size = [], 0
         for stored in point["needs"]:
             name = self._program.facts["variables"].get(stored, stored)
+            if name.startswith(HIDDEN) and self._masks.has_sources:  # it is unknown what such a one derives from
+                raise _Inexact
             value = values[name] if name in values else self._value(name)
             value = None if value is _Inexact and name in self._facts["unbound"] else value
             try:

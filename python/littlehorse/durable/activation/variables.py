@@ -107,9 +107,11 @@ class Variables:
                     if is_checked(annotation_of(present)) and present.kind not in ("none", "int", "str", "bool")
                     else Any
                 )
-        value = read_value(variable.value, annotation, f"the variable {name}")
+        value = read_value(variable.value, annotation, f"the variable {name}", variable.is_masked)
         if variable.is_masked:
-            self._masks.on_variable(name, value)
+            self._masks.on_variable(name, variable.value)
+        else:
+            self._masks.on_public(variable.value)
         return value
 
     def changed(

@@ -6,6 +6,7 @@
 | `sources.py`, `names.py`, `origins.py`, `live.py` | read the project, and decide what stays the worker's own |
 | `places.py` | finds the calls and awaits that become nodes |
 | `flow.py` | finds which of them can follow which, for the diagram |
+| `derivation.py`, `derived_calls.py`, `library_effects.py` | find which values derive from which, for masks |
 | `lowering/` | rewrites coroutines and generators into blocks |
 | `graph.py`, `interfaces.py`, `source_map.py` | build the WfSpec, its variables, events and forms, and its source |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
@@ -26,6 +27,7 @@ from littlehorse.durable.activation.program import OwnCode
 from littlehorse.durable.activation.worker import step_functions
 from littlehorse.durable.compiler.bundling import Bundling, shared_classes
 from littlehorse.durable.compiler.constants import ConstantTable, stand_in
+from littlehorse.durable.compiler.derivation import Derivation, mark_returns
 from littlehorse.durable.compiler.flow import Flow
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.graph import Graph
@@ -73,6 +75,7 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
         for target in (it for it in place.targets if isinstance(it, (TaskDefinition, WorkflowDefinition))):
             interfaces.require_signature(target, Location(place.unit.file, place.line) if place.unit else location)
     flow, shortcuts = Flow(places, main.tree), Shortcuts(definition, freezer, main.tree)
+    derivation = Derivation(freezer, definition.function, facts["variables"].values())
     sites = _lower(freezer, places, None if is_wrapped else main)
     graph = Graph(definition, places.all, interfaces)
     freezer.refusals.check()
@@ -85,7 +88,9 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
     source = source_map(main, graph, places.all, facts["variables"])
     inputs = {input_name(each): each.annotation for each in definition.signature.parameters.values()}
     source.signature = signature_text(inputs, definition.signature.return_annotation)
+    mark_returns(main.tree)
     bundle = Bundling(freezer, sites).bundle(graph, facts)
+    bundle.lines["flows"] = derivation.data()
     graph.finish(bundle.code_digest, bundle.data_digest)
     own = OwnCode(
         bundle, shared, {it.name: it.variable for it in freezer.units if it.variable and freezer.is_live(it.name)}

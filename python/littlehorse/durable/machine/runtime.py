@@ -14,7 +14,7 @@ from littlehorse.durable.machine.frames import Awaiting, Coroutine, Generator, a
 from littlehorse.durable.machine.futures import Future, Task, Waiting
 from littlehorse.durable.machine.loop import Handle, Loop, Yield, cancel_for_deadline, due_time, pause
 from littlehorse.durable.machine.operations import Call, Definition, Operation, Renewing, placed
-from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.scope import Fault, returning, scope
 from littlehorse.durable.machine.statements import Star, exit_method, is_caught
 from littlehorse.durable.machine.tracking import holder, inspected, receiver, touch, view
 
@@ -64,6 +64,7 @@ __all__ = [
     "pause",
     "placed",
     "receiver",
+    "returning",
     "scope",
     "time",
     "time_ns",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections import deque
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
@@ -76,6 +77,8 @@ class Scope(threading.local):
         self.is_deadline = False
         """Whether a timeout causes the current cancellation."""
         self.yields = 0
+        self.return_line = 0
+        """The line at which the workflow function has returned, if it has several such."""
         self.pinned: dict[str, Any] = {}
         """Corrected variables, which replace the first value that the repeated activation assigns."""
         self.touched: set[int] = set()
@@ -93,3 +96,9 @@ class Scope(threading.local):
 
 
 scope = Scope()
+
+
+def returning() -> str:
+    """Notes the line of a `return` statement, on which the mask of the result depends, and returns its action."""
+    scope.return_line = sys._getframe(1).f_lineno
+    return "return"

@@ -146,8 +146,8 @@ def _member(error: BaseException, cls: type, name: str) -> Any:
 class _Writer:
     """Writes one exception in about `bytes_max` bytes of JSON."""
 
-    def __init__(self, bytes_max: int) -> None:
-        self._remaining = bytes_max
+    def __init__(self, bytes_max: int, has_causes: bool) -> None:
+        self._remaining, self._has_causes = bytes_max, has_causes
         self._around: list[int] = []
 
     def data(self, error: BaseException, sent: Collection[str] = ()) -> dict[str, Any]:
@@ -172,7 +172,7 @@ class _Writer:
             attributes = {"__errors__": (getattr(error, "title", ""), *found)}
         context = None if error.__context__ is error.__cause__ else error.__context__
         links = {"__cause__": error.__cause__, "__context__": context}
-        attributes |= {name: link for name, link in links.items() if link is not None}
+        attributes |= {name: link for name, link in links.items() if link is not None and self._has_causes}
         members = self._spend(json.loads(received)[1]) if received else self._members(error, own)
         parts = self._spend(dict.fromkeys(("members", "attributes")))
         parts |= {"members": members, "attributes": self._fields(attributes)}
@@ -258,9 +258,9 @@ def _sent_attributes(value: Any) -> dict[str, Any]:
     return {name: it for name, it in _attributes(value).items() if not name.startswith("_") and isinstance(it, simple)}
 
 
-def exception_data(error: BaseException, sent: Collection[str], bytes_max: int) -> dict[str, Any]:
+def exception_data(error: BaseException, sent: Collection[str], bytes_max: int, has_causes: bool) -> dict[str, Any]:
     """Returns the data of an exception; nothing if not even the names of its attributes fit."""
     try:
-        return _Writer(bytes_max).data(error, sent)
+        return _Writer(bytes_max, has_causes).data(error, sent)
     except _TooLarge:
         return {}

@@ -34,14 +34,16 @@ def describe(error: BaseException) -> bytes:
     return ReportExtension(exception=details).SerializeToString()
 
 
-def fields_of(error: BaseException, others: dict[str, Any], used_bytes: int = 0) -> dict[str, Any]:
+def fields_of(
+    error: BaseException, others: dict[str, Any], used_bytes: int = 0, has_causes: bool = True
+) -> dict[str, Any]:
     """Returns the public attributes of an exception, `others`, and the rest of it in the bytes that remain."""
     fields = public_attributes(error) | others
     # JSON has no enums, and the members of a group have data of their own.
     own = vars(error)
     sent = {name for name in fields.keys() & own.keys() if repr(json.loads(json.dumps(own[name]))) == repr(own[name])}
     sent |= {"content"} if isinstance(error, LHTaskException) else set()
-    data = exception_data(error, sent, _DETAILS_BYTES_MAX - used_bytes - len(json.dumps(fields)))
+    data = exception_data(error, sent, _DETAILS_BYTES_MAX - used_bytes - len(json.dumps(fields)), has_causes)
     return fields | {EXCEPTION_DATA: data} if data else fields
 
 

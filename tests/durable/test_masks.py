@@ -1,0 +1,90 @@
+"""What derives from a masked value is masked, and nothing else is (03/E-1136, E-1137)."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from littlehorse.client import Client, MaskedValue, RunFailed
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.client import rpc_on
+from littlehorse.model import ListNodeRunsRequest, ListTaskRunsRequest, ListVariablesRequest, WfRunId
+from littlehorse.testing import Server
+from tests.durable import masked_programs as programs
+from tests.durable.background_workers import served
+from tests.durable.masked_programs import SECRET
+
+PROGRAMS = [*programs.RELEASED, programs.classes, programs.closures]
+
+
+@pytest.fixture(scope="module")
+def client(lh_server_of_session: Server) -> Iterator[Client]:
+    others = programs.failing, programs.logging_handler, programs.through_the_worker
+    with served(lh_server_of_session, *PROGRAMS, *others) as client:
+        yield client
+
+
+def check_reads(id: WfRunId, secret: str = SECRET) -> None:
+    """Checks the masks of a run and its children against the names of its variables and the inputs of `look`."""
+    stub = LHConfig().stub()
+    tasks = stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=id)).results
+    looks = [it.input_variables for it in tasks if it.task_def_id.name == "look"]
+    assert [(it[0].value.str, it[1].masked) for it in looks] == [
+        (it[0].value.str, it[0].value.str != "shown") for it in looks
+    ]
+    variables = stub.ListVariables(ListVariablesRequest(wf_run_id=id)).results
+    named = [it for it in variables if it.id.name.startswith(("hidden", "shown", "plain"))]
+    assert [it.id.name for it in named if it.masked != it.id.name.startswith("hidden")] == []
+    nodes = stub.ListNodeRuns(ListNodeRunsRequest(wf_run_id=id, limit=1_000)).results
+    assert secret not in str([stub.GetWfRun(id), tasks, variables, nodes]).lower()
+    for node in nodes:
+        if node.HasField("run_child_wf"):
+            check_reads(node.run_child_wf.child_wf_run_id)
+
+
+@pytest.mark.parametrize("program", PROGRAMS, ids=lambda it: it.name)
+def test_masks_follow_the_data(client: Client, program: Any) -> None:
+    run = client.start(program, "other" if program in (programs.sources, programs.loops) else SECRET, "plain")
+    if program is programs.containers:
+        with pytest.raises(MaskedValue):
+            run.result(timeout=4)
+    else:
+        assert run.result(timeout=4) in ("plain", "seen")
+    check_reads(WfRunId(id=run.id))
+
+
+@pytest.mark.parametrize(
+    ("kind", "message"),
+    [
+        ("raise", "Refused: *****"),
+        ("library", "ValueError: *****"),
+        ("cause", "Refused: no number"),
+        ("task", "Refused: no"),
+        ("plain", "Refused: not plain"),
+    ],
+)
+def test_an_exception_is_masked_if_its_line_computes_with_a_masked_value(
+    client: Client, kind: str, message: str
+) -> None:
+    run = client.start(programs.failing, SECRET, kind)
+    with pytest.raises(RunFailed) as failed:
+        run.result(timeout=4)
+    assert message in str(failed.value)
+    history = rpc_on(LHConfig().channel(), "GetWfRunHistory")(WfRunId(id=run.id))
+    assert SECRET not in str([vars(failed.value), history])
+    check_reads(WfRunId(id=run.id))
+
+
+def test_the_log_of_a_worker_has_no_masked_value(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    run = client.start(programs.logging_handler, SECRET, "plain")
+    run.send_event("poke")
+    assert run.result(timeout=4) == "poked"
+    assert "ValueError: *****" in caplog.text
+    assert SECRET not in caplog.text
+    check_reads(WfRunId(id=run.id))
+
+
+def test_a_long_masked_text_is_recognised_anywhere(client: Client) -> None:
+    run = client.start(programs.through_the_worker, SECRET * 2, "plain")
+    assert run.result(timeout=4) == "plain"
+    check_reads(WfRunId(id=run.id))
