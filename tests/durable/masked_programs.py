@@ -11,7 +11,7 @@ import json
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, replace
 
-from littlehorse.durable import on, task, until, workflow
+from littlehorse.durable import emit, on, task, until, workflow
 
 SECRET = "sesame9"
 """Shorter than the texts that a run recognises anywhere."""
@@ -247,6 +247,12 @@ async def logging_handler(secret: str, plain: str) -> str:
 
     await until(lambda: plain == "poked")
     return plain
+
+
+@workflow(masked="secret")
+async def announcing(secret: str, plain: str) -> None:
+    await emit("first", plain)
+    await emit("second", shout(secret) + await token())
 
 
 MEMORY: list[str] = []

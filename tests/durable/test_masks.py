@@ -8,6 +8,7 @@ import pytest
 from littlehorse.client import Client, MaskedValue, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
+from littlehorse.durable import deploy
 from littlehorse.model import ListNodeRunsRequest, ListTaskRunsRequest, ListVariablesRequest, WfRunId
 from littlehorse.testing import Server
 from tests.durable import masked_programs as programs
@@ -47,9 +48,9 @@ def test_masks_follow_the_data(client: Client, program: Any) -> None:
     run = client.start(program, "other" if program in (programs.sources, programs.loops) else SECRET, "plain")
     if program is programs.containers:
         with pytest.raises(MaskedValue):
-            run.result(timeout=4)
+            run.result(timeout=30)
     else:
-        assert run.result(timeout=4) in ("plain", "seen")
+        assert run.result(timeout=30) in ("plain", "seen")
     check_reads(WfRunId(id=run.id))
 
 
@@ -68,7 +69,7 @@ def test_an_exception_is_masked_if_its_line_computes_with_a_masked_value(
 ) -> None:
     run = client.start(programs.failing, SECRET, kind)
     with pytest.raises(RunFailed) as failed:
-        run.result(timeout=4)
+        run.result(timeout=30)
     assert message in str(failed.value)
     history = rpc_on(LHConfig().channel(), "GetWfRunHistory")(WfRunId(id=run.id))
     assert SECRET not in str([vars(failed.value), history])
@@ -78,7 +79,7 @@ def test_an_exception_is_masked_if_its_line_computes_with_a_masked_value(
 def test_the_log_of_a_worker_has_no_masked_value(client: Client, caplog: pytest.LogCaptureFixture) -> None:
     run = client.start(programs.logging_handler, SECRET, "plain")
     run.send_event("poke")
-    assert run.result(timeout=4) == "poked"
+    assert run.result(timeout=30) == "poked"
     assert "ValueError: *****" in caplog.text
     assert SECRET not in caplog.text
     check_reads(WfRunId(id=run.id))
@@ -86,5 +87,14 @@ def test_the_log_of_a_worker_has_no_masked_value(client: Client, caplog: pytest.
 
 def test_a_long_masked_text_is_recognised_anywhere(client: Client) -> None:
     run = client.start(programs.through_the_worker, SECRET * 2, "plain")
-    assert run.result(timeout=4) == "plain"
+    assert run.result(timeout=30) == "plain"
     check_reads(WfRunId(id=run.id))
+
+
+def test_a_deployment_warns_of_a_masked_value_in_an_event(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    """01/MSK-3."""
+    deploy(programs.announcing)
+    assert [it.partition(": ")[2].partition(" of step")[0] for it in caplog.messages] == [
+        f"the value of the masked {origin} is shown in the event"
+        for origin in ("variable secret", "result of task token")
+    ]

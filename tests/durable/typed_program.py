@@ -6,7 +6,21 @@ from functools import partial
 from typing import Any, assert_type
 
 from littlehorse.client import AsyncClient, Client, Run
-from littlehorse.durable import CONTEXT, DirectRun, ask, current_run, each, external_task, on, on_request, receive, send_event, task, until, workflow
+from littlehorse.durable import (
+    CONTEXT,
+    DirectRun,
+    ask,
+    current_run,
+    each,
+    external_task,
+    on,
+    on_request,
+    receive,
+    send_event,
+    task,
+    until,
+    workflow,
+)
 from littlehorse.worker import WorkerContext, Workers
 
 

@@ -292,9 +292,7 @@ class _BoundTask(TaskDefinition[P, R]):
 
 def _define_task(function: Any, options: _TaskArguments, is_external: bool) -> TaskDefinition[..., Any]:
     owner = function.__qualname__.rpartition(".")[0] if inspect.isfunction(function) else ""
-    is_method = (
-        owner and not owner.endswith("<locals>") and _parameter_names(function)[:1] == ["self"]
-    )
+    is_method = owner and not owner.endswith("<locals>") and _parameter_names(function)[:1] == ["self"]
     return (TaskMethod if is_method else TaskDefinition)(function, options, is_external)
 
 

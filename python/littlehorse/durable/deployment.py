@@ -14,6 +14,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.definitions.spec_extensions import PYTHON_RULES, is_resumable
 from littlehorse.definitions.workflow_release import set_release
+from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK, task_of_workflow
 from littlehorse.durable.compiler import CompiledWorkflow
@@ -99,6 +100,8 @@ class _Registration(Workflow):
             raise
         if (code := self.compiled.code) is None:
             return create_workflow_spec(self, config, _CALL_SECONDS)
+        for text in shown_values(code.bundle, self.compiled.tasks):
+            self.warn(f"Workflow {self.name}: {text}")
         try:
             put = partial(put_with_code, bundle=code.bundle, config=config, timeout=_CALL_SECONDS)
             register_workflow(self, config, _CALL_SECONDS, put)

@@ -10,11 +10,13 @@ import hashlib
 import itertools
 import logging
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.machine.operations import ASK, EMIT, SEND
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.options import RESULT
 from littlehorse.durable.state import tracebacks
@@ -29,6 +31,8 @@ MASKED_FAILURE = "_lh_is_masked"
 
 _EVERYTHING = "*"
 """The source of a masked value whose place is unknown."""
+
+_READ = {EMIT: "the event", SEND: "the event", ASK: "the user task"}
 
 _TEXTS_MAX = 32
 """Number of masked texts that a run recognises. Each takes a pass over each value."""
@@ -163,6 +167,18 @@ class Masks:
         is_plain = MASKED_FAILURE in vars(error) or isinstance(error, Fault) or not (error.args or vars(error))
         said = [text_of(error), *(each for each in (*error.args, *vars(error).values()) if isinstance(each, str))]
         return bool(vars(error).get(MASKED_FAILURE)) or self._hides(() if is_plain else sources, said)
+
+
+def shown_values(bundle: Bundle, tasks: Iterable[Any]) -> Iterator[str]:
+    """Describes each place at which a value that is declared as masked goes to something that people read (01/MSK-3)."""
+    results = {task.name for task in tasks if RESULT in task.options.masked}
+    for name, node in bundle.code["nodes"].items():
+        calls = bundle.lines["flows"]["arguments"].get(f"#{node['place']}", {}) if node["kind"] in _READ else {}
+        for source in sorted({it for call in calls.values() for sources in call.values() for it in sources}):
+            task, is_result, _ = source.partition("#")
+            if task in results if is_result else source in bundle.code["masked"]:
+                origin = f"result of task {task}" if is_result else f"variable {source}"
+                yield f"the value of the masked {origin} is shown in {_READ[node['kind']]} of step {name}"
 
 
 def _without_masked_text(record: logging.LogRecord) -> bool:

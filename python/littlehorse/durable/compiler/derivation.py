@@ -29,7 +29,7 @@ from littlehorse.durable.compiler.derived_calls import (
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.library_effects import effect_of_method
 from littlehorse.durable.compiler.lowering.templates import expression
-from littlehorse.durable.compiler.names import UNKNOWN, parameter_names, static_value
+from littlehorse.durable.compiler.names import UNKNOWN, own_nodes, parameter_names, static_value
 from littlehorse.durable.compiler.source_map import shown_path
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import DEADLINE, SLEEP
@@ -343,7 +343,9 @@ def _defaults(declared: ast.arguments) -> list[tuple[str, Any]]:
 def mark_returns(function: Any) -> None:
     """Lets a lowered workflow function tell which of several `return` statements ends it."""
     blocks = function.blocks_.blocks if hasattr(function, "blocks_") else []
-    actions = (it.value for it in own_nodes(*(each for block in blocks for each in block)) if isinstance(it, ast.Return))
+    actions = (
+        it.value for it in own_nodes(*(each for block in blocks for each in block)) if isinstance(it, ast.Return)
+    )
     returns = [it for it in actions if isinstance(it, ast.Tuple) and static_value(it.elts[0]) == "return"]
     if sum(static_value(it.elts[1]) is not None for it in returns) > 1:
         for each in returns:
