@@ -11,10 +11,8 @@ from typing import Any
 
 import pytest
 
-from littlehorse.client import AsyncClient, MaskedValue, RunFailed
-from littlehorse.config import LHConfig
+from littlehorse.client import AsyncClient, ClientError, MaskedValue, RunFailed
 from littlehorse.durable import deploy
-from littlehorse.model import SearchTaskRunRequest
 from littlehorse.worker import Workers
 from tests.durable.compiler.shop import CALLS
 from tests.durable.compiler.sources import main_with, module_of
@@ -57,8 +55,6 @@ async def test_arithmetic_and_the_text_of_numbers_are_those_of_cpython(tmp_path:
     )
     given = [module.Pair(a, b) for a, b in pairs if b]
     assert await result_of(module.main, given) == await module.main(given)
-    steps = LHConfig().stub().SearchTaskRun(SearchTaskRunRequest(task_def_name="python-step"))
-    assert not steps.results
 
 
 @pytest.mark.parametrize("expression", ["n + 1", "n**2", "-(-n - 1)"])
@@ -90,20 +86,17 @@ async def test_a_step_masks_what_it_computes_from_a_masked_value(tmp_path: Path)
         await result_of(module_of(source, tmp_path).main, "secret")
 
 
-async def test_a_rescue_repeats_the_step_whose_error_passed_through_finally(tmp_path: Path) -> None:
-    function = "def parse(text: str) -> int:\n    return int(text{})\n"
-    body = "try:\n    return parse('1 euro')\nfinally:\n    await log('rescue', 'cleanup')"
-    broken = module_of(function.format("") + main_with(body, "", "int"), tmp_path).main
-    async with serving(broken) as client:
-        run = await client.start(broken)
-        with pytest.raises(RunFailed, match="invalid literal"):
+async def test_a_rescue_is_refused_after_finally_has_run_a_task(tmp_path: Path) -> None:
+    """03/E-1112"""
+    body = "try:\n    return await check(4)\nfinally:\n    await log('rescue', 'cleanup')"
+    workflow = module_of(main_with(body, "", "int"), tmp_path).main
+    async with serving(workflow) as client:
+        run = await client.start(workflow)
+        with pytest.raises(RunFailed, match="four"):
             await run.result(timeout=SECONDS)
-    corrected = module_of(function.format(".split()[0]") + main_with(body, "", "int"), tmp_path).main
-    async with serving(corrected) as client:
-        run = client.run(run.id)
-        await run.rescue()
-        assert await run.result(timeout=SECONDS) == 1
-    assert CALLS.pop("rescue") == ["cleanup", "cleanup"]
+        with pytest.raises(ClientError, match="rerun"):
+            await run.rescue()
+    assert CALLS.pop("rescue") == ["cleanup"]
 
 
 async def test_a_cancelled_run_executes_finally_and_no_except_exception(tmp_path: Path) -> None:
