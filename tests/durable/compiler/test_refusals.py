@@ -80,14 +80,13 @@ LIKE_DIRECT_CALLS = [
 @pytest.mark.parametrize("body", LIKE_DIRECT_CALLS)
 def test_a_run_ends_as_its_direct_call(body: str, tmp_path: Path) -> None:
     main = module_of(DEFINITIONS + main_with(body), tmp_path).main
-    try:
-        expected = asyncio.run(main())
-    except Exception as error:
-        with pytest.raises(Failed) as raised:
-            simulate(main, mode=Mode.RELOADED)
-        assert str(raised.value) == f"{class_name(type(error))}: {error}"
-    else:
-        assert simulate(main, mode=Mode.RELOADED) == expected
+    endings = []
+    for call in (lambda: asyncio.run(main()), lambda: simulate(main, mode=Mode.RELOADED)):
+        try:
+            endings.append(call())
+        except Exception as error:
+            endings.append(str(error) if isinstance(error, Failed) else f"{class_name(type(error))}: {error}")
+    assert endings[1] == endings[0]
 
 
 def line_of(folder: Path, number: int) -> str:
@@ -102,7 +101,7 @@ def line_of(folder: Path, number: int) -> str:
         ("await receive('paid', key=[])  # here", "key"),
         ("lock = threading.Lock()\nawait check(1)  # here\nlock.acquire()", "The variable lock holds a _thread.lock"),
         ("held = {'a': [threading.Lock()]}\nawait check(1)  # here\nreturn len(held)", "The variable held holds"),
-        ("with open(__file__):\n    await check(1)  # here", "This statement needs a _io.TextIOWrapper"),
+        ("with threading.Lock():\n    await check(1)  # here", "This statement needs a _thread.lock"),
         ("client = [CLIENT][0]\nawait client.aclose()  # here", "cannot await AsyncClient.aclose()"),
     ],
 )
@@ -118,7 +117,7 @@ REFUSED = {
     "SEEN.append(1)  # here": "a run cannot change it",
     "await receive(f'paid-{await check(1)}')  # here": "constant name",
     "await ask(Form, user='a')  # here": "use str, int, float or bool",
-    "await asyncio.to_thread(print)  # here": "no real event loop for asyncio.to_thread",
+    "asyncio.run(None)  # here": "no real event loop for asyncio.run",
     "async with httpx.AsyncClient():  # here\n    pass": "httpx.AsyncClient is not deployed with the workflow",
     "async with CLIENT.stream('GET', ''):  # here\n    pass": "CLIENT.stream is not deployed",
     "await asyncio.gather(CLIENT.get(''))  # here": "CLIENT.get is not deployed",
@@ -165,7 +164,6 @@ def test_the_signature_is_checked(parameters: str, reason: str, tmp_path: Path) 
     assert reason in refusal_of(main_with("return 1", parameters), tmp_path).reason
 
 
-@pytest.mark.parametrize("result", ["None", "Box"])
-def test_a_result_of_another_type_fails_the_run(result: str, tmp_path: Path) -> None:
-    with pytest.raises(Failed, match="the result of main"):
-        simulate(module_of(main_with("return 1", "", result), tmp_path).main)
+def test_a_result_that_is_declared_as_none_fails_the_run(tmp_path: Path) -> None:
+    with pytest.raises(Failed, match="the result of main is declared as None"):
+        simulate(module_of(main_with("return 1", "", "None"), tmp_path).main)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import functools
 import inspect
 import json
@@ -47,6 +48,7 @@ from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.utils import extract_value
 from littlehorse.values.converter import codec_for, json_text
+from littlehorse.values.converter.codec import keeps_integers
 from littlehorse.values.converter.json_values import to_json_value
 from littlehorse.values.converter.type_hints import to_typed_value, value_reader
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
@@ -90,7 +92,9 @@ def read_value(value: VariableValue, annotation: Any, what: str, is_masked: bool
     if annotation in (None, NoneType):
         return None
     with _converting(f"{what} is not a valid {getattr(annotation, '__name__', annotation)}", is_masked):
-        return codec_for(annotation).read(value) if is_checked(annotation) else _reader(annotation)(value)
+        context = contextvars.copy_context()
+        context.run(keeps_integers.set, True)
+        return context.run(codec_for(annotation).read if is_checked(annotation) else _reader(annotation), value)
 
 
 def result_argument(value: Any, definition: Definition, is_masked: bool) -> VariableAssignment:

@@ -163,13 +163,13 @@ def _types(freezer: Freezer, annotations: dict[str, Any]) -> dict[str, Any]:
 
 
 def _lower(freezer: Freezer, places: Places, main: Unit | None) -> dict[tuple[Blocks, int], Place]:
-    """Lowers all units, and returns the places of the awaits in the user's code."""
+    """Lowers the user's code, and returns the places of its awaits."""
     sites = {}
-    for unit in (each for each in freezer.units if each.tree is not None):
+    for unit in (each for each in freezer.units if each.tree is not None and not each.is_library):
         refuse = partial(lambda unit, reason, node: freezer.refuse(reason, unit, node.lineno), unit)
-        lowering = Lowering(refuse, main and main.tree, unit.is_library)
+        lowering = Lowering(refuse, main and main.tree, False)
         lowering.visit(unit.tree)
-        for function in () if unit.is_library else lowering.functions:
+        for function in lowering.functions:
             sites |= {(function, pc): places.add_site(unit, function, site) for pc, site in function.sites.items()}
     return sites
 

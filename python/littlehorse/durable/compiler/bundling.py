@@ -7,12 +7,13 @@ import contextvars
 import decimal
 import inspect
 import random
+import threading
 from typing import Any
 
 from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_data
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.graph import Graph
-from littlehorse.durable.compiler.lowering.assembly import Assembly
+from littlehorse.durable.compiler.lowering.assembly import Assembly, Lowering
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.templates import expression
 from littlehorse.durable.compiler.names import static_value
@@ -22,6 +23,9 @@ from littlehorse.durable.machine import runtime
 from littlehorse.durable.values.contents import form_name
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
+
+_library: dict[Any, Any] = {}
+_numbering = threading.Lock()
 
 
 def _is_random(value: Any) -> bool:
@@ -36,6 +40,14 @@ class _Seeded(ast.NodeTransformer):
         if _is_random(function := static_value(node)):
             return expression(f"_rt_.generator().{function.__name__}", node)
         return self.generic_visit(node)
+
+
+def _library_tree(unit: Unit) -> Any:
+    """Returns the final tree of a part of `library/`, which is the same for all workflows but for its numbers."""
+    if unit.value not in _library:
+        Lowering(lambda reason, node: None, None, True).visit(unit.tree)
+        _library[unit.value] = Assembly().visit(unit.tree)
+    return _library[unit.value]
 
 
 def _site_data(site: Site, place: Place | None) -> dict[str, Any]:
@@ -91,11 +103,12 @@ class Bundling:
 
     def _assemble(self, unit: Unit, is_seeded: bool) -> dict[str, Any]:
         """Stores the final tree of a unit, and returns its file and its lines."""
-        tree = Numbering().visit(Assembly().visit(unit.tree))
-        tree = _Seeded().visit(tree) if is_seeded else tree
-        self._number(tree, unit, is_tracked=False)
         lines: list[int] = []
-        unit.stored["tree"] = tree_data(tree, lines)
+        with _numbering:
+            tree = _library_tree(unit) if unit.is_library else Numbering().visit(Assembly().visit(unit.tree))
+            tree = _Seeded().visit(tree) if is_seeded and not unit.is_library else tree
+            self._number(tree, unit, is_tracked=False)
+            unit.stored["tree"] = tree_data(tree, lines)
         return {"file": "<littlehorse>" if unit.is_library else shown_path(unit.file), "lines": lines}
 
     def _number(self, node: Any, unit: Unit, is_tracked: bool) -> None:

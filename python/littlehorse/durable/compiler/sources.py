@@ -108,10 +108,10 @@ def copied(node: Any) -> Any:
     """Returns a deep copy of a tree, several times faster than `copy` does."""
     if type(node) is list:
         return list(map(copied, node))
-    if not isinstance(node, ast.AST):
+    if not (isinstance(node, ast.AST) and (node._fields or node._attributes)):
         return node
     twin = ast.AST.__new__(type(node))
-    vars(twin).update({name: copied(value) for name, value in vars(node).items()})
+    vars(twin).update(vars(node), **{name: copied(getattr(node, name, None)) for name in node._fields})
     return twin
 
 

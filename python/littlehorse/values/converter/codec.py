@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextvars import ContextVar
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -103,6 +104,10 @@ class JsonCodec(TypeCodec):
         return not self.kinds or type(data) in self.kinds
 
 
+keeps_integers = ContextVar("keeps_integers", default=False)
+"""Whether 2 inside JSON stays an `int` for the annotation `float`, as it does for a workflow."""
+
+
 class FloatCodec(JsonCodec):
     """`float`. JSON and callers may use 2 for 2.0."""
 
@@ -111,8 +116,11 @@ class FloatCodec(JsonCodec):
     def __init__(self) -> None:
         super().__init__(VariableType.DOUBLE, float)
 
+    def read(self, value: VariableValue) -> Any:
+        return float(value.int) if value.HasField("int") else super().read(value)
+
     def from_json(self, data: Any) -> Any:
-        return float(data) if type(data) is int else data
+        return float(data) if type(data) is int and not keeps_integers.get() else data
 
 
 class TextCodec(TypeCodec):
