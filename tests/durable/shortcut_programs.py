@@ -1,6 +1,7 @@
 """Workflows of which the server executes all or a part by shortcuts."""
 
 import asyncio
+import os
 from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any, Literal
@@ -10,6 +11,7 @@ import pydantic
 from littlehorse.durable import each, external_task, receive, task, workflow
 
 REGIONS = ("north", "south")
+SECRET = os.environ.get("SHORTCUTS_SECRET", "open-") + "sesame"
 BROKEN: set[int] = set()
 """The numbers for which `flaky` fails."""
 
@@ -255,6 +257,11 @@ async def repaired(number: int, other: int) -> int:
     await echo(other)
     first = await flaky(number)
     return await flaky(int(str(other))) + first
+
+
+@workflow
+async def knowing() -> str:
+    return await say(SECRET)
 
 
 @workflow(masked=["secret", "copy"])

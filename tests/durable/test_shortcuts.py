@@ -55,6 +55,7 @@ CASES: list[tuple[str, tuple[Any, ...], int]] = [
     ("far_gather", ([],), 0),
     ("far_gather", ([3, -4],), 0),
     ("far_collecting", ([1, 7, 8, 9, 2, 9],), 0),
+    ("far_collecting", ([9] * 700 + [1],), 0),
     ("far_collecting", ([1, 7, 8, 0],), 1),
     ("far_overflowing", ([2**40, 2**41],), 1),
 ]
@@ -170,3 +171,7 @@ def test_shortcuts_pass_masks_on(client: Client) -> None:
     outcome_of(run)
     assert [each.masked for task in (programs.say, programs.echo) for each in inputs_of(run, task)] == [True, True]
     assert "@activation" not in nodes_of(run)
+
+
+def test_a_computed_constant_is_no_part_of_the_wf_spec() -> None:
+    assert b"sesame" not in programs.knowing.compile().request.SerializeToString()

@@ -13,8 +13,12 @@ PRELUDE = "from littlehorse.durable import on, until\n" + "".join(
 PRELUDE += "async def both(n):\n    await a(n)\n    if n:\n        await b(n)\n"
 
 CASES = {
-    "await a()\nif n:\n    await b()\nelse:\n    raise ValueError\nawait c()": "entrypoint>a a>b a>@raise b>c c>@return",
-    "for i in range(n):\n    if await a(i):\n        break\n    await b()\nawait c()": "entrypoint>a a>b b>a a>c b>c c>@return",
+    "await a()\nif n:\n    await b()\nelse:\n    raise ValueError\nawait c()": (
+        "entrypoint>a a>b a>@raise b>c c>@return"
+    ),
+    "for i in range(n):\n    if await a(i):\n        break\n    await b()\nawait c()": (
+        "entrypoint>a a>b b>a a>c b>c c>@return"
+    ),
     "while True:\n    if await a():\n        return 1": "entrypoint>a a>a a>@return",
     "await both(1)\nawait c()\nawait both(2)": "entrypoint>a a>b a>c b>c c>a a>@return b>@return",
     "await asyncio.gather(both(1), *[c(i) for i in range(n)])\nawait d()": (

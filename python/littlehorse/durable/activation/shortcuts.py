@@ -167,10 +167,12 @@ class Shortcuts:
         corrected = {names.get(each.name) for each in self._request.variables if each.is_corrected}
         if f"{stored}-end" not in hidden:
             end = self._value(name).items.stop if step else self._value(name).items
-        elif origin and origin[0] not in corrected:
-            end = functools.reduce(getattr, origin[1:], self._value(origin[0]))
         else:
             end = self._read(hidden[f"{stored}-end"])
+            own = origin and functools.reduce(
+                lambda it, key: getattr(it, key, None), origin[1:], self._value(origin[0])
+            )
+            end = own if origin and not differences(own, end) else end  # a client may have replaced the list
         index = self._read(hidden[stored])
         self._bind(name, iterate(range(index, end, step)) if step else Cursor(end, index))
         if target and target not in corrected and index:

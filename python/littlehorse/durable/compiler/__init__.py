@@ -74,7 +74,7 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
     for place in places.all:
         for target in (it for it in place.targets if isinstance(it, (TaskDefinition, WorkflowDefinition))):
             interfaces.require_signature(target, Location(place.unit.file, place.line) if place.unit else location)
-    flow, shortcuts = Flow(places, main.tree), Shortcuts(definition, freezer, main.tree)
+    flow, shortcuts = Flow(places, main.tree), Shortcuts(definition, freezer)
     derivation = Derivation(freezer, definition.function, facts["variables"].values())
     sites = _lower(freezer, places, None if is_wrapped else main)
     graph = Graph(definition, places.all, interfaces)

@@ -152,7 +152,7 @@ class Graph:
         self.thread.nodes[source].outgoing_edges.add(sink_node_name=sink, condition=literal(VariableValue(bool=False)))
 
     def finish(self, code: str, data: str) -> None:
-        """Adds the node of the activations, which names the digests of the frozen code and of its computed constants."""
+        """Adds the node of the activations, which has the digests of the frozen code and of its computed constants."""
         header = VariableValue(str=json.dumps({"code": code, "data": data}))
         task = TaskNode(
             task_def_id={"name": task_of_workflow(self.request.name)},

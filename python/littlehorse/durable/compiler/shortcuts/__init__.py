@@ -47,8 +47,10 @@ IS_ENABLED = True
 class Shortcuts:
     """The shortcuts of a workflow function. It is created before the function is lowered."""
 
-    def __init__(self, definition: WorkflowDefinition[..., Any], freezer: Freezer, tree: Any) -> None:
-        self._definition, self._freezer, self._tree = definition, freezer, tree
+    def __init__(self, definition: WorkflowDefinition[..., Any], freezer: Freezer) -> None:
+        self._definition, self._freezer, self._tree = definition, freezer, (tree := freezer.main.tree)
+        names = freezer.namespaces[freezer.main.stored["namespace"]]["names"]
+        self._computed = {name for name, it in names.items() if it[:2] == "u:" and freezer.unit(it).data is not None}
         nodes = list(own_nodes(*tree.body))
         self._comprehensions = {(it.lineno, it.col_offset): it for it in nodes if isinstance(it, ast.ListComp)}
         self._inner = _names(it.target for it in nodes if isinstance(it, ast.comprehension))
@@ -105,6 +107,7 @@ class Shortcuts:
             masked=self._definition.options.masked,
             unbound=function.live[0] & set(variables.values()) - set(parameters),
             captured=self._captured,
+            computed=self._computed,
             is_standalone=is_standalone,
         )
         plan, queued = Plan(self._definition, self._graph, function, known), {self._first}

@@ -141,7 +141,7 @@ class Arrival:
         inputs = {name: self.operand(it[1]) for name, it in inputs_of(step).items()} if kind in (TASK, CHILD) else {}
         self.nodes[step.name] = node = filled(self.graph.thread.nodes[step.name], inputs)
         if kind == SLEEP:
-            seconds = self.path.evaluate(call.args[0]) and static_value(call.args[0])
+            seconds = self.path.known(call.args[0])
             if type(seconds) not in (int, float) or not 0 < seconds < _SLEEP_SECONDS_MAX:
                 raise Unsupported
             node.sleep.timestamp.CopyFrom(message(term("add", variable(NOW), math.ceil(seconds * 1000))))

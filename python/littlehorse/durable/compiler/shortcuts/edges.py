@@ -23,8 +23,8 @@ from littlehorse.durable.options import RESULT
 from littlehorse.durable.values.unions import members_of
 from littlehorse.model.wf_spec_pb2 import Edge, Node
 
-_FORKS_MAX = 15
-"""Number of conditions at which the paths from one point divide. The paths beyond them are left to a worker."""
+_FORKS_MAX = 7
+"""Number of conditions at which the paths from one point divide. Each edge repeats the conditions before it."""
 
 
 class _Shortcut(NamedTuple):
@@ -87,7 +87,7 @@ class Plan:
                     pending += reversed(statement.body if holds.arguments[0] else statement.orelse)
                     continue
                 self._forks += 1
-                if self._forks > _FORKS_MAX:
+                if self._forks > _FORKS_MAX * (4 if self.variables.is_standalone else 1):
                     raise Unsupported
                 with self._attempt(path.start):
                     other.require(holds.arguments[0] if holds.function == "not" else term("not", holds))
@@ -104,14 +104,14 @@ class Plan:
                 return self._return(path, operands[0])
             else:
                 pc, path.handlers = operands[0].value, path.handlers[: operands[1].value]
-                if pc in path.visited:
+                if pc in path.visited or (self.variables.is_standalone and self._forks >= _FORKS_MAX):
                     return self._pause(path, self.points[pc])
                 path.visited.add(pc)
                 pending = list(reversed(self._function.blocks[pc]))
         return None
 
     def _pause(self, path: Path, point: Point) -> None:
-        """Ends a path that has gone round a loop without an await, at a node that only takes the next shortcut."""
+        """Ends a long path, or one that has gone round a loop, at a node that only takes the next shortcut."""
         if not self.variables.is_standalone:
             raise Unsupported
         point.node, point.handlers = f"{point.pc}-loop-INTERNAL", path.handlers

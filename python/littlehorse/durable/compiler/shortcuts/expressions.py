@@ -65,6 +65,10 @@ class Expressions:
         """Returns a variable of the function."""
         raise NotImplementedError
 
+    def known(self, node: Any) -> Any:
+        """Returns the value of a constant."""
+        raise NotImplementedError
+
     def require(self, test: Term) -> None:
         """Takes the path only if a test holds."""
         if test == constant(False):
@@ -163,7 +167,7 @@ class Expressions:
 
     def evaluate(self, node: Any, expected: Any = Any) -> Value:
         """Returns the value of an expression. The display of a list gets the plain annotation `expected`."""
-        if (known := static_value(node)) is not UNKNOWN and isinstance(node, (ast.Constant, ast.Name)):
+        if (known := self.known(node)) is not UNKNOWN:
             return Value(constant(known), type(known))
         value = self._reached(node, expected) or self._computed(node)
         return value._replace(term=_bounded(value.term))
@@ -240,7 +244,7 @@ class Expressions:
 
     def items(self, node: Any) -> Value:
         """Returns a list for an expression whose items are only read."""
-        if type(known := static_value(node)) in (list, tuple) and isinstance(node, ast.Name):
+        if type(known := self.known(node)) in (list, tuple):
             return Value(_bounded(term("list", *known)), list[Any])
         value = self.evaluate(ast.List(node.elts, ast.Load()) if isinstance(node, ast.Tuple) else node)
         if get_origin(value.annotation) is not list:

@@ -9,7 +9,7 @@ from types import GenericAlias, NoneType
 from typing import Any, NamedTuple, get_args, get_origin
 
 from littlehorse.durable.compiler.lowering.blocks import Handlers
-from littlehorse.durable.compiler.names import static_value
+from littlehorse.durable.compiler.names import UNKNOWN, static_value
 from littlehorse.durable.compiler.shortcuts.expressions import SHARED, Expressions, Value
 from littlehorse.durable.compiler.shortcuts.terms import (
     Term,
@@ -36,6 +36,8 @@ class Locals:
     """Those that may be read before they have a value, which the server cannot tell from None."""
     captured: set[str]
     """Those that inner functions use."""
+    computed: set[str]
+    """The constants that a deployment computes. They may be secrets, and differ from those of a worker."""
     is_standalone: bool
     """Whether the workflow can do without a worker, which justifies shortcuts that cost more than an activation."""
     loops: dict[ast.AST, Loop] = field(default_factory=dict)
@@ -118,6 +120,11 @@ class Path(Expressions):
         if name in self.variables.unbound:
             self.require(term("not", term("is_none", found)))
         return self.stored(found, self.variables.annotations.get(name, Any), (name,))
+
+    def known(self, node: Any) -> Any:
+        """Returns a constant that the WfSpec may contain; UNKNOWN for any other expression."""
+        is_hidden = getattr(node, "id", "") in self.variables.computed and not self.variables.is_standalone
+        return static_value(node) if isinstance(node, (ast.Constant, ast.Name)) and not is_hidden else UNKNOWN
 
     def cursor(self, name: str) -> Cursor:
         """Returns the state of the loop that a temporary has."""
