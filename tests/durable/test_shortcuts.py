@@ -175,3 +175,9 @@ def test_shortcuts_pass_masks_on(client: Client) -> None:
 
 def test_a_computed_constant_is_no_part_of_the_wf_spec() -> None:
     assert b"sesame" not in programs.knowing.compile().request.SerializeToString()
+
+
+def test_a_rerun_continues_in_the_middle_of_a_loop(client: Client) -> None:
+    run = client.start(programs.changing_items, 4)
+    expected = outcome_of(run)
+    assert outcome_of(run.rerun("0:3")) == expected

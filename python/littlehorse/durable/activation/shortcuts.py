@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import functools
 import gc
 import hashlib
@@ -169,10 +170,9 @@ class Shortcuts:
             end = self._value(name).items.stop if step else self._value(name).items
         else:
             end = self._read(hidden[f"{stored}-end"])
-            own = origin and functools.reduce(
-                lambda it, key: getattr(it, key, None), origin[1:], self._value(origin[0])
-            )
-            end = own if origin and not differences(own, end) else end  # a client may have replaced the list
+            with contextlib.suppress(AttributeError, IndexError):  # the list has no variable, or a client has set that
+                own = functools.reduce(getattr, origin[1:], self._value(origin[0]))
+                end = end if differences(own, end) else own
         index = self._read(hidden[stored])
         self._bind(name, iterate(range(index, end, step)) if step else Cursor(end, index))
         if target and target not in corrected and index:

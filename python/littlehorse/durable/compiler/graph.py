@@ -39,6 +39,9 @@ ENTRYPOINT, START = "entrypoint", ENTRY
 _HAND_BACKS_MAX = 20
 """Number of retries of an activation after which the next one gets a NodeRun of its own."""
 
+_DRAWN_EDGES_MAX = 4_000
+"""Number of edges of a diagram, of which the shortest are kept. Consecutive conditions need quadratically many."""
+
 _HAND_BACK_DELAY = Backoff(initial=0.05, multiplier=2, maximum=30)
 _MARKS = {
     CHILD: [],
@@ -144,7 +147,9 @@ class Graph:
             return [stop] if isinstance(stop, str) else [getattr(step, attribute) for step in steps.get(stop, ())]
 
         pairs = {pair for a, b in flow.edges for pair in itertools.product(nodes(a, "awaited"), nodes(b, "name"))}
-        for source, sink in sorted(pairs):
+        ranks = {name: at for at, step in enumerate(self.steps, 1) for name in (step.name, step.awaited)} | {START: 0}
+        lengths = {pair: abs(ranks[pair[0]] - ranks.get(pair[1], len(self.steps))) for pair in sorted(pairs)}
+        for source, sink in sorted(sorted(lengths, key=lengths.__getitem__)[:_DRAWN_EDGES_MAX]):
             self._draw(source, sink)
 
     def _draw(self, source: str, sink: str) -> None:

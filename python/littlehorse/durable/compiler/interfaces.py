@@ -55,7 +55,7 @@ def evaluated(node: ast.AST | None, unit: Unit) -> Any:
         return UNKNOWN
     known = {it.id: static_value(it) for it in ast.walk(node) if isinstance(it, ast.Name) and hasattr(it, "static_")}
     try:
-        return eval(ast.unparse(node), {**unit.variables, **unit.closure, **known})  # noqa: S307
+        return eval(ast.unparse(node), {**unit.variables, **unit.closure, **known})
     except Exception:  # it reads a variable of the workflow
         return UNKNOWN
 
@@ -84,7 +84,8 @@ class Interfaces:
 
     def add_event(self, place: Place, name: str) -> bool:
         """Defines the event of a `receive` or a handler, and returns whether it may have a key."""
-        assert place.call is not None and place.unit is not None
+        assert place.call is not None
+        assert place.unit is not None
         request, given = PutExternalEventDefRequest(name=name), next(iter(place.call.args[1:]), None)
         if static_value(place.call.func) is on_request:
             given = None  # its content has an id around it

@@ -53,7 +53,7 @@ _EVENT_NAME = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9]*[A-Za-z0-9])?")
 
 @dataclass(eq=False)
 class Place:
-    """A call or an await in the source. `targets` are the tasks, workflows, names of events or forms that it may use."""
+    """A call or an await in the source. `targets` are the tasks, workflows, events or forms that it may use."""
 
     number: int
     unit: Unit | None
@@ -101,14 +101,17 @@ class Places:
             return
         targets = [callee] if kind in (TASK, CHILD, START, RENEW) else [None]
         if kind == RENEW and callee.function is not self._freezer.units[0].value:
-            return self._freezer.refuse("a run can continue as new only as its own workflow", unit, call.lineno)
+            self._freezer.refuse("a run can continue as new only as its own workflow", unit, call.lineno)
+            return
         if kind in (RECEIVE, HANDLE, EMIT, ASK, SEND):
             targets = list(dict.fromkeys(self._constants(call.args[0] if call.args else None, function, 0)))
             if kind == ASK and not all(isinstance(each, type) for each in targets or [None]):
-                return self._freezer.refuse("the form must be a dataclass: write its name", unit, call.lineno)
+                self._freezer.refuse("the form must be a dataclass: write its name", unit, call.lineno)
+                return
             if kind != ASK and not all(isinstance(it, str) and _EVENT_NAME.fullmatch(it) for it in targets or [None]):
                 reason = "an event needs a constant name of letters, digits and hyphens: put the rest in its key"
-                return self._freezer.refuse(reason, unit, call.lineno)
+                self._freezer.refuse(reason, unit, call.lineno)
+                return
         if callee is primitives.on_request:
             targets = [REQUEST_PREFIX + each for each in targets]
             self.add(unit, function, statement, kind=REPLY, targets=targets, call=call)

@@ -78,7 +78,7 @@ class Shortcuts:
         if not IS_ENABLED:
             return {}
         graph.thread.variable_defs.extend(local_of(name, None, False) for name in sorted(plan.apply()))
-        points = {}
+        points: dict[str, Any] = {}
         for point in (it for it in plan.points.values() if it.node in graph.thread.nodes and it.node != START):
             step = plan.steps.get(point.pc)
             names = {point.node, step.name} if isinstance(step, Step) else {point.node}

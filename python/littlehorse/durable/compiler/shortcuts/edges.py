@@ -26,6 +26,9 @@ from littlehorse.model.wf_spec_pb2 import Edge, Node
 _FORKS_MAX = 7
 """Number of conditions at which the paths from one point divide. Each edge repeats the conditions before it."""
 
+_BYTES_MAX = 640 << 10
+"""Size of all shortcuts, which leaves room for the rest of a WfSpec in the server's record."""
+
 
 class _Shortcut(NamedTuple):
     sink: Point | None
@@ -44,7 +47,7 @@ class Plan:
         self.variables, self._definition, self._graph, self._function = variables, definition, graph, function
         self.points: dict[int, Point] = {}
         self.steps: dict[int, Step | FanOut] = {}
-        self.has_one_return = False
+        self.has_one_return, self._bytes = False, 0
         self._shortcuts: dict[Point, list[_Shortcut]] = {}
         self._needs: dict[Point | None, set[str]] = {None: set()}
         self._incomplete: set[Point] = set()
@@ -174,6 +177,9 @@ class Plan:
         edge = Edge(sink_node_name=node, condition=message(terms.all_of(conditions)) if conditions else None)
         for name, each in _in_order(writes):
             edge.variable_mutations.add(lhs_name=name, operation="ASSIGN", rhs_assignment=message(each))
+        self._bytes += edge.ByteSize()
+        if self._bytes > _BYTES_MAX:
+            raise Unsupported
         reads = {name for each in (*path.conditions, *writes.values()) for name in leaves(each, "@variable")}
         reads |= {f"+{stored[name]}" for name in path.appended if stored[name] in reads}
         written = {*writes, *(f"+{name}" for name in writes)}

@@ -8,7 +8,7 @@ import enum
 import inspect
 from collections.abc import Callable, Iterator
 from types import GenericAlias, NoneType
-from typing import Any, Literal, NamedTuple, get_args, get_origin
+from typing import Any, Literal, NamedTuple, cast, get_args, get_origin
 
 from littlehorse.durable.compiler.names import UNKNOWN, static_value
 from littlehorse.durable.compiler.shortcuts.terms import (
@@ -93,7 +93,11 @@ class Expressions:
         """Requires what a worker checks when it reads a value: its choices, and the required fields of a record."""
         cls, tests = plain(annotation), []
         literals = [it for each in members_of(annotation) if get_origin(each) is Literal for it in get_args(each)]
-        if choices := [each.value for each in cls] if isinstance(cls, enum.EnumType) else literals:
+        if (
+            choices := [each.value for each in cast(Any, cls).__members__.values()]
+            if isinstance(cls, enum.EnumType)
+            else literals
+        ):
             tests = [term("contains", term("list", *choices), found), has_class(found, type(choices[0]))]
         elif fields := field_annotations(cls):
             present = all_of([_TRUE, *(term("contains", found, it) for it in sorted(vars(codec_for(cls))["required"]))])

@@ -128,7 +128,7 @@ def plain(annotation: Any) -> Any:
 
 
 def _is_plain_record(cls: Any) -> bool:
-    if not isinstance(cls, type) or is_lh_struct(cls) or cls.__getattribute__ is not object.__getattribute__:
+    if not isinstance(cls, type) or is_lh_struct(cls) or any("__getattribute__" in vars(it) for it in cls.__mro__[:-1]):
         return False
     if not is_pydantic_model(cls):
         return dataclasses.is_dataclass(cls) and all(each.init for each in dataclasses.fields(cls))
