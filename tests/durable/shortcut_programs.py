@@ -193,6 +193,20 @@ async def logging_first(count: int) -> int:
     return total
 
 
+@task
+async def texts(count: int) -> list[str]:
+    return [str(number) * 200_000 for number in range(count)]
+
+
+@workflow
+async def large(count: int) -> str:
+    found = await texts(count)
+    for text in found:
+        if await echo(len(text)):
+            found[-1] = text[:3]
+    return text
+
+
 @workflow
 async def unbound(flag: bool) -> str:
     if flag:

@@ -39,6 +39,7 @@ CASES: list[tuple[str, tuple[Any, ...], int]] = [
     ("aliasing", (3,), 3),
     ("reverting", (1,), 2),
     ("logging_first", (8,), 2),
+    ("large", (2,), 4),  # the variables do not fit into one request
     ("unbound", (True,), 0),
     ("unbound", (False,), 1),
     ("reading", (ORDER, "a"), 0),
