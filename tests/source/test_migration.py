@@ -18,15 +18,15 @@ from typing import Any
 import pytest
 
 from littlehorse.client import Client, Conflict, Run
-from littlehorse.durable import deploy
 from littlehorse.runs.story.model import Task
+from littlehorse.testing import Server
 from tests.source.conftest import Lh
-from tests.support.driver import DEADLINE_SECONDS, eventually
+from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 
 HEAD = """\
-import asyncio
-from littlehorse.durable import on, receive, workflow
-from tests.source.shop import charge, reserve
+import asyncio, dataclasses, pydantic
+from littlehorse.durable import ask, on, receive, until, workflow
+from tests.source.shop import charge, payment, reserve
 
 async def visit(city: str) -> None:
     await receive("go")
@@ -42,25 +42,31 @@ Version = Callable[..., Any]
 
 
 @pytest.fixture
-def version(client: Client, tmp_path: Path) -> Iterator[Version]:
-    """Returns a function that deploys the next version of a workflow of the test's own, from its statements."""
-    name, modules = f"edited-{next(_NUMBERS)}", list[str]()
+def version(client: Client, server: Server, tmp_path: Path) -> Iterator[Version]:
+    """Returns a function that deploys the next version of a workflow of the test's own, from its statements.
 
-    def write(*statements: str, parameters: str = "") -> Any:
+    Only that version has workers.
+    """
+    name, modules = f"edited-{next(_NUMBERS)}", list[str]()
+    loop, stack = EventLoopThread(), contextlib.AsyncExitStack()
+
+    def write(*statements: str, parameters: str = "", definitions: str = "") -> Any:
         path = tmp_path / f"edited_{next(_NUMBERS)}.py"
-        path.write_text(
-            HEAD.format(name=name, parameters=parameters) + textwrap.indent("\n".join(statements), "    ") + "\n"
-        )
+        body = textwrap.indent("\n".join(statements), "    ")
+        path.write_text(f"{HEAD.format(name=name, parameters=parameters)}{body}\n{textwrap.dedent(definitions)}\n")
         spec = importlib.util.spec_from_file_location(path.stem, path)
         assert spec is not None
         assert spec.loader is not None
         module = sys.modules[path.stem] = importlib.util.module_from_spec(spec)
         modules.append(path.stem)
         spec.loader.exec_module(module)
-        deploy(module.program)
+        loop.run(stack.aclose())
+        loop.run(stack.enter_async_context(server.workers(module.program)))
         return module.program
 
     yield write
+    loop.run(stack.aclose())
+    loop.close()
     for module in modules:
         del sys.modules[module]
 
@@ -125,9 +131,9 @@ def loop(items: str, *body: str) -> str:
 
 
 def test_a_run_moves_within_a_loop(version: Version, client: Client) -> None:
-    """It keeps its place in the list."""
+    """03/E-1156. It keeps its place in the list."""
     run = advance(client.start(version(loop("abc", WAIT, "await reserve(item)"))), events=1)
-    version(call("new"), loop("abc", WAIT, "await reserve(item)", "await reserve(item + '!')"))
+    version(loop("xy", "await charge(1)"), loop("abc", WAIT, "await reserve(item)", "await reserve(item + '!')"))
     assert run.migrate()
     assert finish(run) == ["a", "b", "b!", "c", "c!"]
 
@@ -141,14 +147,14 @@ def test_a_run_moves_within_a_helper_and_into_a_try(version: Version, client: Cl
 
 
 def test_a_run_whose_temporary_value_has_another_meaning_is_listed(version: Version, client: Client, lh: Lh) -> None:
-    """The new loop gets the generated names of the old one."""
+    """03/E-1157. Its place in the old list means nothing in the new one."""
     old = version(loop("ab", WAIT, "await reserve(item)"))
     run = advance(client.start(old))
-    version(loop("xyz", "await charge(1)"), loop("ab", WAIT, "await reserve(item)"))
+    version(loop("xyz", WAIT, "await reserve(item)"))
     result = lh(f"migrate {old.name} --from 0.0")
     assert result.exit_code == 1
     assert "runs do not move here: the statement, loop or call around it has changed" in result.out
-    assert "no step of the plan follows go, so it ends on version 0.0" in result.out
+    assert "From step go on, the statement, loop or call around it has changed." in result.out
     assert finish(run) == ["a", "b"]
 
 
@@ -180,9 +186,76 @@ def test_a_run_that_holds_a_changed_function_stays(version: Version, client: Cli
     rest = WAIT, "for step in undo:", "    await step()"
     run = advance(client.start(version(undo.format("a"), *rest)))
     version(undo.format("changed"), *rest)
-    with contextlib.suppress(Conflict):
-        assert not run.migrate()
+    with pytest.raises(Conflict, match="It holds a lambda that has changed"):
+        run.migrate()
     assert finish(run) == ["a", "b"]
+
+
+@pytest.mark.parametrize("by_command", [False, True])
+def test_a_failed_run_gets_a_corrected_helper(version: Version, client: Client, lh: Lh, by_command: bool) -> None:
+    """03/E-1155"""
+    body = call("a"), "await reserve(label(await reserve('b')))"
+    old = version(*body, definitions="def label(text): return text + 1")
+    run = client.start(old)
+    assert run.wait(DEADLINE_SECONDS) == "ERROR"
+    version(*body, definitions="def label(text): return text + '!'")
+    assert "migrated" in lh(f"migrate {old.name} --from 0.0 --rescue").out if by_command else run.migrate(rescue=True)
+    assert finish(run, events=0) == ["a", "b", "b reserved!"]
+
+
+RECORDS = """
+@dataclasses.dataclass(slots=True)
+class Line:
+    item: str
+    {}
+
+class Order(pydantic.BaseModel):
+    lines: list[Line]
+    {}
+"""
+
+
+def test_records_get_the_defaults_of_new_fields(version: Version, client: Client) -> None:
+    """They stay shared. A new field without a default has no value."""
+    first = "line = Line('a')", "order = Order(lines=[])", "order.lines.append(line)", WAIT, "line.item = 'b'"
+    run = advance(client.start(version(*first, definitions=RECORDS.format("", "old: int = 1"))))
+    version(*first, definitions=RECORDS.format("count: int", ""))
+    with pytest.raises(Conflict, match=r"It would lack a value for Line\.count\."):
+        run.migrate()
+    records = RECORDS.format("count: int = 2", "notes: list[str] = pydantic.Field(default_factory=list)")
+    version(*first, "await reserve(order.model_dump_json())", definitions=records)
+    assert run.migrate()
+    assert finish(run) == ['{"lines":[{"item":"b","count":2}],"notes":[]}']
+
+
+def test_waits_continue_in_a_stopped_run(version: Version, client: Client, server: Server) -> None:
+    """03/E-1156: a user task, a timer and a condition of its branches. It moves when it is resumed."""
+    form = "@dataclasses.dataclass\nclass Form:\n    text: str"
+    waits = "await asyncio.gather(ask(Form, user='ann'), asyncio.sleep(600), until(lambda: is_ready))"
+    first = "is_ready = False", f"form, _, _ = {waits}"
+    run = client.start(version(*first, definitions=form))
+    [before] = eventually(lambda: list(run.user_tasks()), "the user task exists")
+    server.skip(seconds=400)
+    version("await charge(1)", *first, "await reserve(form.text)", definitions=form)
+    run.stop()
+    assert not run.migrate()
+    before.complete("ann", {"text": "kept"})
+    run.resume()
+    run.set_variable("is_ready", True)
+    server.skip(seconds=200)
+    assert finish(run, events=0) == ["kept"]
+    assert len(list(run.user_tasks())) == 1
+
+
+def test_a_migrated_run_can_be_rerun_from_later_steps_only(version: Version, client: Client) -> None:
+    run = advance(client.start(version("await charge(1)", "text = await receive('go', str)")))
+    version("await charge(1)", "text = await receive('go', str)", "await reserve(text)")
+    assert run.migrate()
+    run.send_event("go", "a")
+    assert finish(run, events=0) == ["a"]
+    assert finish(run.rerun("reserve", variables={"text": "b"}), events=0) == ["b"]
+    with pytest.raises(Conflict, match="It has moved to another version"):
+        run.rerun("charge")
 
 
 def statement(kind: int, tag: str) -> str:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Hashable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
+
+import grpc
 
 from littlehorse.client.python_migration.plan import StepPair, pair_steps
 from littlehorse.client.python_migration.version import Version
 from littlehorse.client.step_matcher import StepMatcher, purpose_of
+from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import Node, NodeMigrationPlan, PutWorkflowMigrationPlanRequest, ThreadSpec, WfSpec
 from littlehorse.runs.story.generated_names import is_python
 from littlehorse.runs.story.run_data import Call, fetch_program
@@ -39,12 +42,34 @@ def fetch_migration(call: Call, old: WfSpec, new: WfSpec, renamed: Mapping[str, 
     if not (is_python(old) or is_python(new)):
         return plan_migration(old, new, renamed)
     before, after = (Version(it, fetch_program(call, it.id)) for it in (old, new))
-    return plan_python_migration(before, after, renamed)
+    migration = plan_python_migration(before, after, renamed)
+    return _with_obstacles(call, before, new, migration) if is_resumable(old) and is_resumable(new) else migration
+
+
+def _with_obstacles(call: Call, old: Version, new: WfSpec, migration: Migration) -> Migration:
+    """Adds why runs cannot move at some steps, if the caller may read the code of both versions."""
+    from littlehorse.durable.activation.bundle import Bundle  # slow to import
+    from littlehorse.durable.migration.pairs import Pairs
+
+    try:
+        before, after = (Bundle.from_bytes(call("GetWfSpecCode", it.id).bundle) for it in (old.wf_spec, new))
+    except grpc.RpcError as error:
+        if error.code() not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED):
+            raise
+        return migration
+    nodes = migration.request.thread_migrations[old.wf_spec.entrypoint_thread_name].node_migrations
+    variables = (it.var_def for it in new.thread_specs[new.entrypoint_thread_name].variable_defs)
+    pairs = Pairs(before, after, {name: entry.new_node_name for name, entry in nodes.items()})
+    found = pairs.obstacles({it.name for it in variables if it.HasField("default_value")})
+    return replace(
+        migration, pairs=tuple(replace(it, obstacle=found.get(old.steps[it.old][1], "")) for it in migration.pairs)
+    )
 
 
 def plan_python_migration(old: Version, new: Version, renamed: Mapping[str, str] | None = None) -> Migration:
     """Like `plan_migration`, for Python workflows. `renamed` has labels, or titles that only one step has."""
-    request, pairs = _empty_plan(old.wf_spec, new.wf_spec), pair_steps(old, new, renamed or {})
+    is_mixed = is_resumable(old.wf_spec) != is_resumable(new.wf_spec)  # the server refuses that, and says why
+    request, pairs = _empty_plan(old.wf_spec, new.wf_spec), [] if is_mixed else pair_steps(old, new, renamed or {})
     request.thread_migrations[old.wf_spec.entrypoint_thread_name].new_thread_name = new.wf_spec.entrypoint_thread_name
     for pair in pairs:
         if not pair.obstacle:

@@ -119,6 +119,10 @@ def has_extensions(spec: WfSpec | PutWfSpecRequest) -> bool:
     )
 
 
+MIGRATION_SECONDS = 20
+"""Time for which a command waits for the worker that moves a run of a resumable WfSpec."""
+
+
 def is_resumable(spec: WfSpec | PutWfSpecRequest) -> bool:
     """Returns whether activations decide what the runs of a WfSpec do."""
     threads, entrypoint = spec.thread_specs, spec.entrypoint_thread_name

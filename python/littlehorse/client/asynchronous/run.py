@@ -25,7 +25,7 @@ from littlehorse.client.events import Event, SentEvent, read_reply
 from littlehorse.client.failures import failure_of, reasons
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, id_of_key, new_id
-from littlehorse.client.migration import fetch_migration
+from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
@@ -44,7 +44,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     RerunWfRunRequest,
     SetVariableRequest,
 )
-from littlehorse.definitions.spec_extensions import REPLY_PREFIX, REQUEST_PREFIX
+from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS, REPLY_PREFIX, REQUEST_PREFIX, is_resumable
 from littlehorse.model import (
     COMPLETED,
     ApplyWorkflowMigrationPlanRequest,
@@ -65,6 +65,7 @@ from littlehorse.model import (
     VariableValue,
     WfRun,
     WfRunId,
+    WfSpec,
     WorkflowEvent,
     WorkflowEventDefId,
     WorkflowEventId,
@@ -482,29 +483,50 @@ class AsyncRun(Generic[R]):
         run = await self._connection.fetch_with(lambda call: call("RerunWfRun", request))
         return AsyncRun(self._connection, run.id, result_type=self._result_type)
 
-    async def migrate(self, *, renamed: Mapping[str, str] | None = None) -> bool:
+    async def migrate(self, *, renamed: Mapping[str, str] | None = None, rescue: bool = False) -> bool:
         """Moves the run to the latest version of its workflow; returns whether it is there now.
 
         Steps with the same purpose correspond. A run moves later if it is stopped, in a task, or at a step without a
-        counterpart. `lh runs migrate` moves many. Raises Conflict if the run has ended, if a migration is already in
-        progress, or if the run would repeat a step, skip one or lack a value; ValueError if a pair is unclear.
+        counterpart; that of a Python workflow, if it is stopped, has failed, or no worker answers. `lh runs migrate`
+        moves many. Raises Conflict if the run has ended, if a migration is already in progress, or if the run would
+        repeat a step, skip one or lack a value; ValueError if a pair is unclear.
 
         Args:
             renamed: Names of steps in the run's version and in the latest one, if they differ.
+            rescue: Whether to rescue a failed run of a Python workflow, which then moves before it continues.
         """
         rpcs, run = self._connection.rpcs, await self._fetch()
         old = await self._connection.call(rpcs.GetWfSpec, run.wf_spec_id)
         new = await self._connection.call(rpcs.GetLatestWfSpec, GetLatestWfSpecRequest(name=old.id.name))
-        if old.id == new.id:
-            return True
-        plan = (await self._connection.fetch_with(partial(fetch_migration, old=old, new=new, renamed=renamed))).request
-        await self._connection.call(rpcs.PutWorkflowMigrationPlan, plan)
-        request = ApplyWorkflowMigrationPlanRequest(id=WorkflowMigrationPlanId(name=plan.name), wfRun_id=run.id)
-        try:
-            run = await self._connection.call(rpcs.ApplyWorkflowMigrationPlan, request)
-        except Conflict as error:
-            raise Conflict(with_titles(error.message) if is_python(old) else error.message) from error.__cause__
+        if old.id != new.id:
+            fetch = partial(fetch_migration, old=old, new=new, renamed=renamed)
+            plan = (await self._connection.fetch_with(fetch)).request
+            request = ApplyWorkflowMigrationPlanRequest(id=WorkflowMigrationPlanId(name=plan.name), wfRun_id=run.id)
+            try:
+                await self._connection.call(rpcs.PutWorkflowMigrationPlan, plan)
+                run = await self._connection.call(rpcs.ApplyWorkflowMigrationPlan, request)
+            except Conflict as error:
+                raise Conflict(with_titles(error.message) if is_python(old) else error.message) from error.__cause__
+        if rescue and run.status == LHStatus.ERROR:
+            await self.rescue()
+            run = await self._fetch()
+        if is_resumable(old) and run.wf_spec_id != new.id:
+            run = await self._wait_for_migration(run, new)
         return bool(run.wf_spec_id == new.id)
+
+    async def _wait_for_migration(self, run: WfRun, new: WfSpec) -> WfRun:
+        """Returns the run once a worker has moved it, or will not do so now. Raises Conflict for a refusal."""
+        began = time.monotonic()
+        while run.HasField("workflow_migration_plan_id"):
+            is_stopped = any(it.HasField("manual_halt") for it in run.thread_runs[0].halt_reasons)
+            if run.status != LHStatus.RUNNING or is_stopped or time.monotonic() > began + MIGRATION_SECONDS:
+                return run
+            await self._connection.sleep(poll_delay(began))
+            run = await self._fetch()
+        history = await self._connection.fetch_with(lambda call: call("GetWfRunHistory", self.wf_run_id))
+        if history.migration_refusal:
+            raise Conflict(f"Run {self.id} cannot move to version {version_text(new)}. {history.migration_refusal}")
+        return run
 
     async def user_tasks(self) -> AsyncIterator[AsyncUserTask]:
         """Yields all user tasks of this run, open or not, oldest first."""

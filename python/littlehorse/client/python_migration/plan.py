@@ -10,7 +10,7 @@ from functools import partial
 from littlehorse.client.python_migration.values import OUTPUT, Values, action_of, equal_values, failure_variables
 from littlehorse.client.python_migration.version import NodeKey, Version, started_thread
 from littlehorse.client.step_matcher import StepMatcher, purpose_of
-from littlehorse.definitions.spec_extensions import NOW
+from littlehorse.definitions.spec_extensions import NOW, is_resumable
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.generated_names import is_generated, is_internal
 
@@ -36,7 +36,7 @@ def pair_steps(old: Version, new: Version, renamed: Mapping[str, str]) -> list[S
     rules = (_blocks, _lines, _arguments), (_blocks, _lines), (_lines, _arguments), (_lines,), (_arguments,)
     keys = [partial(_key, (old, new), parts) for parts in rules]
     pairs = StepMatcher(purposes[0], purposes[1]).match(given, keys)
-    obstacles = _Obstacles(old, new, pairs).find()
+    obstacles = {} if is_resumable(old.wf_spec) else _Obstacles(old, new, pairs).find()
     return [StepPair(label, pairs[label], obstacles.get(label, "")) for label in old.steps if label in pairs]
 
 
@@ -76,7 +76,10 @@ def _inputs_of(version: Version, thread: str) -> list[str]:
 
 
 class _Obstacles:
-    """Finds the pairs at which a run would get a wrong value, or repeat or skip a step without the server's notice."""
+    """Finds the pairs at which a run would get a wrong value, or repeat or skip a step without the server's notice.
+
+    It serves the WfSpecs that earlier releases have compiled. A worker moves the runs of resumable ones.
+    """
 
     def __init__(self, old: Version, new: Version, pairs: Mapping[str, str]) -> None:
         self._old, self._new = old, new

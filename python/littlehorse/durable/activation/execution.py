@@ -22,6 +22,7 @@ from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import Borders, json_data, json_value, read_value, result_argument
 from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.repairs import Repairs
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, frames_of
@@ -57,6 +58,12 @@ def activate(state: RunState, request: ActivationRequest) -> ActivationResult:
         scope.reset()
 
 
+def catch_up(state: RunState, request: ActivationRequest) -> None:
+    """Gives a run what the server has written, for a migration. It executes none of the workflow. Raises Fault."""
+    scope.reset()
+    contextvars.copy_context().run(_Activation(state, request).catch_up)
+
+
 class _Activation:
     def __init__(self, state: RunState, request: ActivationRequest) -> None:
         self._state, self._request, self._program, self._loop = state, request, state.program, state.loop
@@ -65,13 +72,23 @@ class _Activation:
         self._variables = Variables(state, self._masks)
         self._steps = Steps(state.loop, state.program, self._borders, self._masks)
         self._shortcuts = Shortcuts(state, request, self._variables, self._masks)
+        self._repairs = Repairs(state, request)
         self._idle = {request.branch} - {0}
         self._timers: list[Operation] | None = None
 
-    def run(self) -> ActivationResult:
+    def _enter(self) -> None:
         scope.host, scope.loop, self._borders.run_id = self._borders, self._loop, self._request.run_id
         scope.now, scope.began = self._request.now_ms / 1000, time.monotonic()
         decimal.setcontext(self._program.decimal_context.copy())
+
+    def catch_up(self) -> None:
+        self._enter()
+        self._bind_variables()
+        self._shortcuts.catch_up(self._start)
+        self._repairs.still_postponed()
+
+    def run(self) -> ActivationResult:
+        self._enter()
         try:
             self._bind_variables()
             for outcome in self._shortcuts.outcomes(self._start):
@@ -102,8 +119,8 @@ class _Activation:
             elif name in cells:
                 cells[name].cell_contents = value
                 scope.changed.add(id(cells[name]))
-            if variable.is_corrected and self._request.is_rescued:
-                scope.pinned[name] = value
+            if variable.is_corrected and name in self._request.assignments:
+                scope.pinned[name, self._request.assignments[name]] = value
 
     def _start(self) -> None:
         """Calls the workflow function."""
@@ -168,11 +185,13 @@ class _Activation:
     def _settle(self, operation: Operation, outcome: OperationOutcome) -> None:
         if outcome.kind == OperationOutcome.CANCELLED:
             operation.end_cancelled()
+        elif outcome.kind == OperationOutcome.FAILED and self._repairs.postpones(operation):
+            return
         elif outcome.kind == OperationOutcome.FAILED:
             form = form_name(operation.target) if operation.kind == ASK else None
             operation.set_exception(failures.exception_of(outcome, form, self._program))
         elif outcome.kind != OperationOutcome.FINISHED:
-            self._redirect(operation, "after" if outcome.kind == OperationOutcome.SKIPPED else "again")
+            self._repairs.redirect(operation, outcome)
         elif operation.kind in (TASK, CHILD):
             what = f"the result of {operation.target.__name__}"
             operation.set_result(read_value(outcome.value, operation.target.result, what, outcome.is_masked))
@@ -190,23 +209,9 @@ class _Activation:
             self._timers = sorted(timers, key=lambda each: (each.detail, each.number), reverse=True)
         while self._timers and not last.done():
             if not (timer := self._timers.pop()).done():
+                self._repairs.on_expired(timer)
                 timer.set_result(None)
                 self._continue()
-
-    def _redirect(self, operation: Operation, block: str) -> None:
-        """Continues after the statement of a skipped operation, or evaluates one with outdated arguments again."""
-        task = self._loop.tasks.get(operation.branch)
-        frames = [
-            frame for frame in (frames_of(task) if task else ()) if self._program.site(frame).get("place") is not None
-        ]
-        pc = self._program.site(frames[-1])[block] if frames else None
-        if pc is not None:
-            touch(frames[-1]).pc, frames[-1].inner = pc, None
-        elif block == "again":
-            raise Fault(f"The correction cannot reach the arguments of {operation.node}: start a rerun instead")
-        elif frames and getattr(operation.target, "result", None) not in (None, NoneType):
-            raise Fault(f"{operation.target.__name__} was skipped, so it has no result")
-        operation.set_result(None)
 
     def _result(self) -> ActivationResult:
         loop, error = self._loop, self._error()
@@ -217,13 +222,13 @@ class _Activation:
         if is_over:
             assert loop.main is not None
             steps = [each for each in steps if each.branch != MAIN_BRANCH] + [self._last_step(loop.main, error)]
-        rows = self._state.write()
+        postponed, rows = self._repairs.still_postponed(), self._state.write()
         if self._state.heap.lost and not is_over:
             require_storable(self._state)
         kinds = {each.kind for each in loop.operations.values()} if len(loop.operations) < 64 else {TASK}
         shown = None if self._request.is_rescued else rows
         result = ActivationResult(
-            steps=steps, has_conditions=bool(loop.conditions), needs_cleanup=self._needs_cleanup()
+            steps=steps, postponed=postponed, has_conditions=bool(loop.conditions), needs_cleanup=self._needs_cleanup()
         )
         result.variables.extend(self._variables.changed(self._cells(), shown, not kinds & {TASK, CHILD}, is_over))
         if not is_over:
@@ -234,7 +239,7 @@ class _Activation:
                 f"The changed variables and the arguments of the calls that start here take more than "
                 f"{RESULT_BYTES_MAX >> 20} MiB: have tasks store the data, or start fewer calls at once"
             )
-        return result
+        return self._repairs.complete(result)
 
     def _needs_cleanup(self) -> bool:
         tasks = self._loop.tasks
@@ -272,6 +277,5 @@ class _Activation:
         scope.fault = None
         is_complete = not isinstance(error, Fault) and not self._request.is_rescued
         rows = self._state.write()
-        return ActivationResult(
-            failure=failure, variables=self._variables.changed(self._cells(), rows if is_complete else None, True, True)
-        )
+        variables = self._variables.changed(self._cells(), rows if is_complete else None, True, True)
+        return self._repairs.complete(ActivationResult(failure=failure, variables=variables), error)

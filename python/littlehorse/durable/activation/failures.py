@@ -51,14 +51,16 @@ def exception_of(outcome: OperationOutcome, form: str | None, program: Program) 
     return error
 
 
-def _related(error: BaseException | None, seen: set[int], has_contexts: bool = False) -> Iterator[BaseException]:
+def related(error: BaseException | None, seen: set[int], has_contexts: bool = False) -> Iterator[BaseException]:
     """Yields an exception, and those that have led to it; with `has_contexts`, also the context beside a cause."""
     if error is not None and id(error) not in seen:
         seen.add(id(error))
         yield error
+        if _SOURCE in vars(error) and not has_contexts:  # the operation has failed by itself, even in a handler
+            return
         members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
         for other in (*members, error.__cause__, error.__context__ if has_contexts or not error.__cause__ else None):
-            yield from _related(other, seen, has_contexts)
+            yield from related(other, seen, has_contexts)
 
 
 def _own_failure(error: BaseException) -> dict[str, Any]:
@@ -81,11 +83,11 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
 
     With `masks`, it has no causes if one of them is masked.
     """
-    sources = [vars(each)[_SOURCE] for each in _related(error, set()) if _SOURCE in vars(each)]
+    sources = [vars(each)[_SOURCE] for each in related(error, set()) if _SOURCE in vars(each)]
     first = json.loads(sources[0][1]) if sources else {}
     failure = first if _SOURCE in vars(error) else _own_failure(error) | {"origin": first.get("origin")}
     if not isinstance(error, Fault):
-        has_causes = masks is None or not any(map(masks.hides_error, _related(error, set(), has_contexts=True)))
+        has_causes = masks is None or not any(map(masks.hides_error, related(error, set(), has_contexts=True)))
         failure["fields"] = fields_of(error, failure["fields"], has_causes=has_causes)
     failure["fields"][WORKFLOW_FRAMES] = tracebacks.entries_of(error.__traceback__)
     return failure, [operation for operation, _ in sources]

@@ -23,9 +23,9 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.machine.cursors import Cursor, iterate
-from littlehorse.durable.machine.frames import Awaiting, Frame
+from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Task
-from littlehorse.durable.machine.operations import RECEIVE, SLEEP, TASK, Call, Definition, Operation
+from littlehorse.durable.machine.operations import RECEIVE, SLEEP, TASK, Call, Converted, Definition, Operation
 from littlehorse.durable.machine.scope import Fault, Request, scope
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.durable.values.differences import differences
@@ -46,18 +46,6 @@ _SCALARS = (NoneType, bool, int, float, str)
 
 class _Inexact(Exception):
     """The server cannot have a value as the workflow sees it."""
-
-
-class _Converted(Awaiting):
-    """Awaits a call, and converts its result. It is never stored, because the outcome has already arrived."""
-
-    def __init__(self, call: Call, convert: Callable[[Any], Any]) -> None:
-        super().__init__(call)
-        self._convert = convert
-
-    def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
-        kind, out = super().resume(value, error)
-        return kind, self._convert(out) if kind == "return" else out
 
 
 def _digest(value: VariableValue) -> str:
@@ -94,6 +82,14 @@ class Shortcuts:
                 self._begin(start)
             self._move(own, {each.name: each for each in reversed(hidden)})
         return outcomes
+
+    def catch_up(self, start: Callable[[], None]) -> None:
+        """Moves the function to the node that a request for a migration names, and forgets the old version."""
+        if self._request.migration.HasField("shortcut"):
+            self._request.outcomes.append(self._request.migration.shortcut)
+            self.outcomes(start)
+        for name in ("is_behind", "digests", "pause"):
+            self._notes.pop(name, None)
 
     def _begin(self, start: Callable[[], None]) -> None:
         start()
@@ -132,11 +128,10 @@ class Shortcuts:
             definition = self._program.entry(point["entry"])
             return (call := Call(definition.kind, definition, ())), call
         if node.get("kind") == RECEIVE:
-            call, what = Call(RECEIVE, node["target"], (outcome.key or None,)), f"The event {node['target']}"
-            return call, _Converted(call, lambda it: annotation and scope.host.read_content(it, annotation, what))
+            return (call := Call(RECEIVE, node["target"], (outcome.key or None,))), Converted(call, annotation)
         if annotation is not None:
             call = Call(TASK, Definition(TASK, ("gather", "gather"), ((), annotation), True), ())
-            return call, _Converted(call, lambda it: it and list(it))
+            return call, Converted(call, annotation)
         return (call := Call(SLEEP, None, (0,))), call
 
     def _read(self, variable: ActivationVariable) -> Any:

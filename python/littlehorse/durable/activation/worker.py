@@ -8,7 +8,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, StateChange
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
 from littlehorse.connection.client_settings import CODE_KEY
 from littlehorse.durable import compat
 from littlehorse.durable.activation.execution import activate
@@ -17,6 +17,7 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.transfer import read_changes, report_of
 from littlehorse.durable.activation.trust import Trust
 from littlehorse.durable.activation.versions import Versions
+from littlehorse.durable.migration.rows import migrate, refusal
 from littlehorse.durable.state.loading import DamagedRows
 from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
 
@@ -73,6 +74,8 @@ class Activations:
         program = await self.versions.program(call, task.source.wf_spec_id, task.variables[0].value.str)
         key = task.task_run_id.wf_run_id.SerializeToString()
         state = await self.state(call, program, request, self._cache.take(key))
+        if request.HasField("migration"):
+            return await report_of(call, await self._migrate(call, state, request))
         result = await call.in_hooks(activate, state, request)
         if state.is_program_changed:
             self.versions.forget(program)
@@ -80,6 +83,16 @@ class Activations:
             _trust(call).sign_rows(state.program.bundle.code_digest, result.change)
             self._cache.put(key, state)
         return await report_of(call, result)
+
+    async def _migrate(self, call: ActivationCall, state: RunState, request: ActivationRequest) -> ActivationResult:
+        try:
+            program = await self.versions.program(call, request.migration.destination, request.migration.header)
+        except CannotExecute as error:  # the run would otherwise wait for ever if no worker can
+            return refusal(str(error))
+        result: ActivationResult = await call.in_hooks(migrate, state, request, program)
+        if result.HasField("change"):
+            _trust(call).sign_rows(program.bundle.code_digest, result.change)
+        return result
 
     async def state(
         self, call: ActivationCall, program: Program, request: ActivationRequest, kept: RunState | None

@@ -67,6 +67,7 @@ class Bundling:
         self._freezer, self._sites = freezer, sites
         self._functions: list[dict[str, Any]] = []
         self._site_lines: list[dict[str, int]] = []
+        self._awaits: list[list[Any]] = []
         self.main_step: int | None = None
 
     def bundle(self, graph: Graph, facts: dict[str, Any]) -> Bundle:
@@ -99,7 +100,7 @@ class Bundling:
             "uses_context": uses_context,
         }
         data = {unit.name: unit.data for unit in freezer.units if unit.data is not None}
-        return Bundle(code, data, {"units": lines, "sites": self._site_lines})
+        return Bundle(code, data, {"units": lines, "sites": self._site_lines, "awaits": self._awaits})
 
     def _assemble(self, unit: Unit, is_seeded: bool) -> dict[str, Any]:
         """Stores the final tree of a unit, and returns its file and its lines."""
@@ -120,6 +121,7 @@ class Bundling:
             sites = blocks.sites if blocks else {}
             if blocks is not None and blocks.is_main:
                 self.main_step = len(self._functions)
+            self._awaits.append([[pc, it.text, it.temporaries, it.calls, it.is_operation] for pc, it in sites.items()])
             self._site_lines.append({str(pc): site.line for pc, site in sites.items()})
             listed = {str(pc): _site_data(site, self._sites.get((blocks, pc))) for pc, site in sites.items()}  # type: ignore[arg-type]
             self._functions.append(

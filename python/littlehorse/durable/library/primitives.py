@@ -118,15 +118,23 @@ async def each(calls: Any, /, *, at_once: int) -> list[Any]:
     results: dict[int, Any] = {}
     failures: list[Exception] = []
     started = 0
+    # The tasks that are in a call, and the failed operations that `activation/repairs.py` keeps from them.
+    _pool_: tuple[dict[Any, None], list[Operation]] = {}, []
 
     async def work() -> None:
         nonlocal started
-        try:
-            while not failures and started < len(listed):
-                index, started = started, started + 1
+        busy, postponed = _pool_
+        while not failures and started < len(listed):
+            if not all(operation.done() for operation in postponed):
+                await until(lambda: failures or all(operation.done() for operation in postponed))
+                continue
+            index, started, busy[scope.task] = started, started + 1, None
+            try:
                 results[index] = await listed[index]
-        except Exception as error:
-            failures.append(error)
+            except Exception as error:
+                failures.append(error)
+            finally:
+                del busy[scope.task]
 
     async with TaskGroup() as group:
         for _ in range(min(at_once, len(listed))):

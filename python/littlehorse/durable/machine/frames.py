@@ -52,9 +52,10 @@ class Frame(Tracked):
         return dict(zip(self.step.__code__.co_freevars, self.step.__closure__ or (), strict=True))
 
     def pin(self, name: str) -> None:
-        """Replaces the value that a variable has just got by the one that a client has set."""
-        if name in scope.pinned:
-            self.cells()[name].cell_contents = scope.pinned.pop(name)
+        """Counts an assignment. In a repeated activation, the last one gives a corrected variable its new value."""
+        count = scope.assignments[name] = scope.assignments.get(name, 0) + 1
+        if (name, count) in scope.pinned:
+            self.cells()[name].cell_contents = scope.pinned[name, count]
 
     def resumed_action(self) -> Action:
         """Ends a handler, and returns the action that it has interrupted."""

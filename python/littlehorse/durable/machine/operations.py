@@ -5,7 +5,7 @@ from __future__ import annotations
 from asyncio import CancelledError
 from typing import Any, NoReturn
 
-from littlehorse.durable.machine.frames import Resumable, throw
+from littlehorse.durable.machine.frames import Awaiting, Resumable, throw
 from littlehorse.durable.machine.futures import CANCELLED, Future
 from littlehorse.durable.machine.scope import Fault, Request, scope
 from littlehorse.durable.machine.tracking import Tracked, touch
@@ -103,6 +103,23 @@ class Call(Resumable):
         return "await", self.operation
 
 
+class Converted(Awaiting):
+    """Awaits the call at which a shortcut has left a function: an event of a type, or the results of a `gather`."""
+
+    __slots__ = ("annotation",)
+
+    def __init__(self, call: Call, annotation: Any) -> None:
+        super().__init__(call)
+        self.annotation = annotation
+
+    def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
+        """As `Frame.resume`."""
+        kind, out = super().resume(value, error)
+        if kind != "return" or self.inner.kind != RECEIVE:
+            return kind, out and list(out) if kind == "return" else out
+        return kind, self.annotation and scope.host.read_content(out, self.annotation, f"The event {self.inner.target}")
+
+
 def placed(call: Any, place: int) -> Any:
     """Returns a call with the number of the expression that has made it."""
     if isinstance(call, Call):
@@ -113,7 +130,7 @@ def placed(call: Any, place: int) -> Any:
 class Operation(Future):
     """An operation that has begun. `arguments` are set until the server has them, and `detail` depends on the kind.
 
-    It is the time of a timer, and the key and the annotation of an event.
+    It is the end and the start of a timer, and the key and the annotation of an event.
     """
 
     __slots__ = ("arguments", "branch", "detail", "is_late", "is_stopping", "kind", "node", "number", "target")
@@ -124,7 +141,9 @@ class Operation(Future):
         self.node, arguments = request or scope.host.request(call)
         self.arguments: bytes | None = None if request else arguments
         self.kind, self.target = call.kind, call.target
-        self.detail = call.args if call.kind in (SLEEP, DEADLINE, RECEIVE, HANDLE) else None
+        self.detail: Any = call.args if call.kind in (SLEEP, DEADLINE, RECEIVE, HANDLE) else None
+        if call.kind in (SLEEP, DEADLINE):
+            self.detail += (scope.now,)
         self.is_stopping = self.is_late = False
         self.number = scope.loop.add_operation(self)
         self.branch = self.number if branch is None else branch

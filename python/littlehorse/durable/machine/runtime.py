@@ -13,7 +13,7 @@ from littlehorse.durable.machine.cursors import END, Cursor, Enumerated, KeyCurs
 from littlehorse.durable.machine.frames import Awaiting, Coroutine, Generator, awaitable
 from littlehorse.durable.machine.futures import Future, Task, Waiting
 from littlehorse.durable.machine.loop import Handle, Loop, Yield, cancel_for_deadline, due_time, pause
-from littlehorse.durable.machine.operations import Call, Definition, Operation, Renewing, placed
+from littlehorse.durable.machine.operations import Call, Converted, Definition, Operation, Renewing, placed
 from littlehorse.durable.machine.scope import Fault, returning, scope
 from littlehorse.durable.machine.statements import Star, exit_method, is_caught
 from littlehorse.durable.machine.tracking import holder, inspected, receiver, touch, view
@@ -28,6 +28,7 @@ __all__ = [
     "Awaiting",
     "BaseException",
     "Call",
+    "Converted",
     "Copy",
     "Coroutine",
     "Cursor",

@@ -79,8 +79,10 @@ class Scope(threading.local):
         self.yields = 0
         self.return_line = 0
         """The line at which the workflow function has returned, if it has several such."""
-        self.pinned: dict[str, Any] = {}
-        """Corrected variables, which replace the first value that the repeated activation assigns."""
+        self.assignments: dict[str, int] = {}
+        """How often the workflow function has assigned each variable."""
+        self.pinned: dict[tuple[str, int], Any] = {}
+        """Corrected variables, by their names and the numbers of the assignments that they replace."""
         self.touched: set[int] = set()
         """Ids of objects from which the workflow may have reached and changed any other."""
         self.changed: set[int] = set()

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, MIGRATION_SECONDS, is_resumable
 from littlehorse.model import (
     COMPLETED,
     ERROR,
     EXCEPTION,
     HALTED,
+    RUNNING,
     STARTING,
     NodeRun,
     ThreadRun,
@@ -52,10 +54,16 @@ class MigrationRoute:
     def dead_end(self, row: RunWithNodes) -> str | None:
         """Returns the reason if no thread of a run can reach a step of the plan. The plan would only block others."""
         wf_run, nodes = row
-        if wf_run.thread_run_queue or any(self._migration_steps(node) for node in _open_nodes(row, self.old.id)):
+        if is_resumable(self.old) or wf_run.thread_run_queue:
+            return None
+        if any(self._migration_steps(node) for node in _open_nodes(row, self.old.id)):
             return None
         step = next((node.node_name for node in nodes if node.id.thread_run_number == 0), "")
         return f"no step of the plan follows {step}, so it ends on {_version(self.old.id)}"
+
+    def has_not_moved(self, wf_run: WfRun) -> bool:
+        """Returns whether a run that moves whole, by an activation, is still on the old version."""
+        return is_resumable(self.old) and bool(wf_run.wf_spec_id == self.old.id)
 
     def omitted_steps(self, row: RunWithNodes) -> list[str]:
         """Returns the new steps that a run does not execute, because they precede the step at which it moves."""
@@ -68,7 +76,7 @@ class MigrationRoute:
                     target = entry.node_migrations[step].new_node_name
                     known = reachable(thread, target) | {it.new_node_name for it in entry.node_migrations.values()}
                     behind = (it for it in steps_of(thread) if it not in known and target in reachable(thread, it))
-                    omitted |= dict.fromkeys(behind)
+                    omitted |= dict.fromkeys(it for it in behind if it != ACTIVATION_NODE)
         return list(omitted)
 
     def _migration_steps(self, node: NodeRun) -> list[str]:
@@ -76,14 +84,14 @@ class MigrationRoute:
         if node.thread_spec_name not in self.plan.thread_migrations:
             return []
         thread = self.old.thread_specs[node.thread_spec_name]
-        if thread.nodes[node.node_name].HasField("entrypoint"):
+        if is_resumable(self.old) or thread.nodes[node.node_name].HasField("entrypoint"):
             return [node.node_name]
         return next_steps(thread, node.node_name, self.plan.thread_migrations[node.thread_spec_name].node_migrations)
 
 
-def refusal_of(wf_run: WfRun) -> str | None:
+def refusal_of(wf_run: WfRun, route: MigrationRoute | None) -> str | None:
     """Returns why a run cannot accept a plan at present, and what would change that."""
-    if wf_run.status == ERROR:
+    if wf_run.status == ERROR and not (route and is_resumable(route.old)):
         return "it has failed: rescue it, then migrate it"
     if wf_run.HasField("workflow_migration_plan_id"):
         return f"it still follows the plan {wf_run.workflow_migration_plan_id.name}"
@@ -104,6 +112,22 @@ def result_of_migration(row: RunWithNodes, old: WfSpecId, omitted: str) -> tuple
     if wf_run.wf_spec_id == old:
         return "refused", f"it has not reached a step of the plan on {version}"
     return "good", f"on {version}{without}"
+
+
+def result_without_move(row: RunWithNodes, refusal: str, now_ms: int) -> tuple[str, str] | None:
+    """Returns the result of a run that `has_not_moved`; None while a worker may be about to move it."""
+    wf_run, nodes = row
+    version = _version(wf_run.wf_spec_id)
+    if not wf_run.HasField("workflow_migration_plan_id"):
+        return "refused", refusal or f"it has ended on {version}"
+    if wf_run.status == ERROR:
+        return "pending", f"on {version}; it has failed, and moves when it is rescued"
+    if wf_run.status != RUNNING or is_stopped(wf_run.thread_runs[0]):
+        return "pending", f"on {version}; {_delay(wf_run, wf_run.thread_runs[0], nodes)}"
+    began = [it.arrival_time.ToMilliseconds() for it in nodes if it.node_name == ACTIVATION_NODE]
+    if began and now_ms < max(began) + MIGRATION_SECONDS * 1000:
+        return None
+    return "pending", f"on {version}; it moves when {'a worker takes it' if began else 'its parallel calls have ended'}"
 
 
 def _delay(wf_run: WfRun, thread: ThreadRun, nodes: list[NodeRun]) -> str:

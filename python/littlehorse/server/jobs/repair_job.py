@@ -106,6 +106,8 @@ class RepairJob:
     principal: str = ""
     # For `migrate`: the number of `good` runs that still had threads on the old version.
     pending: int = 0
+    # For `migrate`: whether failed runs are rescued.
+    rescues: bool = False
     # An operator has ended it before it had examined all runs.
     is_ended_early: bool = False
 
@@ -127,6 +129,7 @@ class RepairJob:
             "variables",
             "principal",
             "pending",
+            "rescues",
             "is_ended_early",
         )
         content = {name: value for name, value in self.as_dict().items() if name not in optional or value}

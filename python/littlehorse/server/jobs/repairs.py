@@ -35,7 +35,7 @@ from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, 
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command, ConditionalCommand
 from littlehorse.server.job_thread import JobRetries
 from littlehorse.server.jobs.failures import FailurePoint, RunWithNodes, rescue_target
-from littlehorse.server.jobs.migrations import MigrationRoute, refusal_of
+from littlehorse.server.jobs.migrations import MigrationRoute, refusal_of, result_without_move
 from littlehorse.server.jobs.repair_job import (
     ACTIVE,
     AWAITING_DECISION,
@@ -90,6 +90,8 @@ class PlannedAction:
     refusal: str | None = None
     # Whether a rejection names steps by their titles, as those of a Python workflow are.
     has_titles: bool = False
+    # For `migrate`: the rescue that follows.
+    then: Command | None = None
 
 
 class RepairRunner:
@@ -141,12 +143,17 @@ class RepairRunner:
     def _check_in_progress(self, index: RunIndex, retried: RetriedSteps, repair: RepairJob) -> None:
         """Checks the results of the runs in progress. Their earlier state is no longer in the store."""
         watched, repair.watched = repair.watched, []
+        route = MigrationRoute.load(self._services, index.tenant, repair.plan) if repair.does == MIGRATE else None
         for before in watched:
-            if repair.does == RERUN:
+            row = self._row(index, run_id_of(before.run))
+            if route is not None and row is not None and route.has_not_moved(row[0]):
+                refusal = retried.record(row[0].id).history.migration_refusal
+                result = result_without_move(row, refusal, self._services.clock_ms())
+            elif repair.does == RERUN:
                 new_id = new_run_id(self._services.keys, index.tenant, repair.id, before.run)
                 result = result_of_rerun(before, repair.step, new_id, self._row(index, run_id_of(new_id)))
             else:
-                result = result_of(repair, before, self._row(index, run_id_of(before.run)), retried.is_open)
+                result = result_of(repair, before, row, retried.is_open)
             if result is None:
                 repair.watched.append(before)
             else:
@@ -165,6 +172,8 @@ class RepairRunner:
             repair.last_ms, repair.last_id = position.time_ms, position.id.decode()
             if failure is not None and row is not None:
                 action = PlannedAction(previous, failure, self._command(index, repair, failure, row))
+                if repair.rescues and row[0].status == ERROR:
+                    action = replace(action, then=self._command(index, replace(repair, does=RESCUE), failure, row))
                 planned.append(_for_migration(action, route, row) if repair.does == MIGRATE else action)
             elif repair.runs:
                 now = "not there any more" if row is None else LHStatus.Name(row[0].status)
@@ -302,6 +311,8 @@ class RepairRunner:
         for action in planned:
             try:
                 rejection = action.refusal or self._submit(tenant, repair, action.command)
+                if rejection is None and action.then is not None:
+                    rejection = self._submit(tenant, replace(repair, does=RESCUE), action.then)
             except Exception:
                 repair.last_ms, repair.last_id = action.after
                 raise
@@ -359,7 +370,7 @@ class RepairRunner:
 def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: RunWithNodes) -> PlannedAction:
     """Adds why a run cannot move, or what it omits. Without a route, the machine names what has been deleted."""
     action = replace(action, has_titles=route is not None and is_python(route.old))
-    if refusal := refusal_of(row[0]) or (route and route.dead_end(row)):
+    if refusal := refusal_of(row[0], route) or (route and route.dead_end(row)):
         return replace(action, refusal=refusal)
     omitted = "" if route is None else ", ".join(route.omitted_steps(row))
     return replace(action, omitted=shorten(with_titles(omitted) if action.has_titles else omitted))

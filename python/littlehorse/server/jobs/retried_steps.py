@@ -27,9 +27,13 @@ class RetriedSteps:
     def __init__(self, services: DataServices, tenant: str, views: Iterable[View]) -> None:
         self._keys, self._tenant, self._views = services.keys, tenant, list(views)
 
+    def record(self, id: WfRunId) -> RunRecord:
+        """Returns the record of a run; an empty one if there is none."""
+        return RunRecord.FromString(self._read(self._keys.run_key(self._tenant, id.SerializeToString())))
+
     def is_open(self, id: WfRunId, depth: int = 0) -> bool:
         """Returns whether a retried step of a run, or of a child run that it waits for, has not succeeded yet."""
-        run = RunRecord.FromString(self._read(self._keys.run_key(self._tenant, id.SerializeToString())))
+        run = self.record(id)
         if run.wf_run.status in (ERROR, EXCEPTION):
             return True  # a child run, whose parent has not failed with it yet
         inline = {(it.node_run.id.thread_run_number, it.node_run.id.position): it.node_run for it in run.nodes}

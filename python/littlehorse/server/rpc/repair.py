@@ -93,6 +93,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         state=ACTIVE if runs else TRIAL,
         runs=runs,
         plan=request.plan,
+        rescues=request.rescues,
         step=request.step,
         variables={name: MessageToDict(value) for name, value in request.variables.items()},
         principal=call.principal if does == RERUN else "",
@@ -244,7 +245,7 @@ def _to_message(repair: RepairJob) -> Repair:
     for match in search.variable_filters:
         match.ClearField("value")
     fields = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
-    del fields["parts"], fields["principal"]
+    del fields["parts"], fields["principal"], fields["rescues"]
     fields |= {"pending": repair.pending or None, "is_ended_early": repair.is_ended_early or None}
     return Repair(**fields)
 

@@ -12,6 +12,7 @@ from littlehorse.cli.commands.run import get_wf_spec
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.connection.admin.admin_pb2 import CreateRepairRequest
+from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import PutWorkflowMigrationPlanRequest, WfSpec
 
 if TYPE_CHECKING:
@@ -36,6 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="names of a step in the two versions, as the plan shows them; OLD= leaves it out of the plan; repeatable",
     )
     parser.add_argument("--plan-only", action="store_true", help="store and show the plan, but move no run")
+    parser.add_argument("--rescue", action="store_true", help="also rescue the failed runs of a Python workflow")
     repair.add_run_filters(parser)
     parser.set_defaults(status=None)
 
@@ -55,13 +57,16 @@ def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     except ValueError as error:
         raise CliError(f"{error}. See --step in `lh runs migrate --help`.") from error
     plan = connection.call("PutWorkflowMigrationPlan", migration.request)
-    table = _python_table(migration) if is_python(old) or is_python(new) else _plan_table(old, new, migration.request)
+    table = (
+        _python_table(old, migration) if is_python(old) or is_python(new) else _plan_table(old, new, migration.request)
+    )
     if arguments.plan_only:
         return CommandResult(plan, [table], f"Stored the migration plan {migration.request.name}.")
     request = CreateRepairRequest(
         wf_spec=arguments.wf_spec,
         does="migrate",
         plan=migration.request.name,
+        rescues=arguments.rescue,
         node=arguments.node,
         search=repair.search_of(connection, arguments),
         rate=arguments.rate,
@@ -93,14 +98,15 @@ def _plan_table(old: WfSpec, new: WfSpec, plan: PutWorkflowMigrationPlanRequest)
     return table
 
 
-def _python_table(migration: Migration) -> Table:
+def _python_table(old: WfSpec, migration: Migration) -> Table:
     """Lists the steps of a Python workflow with their lines."""
     table = Table(["STEP", "BECOMES"], complete=["STEP", "BECOMES"])
     for pair in migration.pairs:
         table.rows.append(
             [pair.old, f"{pair.new} (runs do not move here: {pair.obstacle})" if pair.obstacle else pair.new]
         )
-    table.rows += [[step, "(runs move when they reach the next step)"] for step in migration.unmatched]
+    later = "(runs do not move here)" if is_resumable(old) else "(runs move when they reach the next step)"
+    table.rows += [[step, later] for step in migration.unmatched]
     table.rows += [["(new)", f"{step} (runs that are past it do not execute it)"] for step in migration.added]
     return table
 

@@ -87,12 +87,11 @@ def _reported(block: list[ast.stmt], function: Statements) -> list[ast.stmt]:
     """Returns the statements of a block with their tracking, and with the hook for corrected variables."""
     result: list[ast.stmt] = []
     for statement in block:
-        targets = [
-            it.id for it in getattr(statement, "targets", ()) if isinstance(it, ast.Name) and it.id in function.locals
-        ]
+        names = (it for it in own_nodes(statement) if isinstance(it, ast.Name) and isinstance(it.ctx, ast.Store))
+        assigned = sorted({it.id for it in names if function.is_main} & set(function.locals))
         tracked = Tracking().visit(statement)
         result += tracked if isinstance(tracked, list) else [tracked]
-        for name in targets if function.is_main and isinstance(statement, ast.Assign) else ():
+        for name in assigned:
             result += statements(f"_f_.pin({name!r})", statement)
     return result
 

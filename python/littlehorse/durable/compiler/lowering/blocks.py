@@ -26,6 +26,11 @@ class Site:
     """The first lines of the statements whose hidden variables are in use."""
     is_await: bool
     line: int
+    text: str
+    """The expression as it was written, by which a migration finds its counterpart."""
+    calls: list[int]
+    """The places of the operations that the operand calls."""
+    is_operation: bool
     again: int | None = None
     """The block that evaluates the statement anew."""
     after: int | None = None

@@ -66,10 +66,21 @@ class Expressions(Blocks):
             node.args, node.keywords = parts[: len(node.args)], parts[len(node.args) :]
 
     def _suspension(self, node: Any) -> Any:
+        text = ast.unparse(node)
         operand = self.value(node.value) or expression("None", node)
+        places = [vars(each)["place_"] for each in ast.walk(operand) if "place_" in vars(each)]
+        is_operation = "place_" in vars(operand) and places[0].kind != "deadline"
         (label,) = self.labels(1)
         self.sites[label] = Site(
-            operand, self.at, self.open, tuple(self.in_use), isinstance(node, ast.Await), node.lineno
+            operand,
+            self.at,
+            self.open,
+            tuple(self.in_use),
+            isinstance(node, ast.Await),
+            node.lineno,
+            text,
+            [each.number for each in places],
+            is_operation,
         )
         self.emit(f"return {type(node).__name__.lower()!r}, V, {label}", V=operand)
         self.current = label

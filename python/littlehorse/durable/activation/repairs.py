@@ -1,0 +1,108 @@
+"""Does the worker's part of rescues and reruns: names what a rescue retries, and repeats or skips operations."""
+
+from __future__ import annotations
+
+import json
+from asyncio import CancelledError
+from types import NoneType
+from typing import Any
+
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
+from littlehorse.durable.activation.failures import is_rescuable, related
+from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
+from littlehorse.durable.machine.frames import Frame
+from littlehorse.durable.machine.operations import DEADLINE, SLEEP, Call, Operation
+from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.tracking import touch
+
+
+class Repairs:
+    """Prepares one activation for a rescue, or continues after one. Create it before any outcome is delivered."""
+
+    def __init__(self, state: RunState, request: ActivationRequest) -> None:
+        self._loop, self._program, self._notes, self._request = state.loop, state.program, state.notes, request
+        self._has_timed_out = False
+        self._postponed: list[int] = self._notes.pop("postponed", [])
+        failed = (it for it in request.outcomes if it.kind == it.FAILED and is_rescuable(json.loads(it.value.json_obj)))
+        operations = filter(
+            None, (self._loop.operations.get(it.operation) for it in failed if it.branch != MAIN_BRANCH)
+        )
+        self._unhandled = [it.number for it in operations if not any(frame.blocks for frame in self._own_frames(it))]
+        """The operations of branches that have failed with an error, for which the workflow has no `try`."""
+
+    def _frames(self, operation: Operation) -> list[Frame]:
+        task = self._loop.tasks.get(operation.branch)
+        return frames_of(task) if task else []
+
+    def _own_frames(self, operation: Operation) -> list[Frame]:
+        return [frame for frame in self._frames(operation) if self._program.site(frame).get("place") is not None]
+
+    def postpones(self, operation: Operation) -> bool:
+        """Returns whether the workflow gets a failure only later, because other calls of its `each` have not ended.
+
+        These may start further operations, which a rescue could not undo (03/E-1151).
+        """
+        frames = self._frames(operation)
+        cell = frames[0].cells().get("_pool_") if frames else None
+        if cell is None or operation.number not in (*self._unhandled, *self._postponed) or operation.is_stopping:
+            return False
+        busy, failed = touch(cell.cell_contents)
+        if operation not in failed:
+            failed.append(operation)
+        stopped = {*self._unhandled, *self._postponed}
+        if is_postponed := any(getattr(task.waiter, "number", None) not in stopped for task in busy):
+            self._postponed += [operation.number] * (operation.number not in self._postponed)
+        return is_postponed
+
+    def on_expired(self, timer: Operation) -> None:
+        """Records the end of a timer, which a rescue starts again if its TimeoutError ends the run."""
+        if timer.kind == DEADLINE:
+            self._has_timed_out, self._notes["expired"] = True, timer.number
+
+    def redirect(self, operation: Operation, outcome: OperationOutcome) -> None:
+        """Continues after the statement of a skipped operation, or starts an outdated one again."""
+        frames, is_skipped = self._own_frames(operation), outcome.kind == outcome.SKIPPED
+        pc = self._program.site(frames[-1])["after" if is_skipped else "again"] if frames else None
+        inner = self._frames(operation)
+        if frames and any(frame.blocks for frame in inner[inner.index(frames[-1]) + 1 :]):
+            pc = None  # `wait_for` must end its timeout
+        is_corrected = any(each.is_corrected for each in self._request.variables)
+        if operation.kind == DEADLINE or (operation.kind == SLEEP and (pc is None or not is_corrected)):
+            self._restart(operation)
+            return
+        if pc is not None:
+            touch(frames[-1]).pc, frames[-1].inner = pc, None
+        elif not is_skipped:
+            raise Fault("The correction cannot reach the arguments of the step: start a rerun from an earlier one")
+        elif frames and getattr(operation.target, "result", None) not in (None, NoneType):
+            raise Fault(f"{operation.target.__name__} was skipped, so it has no result")
+        operation.set_result(None)
+
+    def _restart(self, timer: Operation) -> None:
+        """Starts a timer again, with its whole duration."""
+        due, began = timer.detail
+        touch(timer).detail = scope.now + due - began, scope.now
+        timer.arguments = scope.host.request(Call(timer.kind, None, timer.detail)).arguments
+        if timer.branch == timer.number:
+            scope.moved[timer.branch] = timer
+
+    def complete(self, result: ActivationResult, error: BaseException | None = None) -> ActivationResult:
+        """Adds what the server must know for a rescue or a rerun, and returns the result."""
+        waiter: Any = self._loop.main and self._loop.main.waiter
+        if error is not None or not isinstance(waiter, Operation):
+            result.assignments.update(scope.assignments)
+        if error is None:
+            result.has_timed_out = self._has_timed_out
+        elif result.failure.operations:
+            result.failure.further_operations.extend(self._unhandled)
+        elif any(type(it) is TimeoutError and isinstance(it.__cause__, CancelledError) for it in related(error, set())):
+            result.failure.operations.extend([self._notes["expired"]] if "expired" in self._notes else [])
+        return result
+
+    def still_postponed(self) -> list[int]:
+        """Returns the failures that the workflow must not get yet, and records them with the state."""
+        operations = filter(None, map(self._loop.operations.get, list(self._postponed)))
+        numbers = [each.number for each in operations if self.postpones(each)]
+        self._notes |= {"postponed": numbers} if numbers else {}
+        return numbers

@@ -1,0 +1,225 @@
+"""Pairs the definitions, functions and awaits of two versions, and finds the awaits at which no run can move."""
+
+from __future__ import annotations
+
+import ast
+import functools
+import json
+import re
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_of
+
+T = TypeVar("T")
+ENTRY = re.compile(r"\bu:\d+")
+_BEFORE, _WITHIN, _AFTER = range(3)
+
+
+@dataclass(eq=False)
+class Function:
+    """A function of a version. The one with `sites` is the step of a coroutine, and `parent` is what people wrote."""
+
+    number: int
+    unit: str
+    path: tuple[str, ...]
+    tree: Any
+    parent: Function | None
+    sites: list[Site] = field(default_factory=list)
+
+    @property
+    def name(self) -> str:
+        """Its name in the source."""
+        return next(each for each in reversed(self.path) if each != "_step_")
+
+    @functools.cached_property
+    def text(self) -> str:
+        """Its code, without the numbers that change with other functions."""
+        for node in ast.walk(self.tree):
+            if isinstance(node, ast.Call) and getattr(node.func, "attr", "") == "placed":
+                del node.args[1:]
+        return re.sub(r"\bu:\d+|_place_=\d+", "", ast.unparse(self.tree))
+
+    def parameters(self) -> set[str]:
+        """Returns the names of the parameters of the function that people wrote."""
+        return {it.arg for it in ast.walk((self.parent or self).tree.args) if isinstance(it, ast.arg)}
+
+
+@dataclass(eq=False)
+class Site:
+    """An await. `around` has the statements whose hidden values a frame holds there, such as its loops."""
+
+    function: Function
+    pc: int
+    line: int
+    facts: dict[str, Any]
+    text: str
+    around: list[str]
+    nodes: list[str]
+    """The nodes of the calls in its operand, and its own one if it waits for other branches."""
+    is_operation: bool
+
+
+class Version:
+    """The functions and awaits in a bundle."""
+
+    def __init__(self, bundle: Bundle) -> None:
+        self.bundle, self.units, self.nodes = bundle, dict[str, Any](), bundle.code["nodes"]
+        self.functions: dict[int, Function] = {}
+        self._nodes_at = defaultdict(list)
+        for name, node in sorted(self.nodes.items()):
+            self._nodes_at[node["place"]].append(name)
+        for at, unit in enumerate(bundle.code["units"]):
+            self.units[entry := f"u:{at}"] = unit
+            if "tree" in unit:
+                self._add(tree_of(unit["tree"], iter(bundle.lines["units"][entry]["lines"])), entry, (), None)
+
+    def _add(self, node: Any, unit: str, path: tuple[str, ...], parent: Function | None) -> None:
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda, ast.ClassDef)):
+            path += (getattr(node, "name", "<lambda>"),)
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)):
+            number = node.lineno - FUNCTION_LINE
+            parent = self.functions[number] = Function(number, unit, path, node, parent)
+            parent.sites = [self._site(parent, *each) for each in self.bundle.lines["awaits"][number]]
+        for child in ast.iter_child_nodes(node):
+            self._add(child, unit, path, parent)
+
+    def _site(self, function: Function, pc: int, text: str, around: list[str], places: list[int], own: bool) -> Site:
+        facts = self.bundle.code["functions"][function.number]["sites"][str(pc)]
+        nodes = [name for place in (*places, facts["place"]) if place is not None for name in self._nodes_at[place]]
+        line, around = self.bundle.lines["sites"][function.number][str(pc)], [ENTRY.sub("", it) for it in around]
+        return Site(function, pc, line, facts, ENTRY.sub("", text), around, nodes, own and bool(nodes))
+
+    def unit_key(self, entry: str, with_module: bool) -> Hashable:
+        """Returns what a definition is called, or the value of a constant."""
+        unit = self.units[entry]
+        if unit["kind"] in ("value", "member", "decorated"):
+            stored = json.dumps([unit, self.bundle.data.get(entry)], sort_keys=True)
+            return ENTRY.sub(lambda it: str(self.units[it[0]].get("qualname") or self.units[it[0]].get("path")), stored)
+        namespace = self.bundle.code["namespaces"][unit["namespace"]] if "namespace" in unit else unit
+        module = namespace["module"] if with_module or unit["kind"] == "import" else ""
+        name = unit.get("qualname") or unit.get("name") or unit["path"]
+        is_lambda = name.endswith("<lambda>")
+        texts = (it.text for it in self.functions.values() if is_lambda and it.unit == entry)
+        return unit["kind"], module, name, next(texts, "")
+
+    def reached(self, site: Site, seen: set[Site]) -> Iterator[Site | str]:
+        """Yields an await with its nodes, and those in the functions that it names."""
+        seen.add(site)
+        yield from (site, *site.nodes)
+        names = set() if site.is_operation else set(re.findall(r"\w+", site.text))
+        for function in (it for it in self.functions.values() if it.sites and it.name in names):
+            for inner in (it for it in function.sites if it not in seen and it.facts["place"] is not None):
+                yield from self.reached(inner, seen)
+
+
+def _paired(old: list[T], new: list[T], *keys: Callable[[bool, T], Hashable]) -> dict[T, T]:
+    """Pairs items of the same key in their order, if both versions have equally many. The surest key is first."""
+    pairs: dict[T, T] = {}
+    for key in keys:
+        groups: dict[Hashable, tuple[list[T], list[T]]] = defaultdict(lambda: ([], []))
+        taken = pairs.keys(), set(pairs.values())
+        for is_new, items in ((False, old), (True, new)):
+            for item in (each for each in items if each not in taken[is_new]):
+                groups[key(is_new, item)][is_new].append(item)
+        pairs |= {
+            a: b
+            for ours, theirs in groups.values()
+            if len(ours) == len(theirs)
+            for a, b in zip(ours, theirs, strict=True)
+        }
+    return pairs
+
+
+class Pairs:
+    """What corresponds in two versions. `plan` has the pairs of nodes, by which awaits of operations are paired."""
+
+    def __init__(self, old: Bundle, new: Bundle, plan: Mapping[str, str]) -> None:
+        self.old, self.new = versions = Version(old), Version(new)
+        self.plan = {a: b for a, b in plan.items() if a in self.old.nodes and b in self.new.nodes}
+        self.units = _paired(
+            *(list(it.units) for it in versions),  # type: ignore[call-arg]
+            lambda is_new, entry: entry == versions[is_new].bundle.code["main"] or (is_new, entry),
+            lambda is_new, entry: versions[is_new].unit_key(entry, True),
+            lambda is_new, entry: versions[is_new].unit_key(entry, False),
+        )
+
+        def place(is_new: bool, function: Function) -> Hashable:
+            return function.unit if is_new else self.units.get(function.unit), function.path[1:]
+
+        self.functions = _paired(
+            list(self.old.functions.values()),
+            list(self.new.functions.values()),
+            lambda is_new, it: (place(is_new, it), it.text),
+            lambda is_new, it: it if it.name == "<lambda>" else place(is_new, it),
+        )
+        self.sites: dict[Site, Site] = {}
+        for before, after in self.functions.items():
+            self.sites |= _paired(before.sites, after.sites, self._site_key)
+
+    def _site_key(self, is_new: bool, site: Site) -> Hashable:
+        if not site.is_operation:
+            return site.text, *site.around
+        return site.nodes[0] if is_new else self.plan.get(site.nodes[0], site)
+
+    def node_of(self, name: str) -> str | None:
+        """Returns the node at which an operation continues. A task keeps running even if it was renamed."""
+        node = self.old.nodes[name]
+        planned = [self.plan[name]] if name in self.plan else []
+        for other in (*planned, *sorted(self.new.nodes)):
+            is_renamed = other in planned and node["kind"] in ("task", "child")
+            theirs = self.new.nodes[other]
+            if theirs["kind"] == node["kind"] and (theirs["target"] == node["target"] or is_renamed):
+                return other
+        return None
+
+    def obstacle(self, site: Site) -> str:
+        """Returns why no run can move while it is at an await; nothing if it may."""
+        if (new := self.sites.get(site)) is None:
+            return "it has no counterpart in its function" if site.is_operation else "its statement has changed"
+        if site.around != new.around:
+            return "the statement, loop or call around it has changed"
+        handled = [sum(kind == "interrupted" for kind, _ in it.facts["handlers"]) for it in (site, new)]
+        if handled[0] != handled[1]:
+            return "the try statement around it has changed"
+        before, after = _positions(self.old, site), _positions(self.new, new)
+        for each, ours in before.items() if site.facts["place"] is not None else ():
+            theirs = after.get(self.plan.get(each) if isinstance(each, str) else self.sites.get(each))
+            if theirs and ours.isdisjoint(theirs):
+                nodes = self.old.reached(each, set()) if isinstance(each, Site) else [each]
+                for node in (self.old.nodes[it] for it in nodes if isinstance(it, str)):
+                    return (
+                        f"it would {'repeat' if min(ours) < min(theirs) else 'skip'} {node['target'] or node['kind']}"
+                    )
+        return ""
+
+    def obstacles(self, defaults: set[str]) -> dict[str, str]:
+        """Returns, by the old node, why runs cannot move there. `defaults` are the new parameters that have one."""
+        found: dict[str, str] = {}
+        for site in (it for each in self.old.functions.values() for it in each.sites if it.facts["place"] is not None):
+            reason = self.obstacle(site) or self._lacking(site, defaults)
+            for node in (it for it in self.old.reached(site, set()) if reason and isinstance(it, str)):
+                found.setdefault(node, reason if node in site.nodes else f"in the call on line {site.line}, {reason}")
+        return found
+
+    def _lacking(self, site: Site, defaults: set[str]) -> str:
+        names = (it for it in ast.walk(site.function.tree) if isinstance(it, ast.Name))
+        assigned = {it.id for it in names if isinstance(it.ctx, ast.Store) and it.lineno < site.line}
+        lacking = self.newly_read(site) - assigned - site.function.parameters() - defaults
+        return f"they would lack a value for {', '.join(sorted(lacking))}" if lacking else ""
+
+    def newly_read(self, site: Site) -> set[str]:
+        """Returns the variables that only the new version may read after an await."""
+        return set(self.sites[site].facts["live"]) - set(site.facts["live"])
+
+
+def _positions(version: Version, site: Site) -> dict[Any, set[int]]:
+    """Returns for the awaits and nodes that a function reaches whether they are before, within or after an await."""
+    found: dict[Any, set[int]] = defaultdict(set)
+    at = site.function.sites.index(site)
+    for index, other in enumerate(site.function.sites):
+        for each in version.reached(other, set()):
+            found[each].add(_BEFORE if index < at else _WITHIN if index == at else _AFTER)
+    return dict(found)

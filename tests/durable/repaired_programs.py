@@ -1,0 +1,197 @@
+"""Workflows that fail and are repaired. `do` fails for the texts in DOWN, and blocks for those in HELD."""
+
+import asyncio
+import contextlib
+import hashlib
+
+from littlehorse.durable import Limit, each, on, receive, task, until, workflow
+from littlehorse.testing import async_until
+
+DONE: list[str] = []
+BEGUN: list[str] = []
+DOWN: set[str] = set()
+HELD: set[str] = set()
+
+
+@task
+async def do(what: str, after: str = "") -> str:
+    async def may_go_on() -> bool:
+        return what not in HELD and (not after or after in BEGUN)
+
+    BEGUN.append(what)
+    await async_until(may_go_on, f"the turn of {what}", 60)
+    if what in DOWN:
+        raise ConnectionError(f"cannot {what}")
+    DONE.append(what)
+    return what
+
+
+@task
+async def share(total: int, parts: int) -> int:
+    return total // parts
+
+
+async def both(name: str, after: str = "") -> str:
+    await do(f"{name}1", after)
+    return await do(f"{name}2")
+
+
+@workflow
+async def plain() -> None:
+    await do("a")
+    await do("x")
+    await do("b")
+
+
+@workflow
+async def wrapped() -> None:
+    try:
+        await do("x")
+    except ConnectionError as error:
+        raise RuntimeError("not done") from error
+    await do("b")
+
+
+@workflow
+async def gathered() -> None:
+    async def failing() -> None:
+        await do("x", "a1")
+
+    await asyncio.gather(failing(), both("a"), asyncio.sleep(0.01))
+
+
+@workflow
+async def grouped() -> None:
+    async def listen() -> None:
+        await receive("go")
+        await do("b")
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(do("x", "a1"))
+        group.create_task(both("a"))
+        group.create_task(listen())
+
+
+@workflow
+async def pooled() -> None:
+    async def item(name: str) -> None:
+        await do(name, "a")
+        await do(f"{name}+")
+        await do(f"{name}++")
+
+    await each((item(name) for name in "xabc"), at_once=2)
+
+
+@workflow
+async def in_time() -> None:
+    async with asyncio.timeout(3600):
+        await do("x")
+    await do("b")
+
+
+@workflow
+async def fallback() -> None:
+    try:
+        await do("never")
+    except ConnectionError:
+        await do("x")
+
+
+@workflow
+async def listening() -> None:
+    is_told = False
+
+    @on("go")
+    def tell() -> None:
+        nonlocal is_told
+        is_told = True
+
+    await do("x")
+    await until(lambda: is_told)
+
+
+@workflow
+async def child(name: str) -> None:
+    await do(name, "x")
+
+
+@workflow
+async def parent() -> None:
+    await asyncio.gather(child("x"), both("a"))
+
+
+@workflow
+async def parent_of_three() -> None:
+    async def call(name: str) -> None:
+        await child(name)
+
+    await asyncio.gather(call("x"), call("y"), call("z"))
+
+
+@workflow(limits=Limit("one-repair", running=1))
+async def limited() -> None:
+    await asyncio.gather(both("a"), child("x"))
+
+
+@workflow
+async def compensated() -> None:
+    try:
+        await do("x")
+    finally:
+        with contextlib.suppress(ConnectionError):
+            await do("never")
+        await share(1, 1)
+
+
+@workflow
+async def impatient() -> str:
+    await do("a")
+    return await asyncio.wait_for(receive("go", str), 0.2)
+
+
+@workflow
+async def dividing(parts: int) -> list[int]:
+    await do("a")
+    left = 5
+    left -= 5
+    first = 10 // left
+    second = await share(10, parts)
+    third = await share(10, int(str(parts - 1)))
+    parts += 100
+    return [first, second, third, parts]
+
+
+@workflow
+async def unstorable(keeps: bool) -> bool:
+    await do("a")
+    digest = hashlib.sha256() if keeps else None
+    await do("b")
+    return digest is None
+
+
+@workflow
+async def long_one(word: str) -> list[str]:
+    await do("a")
+    found = [await do(word)]
+    prefix = "p"
+    found += await asyncio.gather(both(prefix), child("x"))
+    try:
+        async with asyncio.timeout(3600):
+            found.append(await receive("go", str))
+            found.append(await do(word.upper()))
+    finally:
+        await do("end")
+    return found
+
+
+@workflow
+async def counting() -> int:
+    count = 0
+
+    @on("tick")
+    def tick() -> None:
+        nonlocal count
+        count += 1
+
+    await until(lambda: count >= 600)
+    return count

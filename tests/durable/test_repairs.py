@@ -1,0 +1,175 @@
+"""A rescue, a correction or a rerun of a Python workflow is exact, or it is refused."""
+
+import inspect
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from littlehorse.client import Conflict, Run
+from littlehorse.durable import WorkflowDefinition
+from littlehorse.model import RescueThreadRunRequest, SearchWfRunRequest
+from littlehorse.testing import until as eventually
+from tests.durable import repaired_programs as programs
+from tests.durable.repaired_programs import BEGUN, DONE, DOWN, HELD
+from tests.durable.waiting_server import Site, site_with
+
+SECONDS = 60
+EFFECTS: dict[WorkflowDefinition[[], None], str] = {
+    programs.plain: "a b x",
+    programs.wrapped: "b x",
+    programs.gathered: "a1 a2 x",
+    programs.grouped: "a1 a2 b x",
+    programs.pooled: "a a+ a++ b b+ b++ c c+ c++ x x+ x++",
+    programs.in_time: "b x",
+    programs.fallback: "x",
+    programs.listening: "x",
+    programs.parent: "a1 a2 x",
+    programs.limited: "a1 a2 x",
+}
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    workflows = [each for each in vars(programs).values() if isinstance(each, WorkflowDefinition)]
+    with site_with(workflows, tmp_path_factory.mktemp("repairs")) as found:
+        yield found
+
+
+@pytest.fixture(autouse=True)
+def _forget() -> None:
+    for kept in (BEGUN, DONE, DOWN, HELD):
+        kept.clear()
+    DOWN.add("never")
+
+
+def failed(site: Site, flow: Any, *arguments: Any, down: str = "x") -> Run[Any]:
+    """Returns a run that has failed during an outage, which is over."""
+    DOWN.update(down)
+    run: Run[Any] = site.client.start(flow, *arguments)
+    assert run.wait(SECONDS) == "ERROR"
+    DOWN.difference_update(down)
+    return run
+
+
+@pytest.mark.parametrize("skips", [False, True])
+@pytest.mark.parametrize("flow", EFFECTS, ids=lambda it: it.name)
+def test_a_rescue_has_every_effect_once(site: Site, flow: Any, skips: bool) -> None:
+    """03/E-1112, 03/E-1150, 03/E-1151"""
+    run = failed(site, flow)
+    run.rescue(skip=skips)
+    if flow in (programs.grouped, programs.listening):
+        run.send_event("go")
+    run.result(timeout=SECONDS)
+    assert sorted(DONE) == [each for each in EFFECTS[flow].split() if each != "x" or not skips]
+
+
+def test_a_rescue_restarts_a_task_that_the_failure_has_cancelled(site: Site) -> None:
+    """03/E-1150"""
+    HELD.add("a1")
+    run = failed(site, programs.grouped)
+    HELD.clear()
+    run.rescue()
+    run.send_event("go")
+    run.result(timeout=SECONDS)
+    assert (sorted(DONE), BEGUN.count("a1")) == (["a1", "a2", "b", "x"], 2)
+
+
+def test_failed_children_are_rescued_in_any_order(site: Site) -> None:
+    """03/E-1152"""
+    DOWN.update("xyz")
+    run, stub = site.client.start(programs.parent_of_three), site.config.stub()
+    search = SearchWfRunRequest(wf_spec_name="child", parent_wf_run_id=run.wf_run_id, status="ERROR")
+    children = eventually(lambda: len(found := stub.SearchWfRun(search).results) == 3 and found)
+    assert run.wait(SECONDS) == "ERROR"
+    DOWN.clear()
+    for child in reversed(children):
+        stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=child))
+    eventually(lambda: run.status() == "COMPLETED")
+    assert sorted(DONE) == ["x", "y", "z"]
+
+
+def test_a_refusal_names_the_steps_and_the_rerun_works(site: Site) -> None:
+    run = failed(site, programs.compensated)
+    with pytest.raises(Conflict, match=r"has begun or cancelled do, share, .* Start a rerun from do "):
+        run.rescue()
+    assert run.rerun("share").wait(SECONDS) == "ERROR"
+
+
+def test_a_rescue_starts_an_expired_timeout_again(site: Site) -> None:
+    """03/E-1150"""
+    run = failed(site, programs.impatient)
+    run.send_event("go", "late")
+    run.rescue()
+    assert (run.result(timeout=SECONDS), DONE) == ("late", ["a"])
+
+
+def test_corrections_reach_the_code_and_the_arguments_that_have_failed(site: Site) -> None:
+    """03/E-1154: also a variable that the failing activation has assigned, and only until it is assigned again."""
+    run = failed(site, programs.dividing, 0)
+    for name, value in (("left", 2), ("parts", 1), ("parts", 3)):
+        assert run.wait(SECONDS) == "ERROR"
+        run.set_variable(name, value)
+        run.rescue()
+    assert (run.result(timeout=SECONDS), DONE) == ([5, 10, 5, 103], ["a"])
+
+
+def test_a_value_that_cannot_be_stored_is_cured_by_a_correction(site: Site) -> None:
+    run = failed(site, programs.unstorable, True)
+    run.set_variable("keeps", False)
+    run.rescue()
+    assert (run.result(timeout=SECONDS), DONE) == (True, ["a", "b"])
+
+
+@pytest.fixture(scope="module")
+def finished(site: Site) -> Run[list[str]]:
+    run = site.client.start(programs.long_one, "w")
+    eventually(lambda: "go" in [it.subject for it in run.waits_for()])
+    run.send_event("go", "went")
+    assert run.result(timeout=SECONDS) == ["w", "p2", None, "went", "W"]
+    return run
+
+
+@pytest.mark.parametrize(
+    ("name", "variables", "effects", "result"),
+    [
+        ("do(word)", {"word": "v"}, "V end p1 p2 v x", "v p2 None went V"),
+        ("gather", {"prefix": "q"}, "W end q1 q2 x", "w q2 None went W"),
+        ("child", {}, "W end p2 x", "w p2 None went W"),
+        ("go", {"word": "v"}, "V end", "w p2 None went V"),
+        ("word.upper()", {"word": "v"}, "V end", "w p2 None went V"),
+        ("do", {}, "end", "w p2 None went W"),
+    ],
+)
+def test_a_rerun_executes_only_its_step_and_later_ones(
+    finished: Run[list[str]], name: str, variables: dict[str, str], effects: str, result: str
+) -> None:
+    """03/E-1153"""
+    lines = enumerate(inspect.getsource(programs).splitlines(), 1)
+    step = next((str(at) for at, line in lines if "(" in name and name in line), name)
+    again = finished.rerun(step, variables=variables)
+    if step != "do" and "upper" not in name:  # the event had not arrived by then
+        again.send_event("go", "went")
+    assert " ".join(map(str, again.result(timeout=SECONDS))) == result
+    assert " ".join(sorted(DONE)) == effects
+
+
+def test_a_rescued_run_can_be_rerun(site: Site) -> None:
+    """03/E-1153: from the step that the rescue has retried."""
+    run = failed(site, programs.wrapped)
+    run.rescue()
+    run.result(timeout=SECONDS)
+    retried = [it for it in run.story().threads[0].steps if it.name == "do"][1]
+    run.rerun(f"0:{retried.position}").result(timeout=SECONDS)
+    assert DONE == ["x", "b", "x", "b"]
+
+
+@pytest.mark.slow
+def test_a_stopped_run_takes_hundreds_of_events_at_once(site: Site) -> None:
+    run = site.client.start(programs.counting)
+    eventually(lambda: run.variable("count") == 0)
+    run.stop()
+    for _ in range(600):
+        run.send_event("tick")
+    run.resume()
+    assert run.result(timeout=SECONDS) == 600
