@@ -57,6 +57,8 @@ class _Loop(asyncio.BaseEventLoop):
 
     def _process_events(self, events: Any) -> None: ...
 
+    def _write_to_self(self) -> None: ...
+
     def time(self) -> float:
         return self.schedule.now_ms / 1000
 

@@ -123,7 +123,7 @@ class Heap:
         edited = dict(scope.edited)
         for entry in list(self.by_number.values()) if len(self.by_number) <= CHECKED_ROWS_MAX else self._candidates():
             edited.pop(id(entry.value), None)
-            if entry.shape.tag != LOST and (row := self._changed_row(entry)):
+            if entry.shape.tag not in (LOST, "tuple") and (row := self._changed_row(entry)):
                 rows[entry.number] = row
         for entry in [self.by_id[key] for key in edited if key in self.by_id]:
             if row := self._edited_row(entry, edited[id(entry.value)]):
@@ -160,10 +160,12 @@ class Heap:
 
     def _changed_row(self, entry: Entry) -> list[Any] | None:
         old, new = entry.parts, entry.shape.parts(entry.value)
-        if len(old) == len(new) and (all(map(operator.is_, old, new)) or all(map(_is_same, old, new))):
-            return None
         shorter = min(len(old), len(new))
+        if len(old) == len(new) and all(map(operator.is_, old, new)):
+            return None
         start = _common_length(old, new, shorter)
+        if len(old) == len(new) and all(map(_is_same, old[start:], new[start:])):
+            return None
         end = _common_length(reversed(old), reversed(new), shorter - start)
         entry.parts = new
         return self._row([PATCH, start, len(old) - end], new[start : len(new) - end])
@@ -192,7 +194,10 @@ class Heap:
         return self._row([PATCH, start, min(stop, length)], parts[start:stop]) if is_changed else None
 
     def _row(self, start: list[Any], parts: list[Any]) -> list[Any]:
-        return start + [part if type(part) in _SCALARS else self.encode(part) for part in parts]
+        return start + [
+            it if type(it) in _SCALARS or (type(it) is str and len(it) <= _INLINE_TEXT_MAX) else self.encode(it)
+            for it in parts
+        ]
 
     def _write_new(self, rows: Rows) -> Rows:
         while self._new:
@@ -210,7 +215,8 @@ class Heap:
             return ["str", value]
         if type(value) is Lost:
             return [LOST, value.description]
-        self.table.name_of(value)  # raises for a class that rows cannot name
+        if isinstance(value, type):
+            self.table.name_of(value)  # raises for a class that rows cannot name
         entry.shape = shape = self.table.shape_of(type(value))
         entry.parts = shape.parts(value)
         if entry.parts and entry.parts[0] is type(value):
@@ -235,7 +241,7 @@ class Heap:
         if (entry := self.by_id.get(id(value))) is not None:
             return [entry.number]
         try:
-            if _is_inline(value):
+            if cls is not type and _is_inline(value):
                 shape = self.table.shape_of(cls)
                 return [shape.tag, *map(self._encode_inline, shape.parts(value))]
             if cls is not CellType and (name := self.table.name_of(value)) is not None:

@@ -7,14 +7,17 @@ import builtins
 import enum
 import functools
 import json
+import operator
 import sys
 import types
+from collections.abc import Callable
 from typing import Any
 
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import Message
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
+from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
 
@@ -73,6 +76,22 @@ def _attributes(value: Any) -> list[Any]:
         except AttributeError:  # it has no value
             continue
     return parts
+
+
+@functools.lru_cache(maxsize=4096)
+def _instance_reader(cls: type) -> Callable[[Any], list[Any]]:
+    """Returns the function for the parts of instances. Objects of the machine have a value in each of their slots."""
+    names = list(_slots(cls))
+    if not issubclass(cls, Tracked) or cls.__dictoffset__ or len(names) < 2:
+        return lambda value: [cls, *_attributes(value)]
+    template, values = [cls, *flat(dict.fromkeys(names))], operator.attrgetter(*names)
+
+    def read(value: Any) -> list[Any]:
+        parts = template.copy()
+        parts[2::2] = values(value)
+        return parts
+
+    return read
 
 
 def _set_attributes(value: Any, parts: list[Any], start: int) -> None:
@@ -217,7 +236,7 @@ def _message(name: str, serialized: bytes) -> Any:
 
 
 INSTANCE = Shape(
-    "instance", lambda it: [type(it), *_attributes(it)], _blank, lambda it, parts: _set_attributes(it, parts, 1), 1
+    "instance", lambda it: _instance_reader(type(it))(it), _blank, lambda it, parts: _set_attributes(it, parts, 1), 1
 )
 CONTAINER = Shape("container", _container_parts, _native_new, _fill_container, 1, True)
 IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, lambda it, parts: _set_attributes(it, parts, 2), 2)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from littlehorse.durable.compiler.lowering.templates import expression, statements
-from littlehorse.durable.compiler.names import local_names
+from littlehorse.durable.compiler.names import local_names, own_nodes
 
 Handlers = tuple[tuple[str, int | None], ...]
 
@@ -54,7 +54,7 @@ class Blocks:
     def __init__(self, node: Any, refuse: Callable[[str, Any], None], is_main: bool) -> None:
         self.node, self.refuse, self.is_main = node, refuse, is_main
         self.locals = local_names(node)
-        self.generators = {it.name for it in node.body if getattr(it, "kind_", "") == "Generator"}
+        self.generators = {vars(it)["name"] for it in own_nodes(*node.body) if getattr(it, "kind_", "") == "Generator"}
         """The names of its inner generator functions."""
         self.blocks: list[list[ast.stmt]] = [[]]
         self.handlers_of: dict[int, Handlers] = {0: ()}

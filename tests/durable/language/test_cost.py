@@ -1,0 +1,131 @@
+"""The work of an activation follows its change, and not the size of the run's state."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from littlehorse.durable import task, workflow
+from littlehorse.durable.state.heap import Heap
+from tests.durable.simulated.runs import simulate
+
+
+@dataclass
+class Record:
+    key: int
+    tags: list[str]
+
+
+@task
+async def fetch(key: int) -> Record:
+    return Record(key, ["new"])
+
+
+class Collector:
+    def __init__(self) -> None:
+        self.items: list[Record] = []
+
+    async def collect(self, key: int) -> None:
+        self.items.append(await fetch(key))
+
+
+async def collect(items: list[Record], key: int) -> None:
+    items.append(await fetch(key))
+
+
+@workflow
+async def in_a_list(count: int) -> int:
+    items = []
+    for key in range(count):
+        items.append(await fetch(key))
+    return len(items)
+
+
+@workflow
+async def in_a_comprehension(count: int) -> int:
+    return len([await fetch(key) for key in range(count)])
+
+
+@workflow
+async def in_a_dict_and_a_set(count: int) -> int:
+    found, seen = {}, set()
+    for key in range(count):
+        if key not in seen:
+            found[key] = await fetch(key)
+            seen.add(key)
+    return len(found)
+
+
+@workflow
+async def in_an_attribute(count: int) -> int:
+    collector = Collector()
+    while len(collector.items) < count:
+        await collector.collect(len(collector.items))
+    return len(collector.items)
+
+
+@workflow
+async def through_a_helper(count: int) -> int:
+    items: list[Record] = []
+    for key in range(count):
+        await collect(items, key)
+    return len(items)
+
+
+@workflow
+async def through_gather(count: int) -> int:
+    return len(await asyncio.gather(*(fetch(key) for key in range(count))))
+
+
+@workflow
+async def changing_each(count: int) -> int:
+    items = [Record(key, []) for key in range(count)]
+    for item in items:
+        item.tags = (await fetch(item.key)).tags
+    return len(items)
+
+
+@workflow
+async def replacing_each(count: int) -> int:
+    items = [Record(key, []) for key in range(count)]
+    found = {item.key: item for item in items}
+    for index, key in enumerate(found):
+        items[index] = found[key] = await fetch(key)
+    return len(items)
+
+
+WORKFLOWS = (
+    *(in_a_list, in_a_comprehension, in_a_dict_and_a_set, in_an_attribute, through_a_helper),
+    *(changing_each, replacing_each),
+)
+
+
+@contextmanager
+def counted_parts() -> Iterator[list[int]]:
+    """Yields a list with the number of the parts that were compared or encoded."""
+    total, compare, encode = [0], Heap._changed_row, Heap._row
+
+    def comparing(heap: Heap, entry: Any) -> Any:
+        total[0] += len(entry.parts)
+        return compare(heap, entry)
+
+    def encoding(heap: Heap, start: Any, parts: list[Any]) -> Any:
+        total[0] += len(parts)
+        return encode(heap, start, parts)
+
+    with mock.patch.object(Heap, "_changed_row", comparing), mock.patch.object(Heap, "_row", encoding):
+        yield total
+
+
+@pytest.mark.parametrize("definition", WORKFLOWS, ids=lambda it: it.name)
+def test_the_work_for_an_item_does_not_grow_with_their_number(definition: Any) -> None:
+    per_item = []
+    for count in (100, 400):
+        with counted_parts() as total, mock.patch("littlehorse.durable.state.heap.CHECKED_ROWS_MAX", 0):
+            assert simulate(definition, count) == count
+        per_item.append(total[0] / count)
+    assert per_item[1] < 1.2 * per_item[0]
