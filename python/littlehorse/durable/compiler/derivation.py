@@ -51,7 +51,7 @@ class Derivation(Calls):
         self._returns: defaultdict[str, Value] = defaultdict(set)
         """What the workflow function returns, by line."""
         self._scopes: dict[tuple[Call, Any], Call] = {}
-        for unit in (each for each in self._units.values() if each.tree and isinstance(each.value, type)):
+        for unit in (each for each in self._units.values() if each.tree and each.statement):
             self._add_methods(unit.tree.body[0], unit, unit.value)
         start, main = self._call, freezer.main.tree
         self._main = main
