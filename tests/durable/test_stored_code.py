@@ -60,6 +60,7 @@ EDITS = {
     "fee": "commission",
     '        log.info("paid")\n': "",
     "// 100": "// 50",
+    'log = logging.getLogger("billing")': "",
 }
 Load = Callable[..., Any]
 _numbers = itertools.count()
@@ -263,6 +264,16 @@ async def test_an_unfinished_activation_is_handed_back(load: Load) -> None:
         assert "handed the task back" in await refusal(run)
         assert await finish(run, program) == 100
     released.set()
+
+
+async def test_a_run_waits_for_a_worker_that_has_its_live_objects(load: Load) -> None:
+    """03/E-1125: during a rolling release, the earlier workers get runs of the new version."""
+    edits = {"def fee": "SEEN = []\n\ndef fee", "    return cents *": "    SEEN.append(1)\n    return cents *"}
+    deploy(load(edits).bill)
+    async with AsyncClient() as client:
+        async with Workers([load().bill]):
+            assert "has no billing.SEEN" in await refusal(run := await client.start("bill"))
+        assert await finish(run, load(edits)) == 100
 
 
 def test_a_dropped_program_leaves_no_modules(load: Load) -> None:

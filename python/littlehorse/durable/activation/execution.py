@@ -22,6 +22,7 @@ from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import Borders, json_data, json_value, read_value, result_argument
 from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.program import MissingVariable
 from littlehorse.durable.activation.repairs import Repairs
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
@@ -47,6 +48,7 @@ from littlehorse.durable.values.assignments import argument
 from littlehorse.durable.values.contents import form_name
 from littlehorse.model import VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.worker.calling.activations import CannotExecute
 
 
 def activate(state: RunState, request: ActivationRequest) -> ActivationResult:
@@ -102,6 +104,8 @@ class _Activation:
                     "The workflow has changed a global list, dict or object, which all runs share: change a copy"
                 )
             return self._result()
+        except MissingVariable as missing:
+            raise CannotExecute(str(missing)) from None
         except Fault as fault:
             return self._failed(fault)
 

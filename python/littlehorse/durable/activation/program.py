@@ -12,11 +12,12 @@ import gc
 import importlib
 import itertools
 import json
+import logging
 import operator
 import sys
 import weakref
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
@@ -58,6 +59,19 @@ def _module(name: str) -> ModuleType:
     return importlib.import_module(found)
 
 
+def _strings(data: Any) -> Iterator[str]:
+    pending = [data]
+    while pending:
+        if isinstance(item := pending.pop(), str):
+            yield item
+        elif isinstance(item, (dict, list, tuple)):
+            pending += item.values() if isinstance(item, dict) else item
+
+
+class MissingVariable(Fault):
+    """The code of another version needs a live object that this worker lacks. Another worker may have it."""
+
+
 class _LiveVariables:
     """The variables of the worker's own program that frozen code uses, as `_live_[entry]`."""
 
@@ -78,8 +92,11 @@ class _LiveVariables:
             with contextlib.suppress(ImportError, ValueError):
                 if name in (namespace := vars(_module(module))):
                     self.places[entry] = namespace, name
+            if self._units[entry].get("is_logger"):
+                self.places.setdefault(entry, ({name: logging.getLogger(module)}, name))
             if entry not in self.places:
-                raise Fault(f"The worker's code has no {module}.{name}. Keep it until the runs that use it have ended")
+                advice = "Keep it until the runs that use it have ended"
+                raise MissingVariable(f"The worker's code has no {module}.{name}. {advice}")
         return self.places[entry]
 
     def __getitem__(self, entry: str) -> Any:
@@ -110,6 +127,8 @@ class Program(Table):
             raise CannotExecute("This version was deployed with a newer release of littlehorse: upgrade the worker")
         self.bundle, self.facts, self.decimal_context = bundle, bundle.code, own.decimal_context
         is_own = bundle.code_digest == own.bundle.code_digest
+        # Anybody may have stored the computed constants of a version with this worker's code.
+        self._trusted = [bundle.code, own.bundle.data if is_own else bundle.data]
         self._live = _LiveVariables(self.facts["units"], own, is_own)
         self._entries: dict[str, Any] = dict(own.classes) if is_own and shares_classes else {}
         self._names: dict[int, str] = {}
@@ -317,6 +336,14 @@ class Program(Table):
         """Returns the name of an entry of the version's table."""
         name = self._names.get(id(value))
         return name if name is not None or isinstance(value, _ATOMS) else self._live.entry_of(value)
+
+    def mentions(self, name: str) -> bool:
+        """Returns whether the code contains a name or a text."""
+        return name in self._texts
+
+    @functools.cached_property
+    def _texts(self) -> set[str]:
+        return set(_strings(self._trusted))
 
     def code_number(self, code: CodeType) -> int | None:
         """Returns the number of a function of the frozen code."""

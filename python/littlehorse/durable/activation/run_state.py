@@ -44,8 +44,6 @@ def _decoded(change: StateChange) -> tuple[dict[str, Any], Rows, int]:
             raise CannotExecute("A worker with a newer release of littlehorse has stored this run: upgrade this one")
         if type(header["count"]) is not int or type(header["notes"]) is not dict:
             raise TypeError("its header is invalid")
-        if not all(type(row) is list and type(row[0]) is str for row in rows.values()):
-            raise TypeError("a row has no tag")
         return header, {int(number): row for number, row in rows.items()}, len(text)
     except (zlib.error, ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         raise loading.DamagedRows(f"a change cannot be read: {error}") from error
@@ -83,7 +81,7 @@ class RunState:
             try:
                 if not loading.update(self.heap, rows):
                     return False
-            except loading.DamagedRows:  # a row that it needs was garbage when the run was loaded
+            except Exception:  # a row may have been garbage when the run was loaded; loading reports any damage
                 return False
             self.chain_bytes += _CHANGE_BYTES + size
             self.reach = {name: known for name, known in self.reach.items() if known.isdisjoint(rows)}

@@ -126,6 +126,8 @@ def _fill_container(value: Any, parts: list[Any]) -> None:
 
 
 def _native_new(cls: type, *arguments: Any) -> Any:
+    if any(type(each) is not _native_base(cls) for each in arguments):
+        raise ValueError(f"a {cls.__name__} cannot have this content")
     return _native_base(cls).__new__(cls, *arguments)  # type: ignore[call-overload]
 
 

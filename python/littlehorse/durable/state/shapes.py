@@ -109,7 +109,9 @@ _leaf(zoneinfo.ZoneInfo, "zone", _zone_parts, zoneinfo.ZoneInfo)
 _leaf(uuid.UUID, "uuid", lambda value: [value.hex], uuid.UUID)
 _leaf(complex, "complex", _attributes("real", "imag"), complex)
 _leaf(range, "range", _attributes("start", "stop", "step"), range)
-_leaf(fractions.Fraction, "fraction", _attributes("numerator", "denominator"), fractions.Fraction)
+_leaf(
+    fractions.Fraction, "fraction", _attributes("numerator", "denominator"), lambda a, b: fractions.Fraction(a, int(b))
+)
 _leaf(type(pathlib.Path()), "path", lambda value: [str(value)], pathlib.Path)
 _leaf(pathlib.PurePosixPath, "posix-path", lambda value: [str(value)], pathlib.PurePosixPath)
 _leaf(pathlib.PureWindowsPath, "windows-path", lambda value: [str(value)], pathlib.PureWindowsPath)
@@ -286,8 +288,10 @@ def _iterator_parts(value: Any) -> list[Any]:
 def _iterator(items: Any, is_reversed: bool, index: int | None) -> Iterator[Any]:
     if type(items) not in (list, tuple, str, bytes, bytearray, range, collections.deque):
         raise ValueError("an iterator needs a built-in sequence")
+    if type(items) is range:
+        return iter(items[:: -1 if is_reversed else 1][index:])
     iterator: Any = reversed(items) if is_reversed else iter(items)
-    if type(items) in (range, collections.deque):
+    if type(items) is collections.deque:
         collections.deque(itertools.islice(iterator, index or 0), 0)
     elif index is not None:
         iterator.__setstate__(index)

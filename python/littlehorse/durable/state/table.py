@@ -15,9 +15,10 @@ import decimal
 import functools
 import gc
 import importlib
+import os
 import sys
 import types
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import Any
 
 from littlehorse.durable.machine import runtime
@@ -46,6 +47,7 @@ _BUILT_IN = (
     tuple,
     type(None),
 )
+_MACHINE = os.path.dirname(runtime.__file__)
 _RUNTIME = {f"rt:{name}": getattr(runtime, name) for name in runtime.__all__ if name != "scope"}
 _RUNTIME["rt:NoneType"] = type(None)
 
@@ -77,6 +79,10 @@ class Table:
         self._shapes[types.FunctionType] = Shape("function", self._function_parts, self._function, _fill_function, 2)
         self._shapes[contextvars.Context] = Shape("context", self._context_parts, _context)
         self._shapes[contextvars.Token] = Shape("token", _token_parts, _token)
+        for cls, shape in BY_CLASS.items():
+            if shape.tag in ("method", "attrgetter"):
+                parts, make = functools.partial(self._named_parts, shape), functools.partial(self._named, shape)
+                self._shapes[cls] = shape._replace(parts=parts, make=make)
         self._tags = BY_TAG | {shape.tag: shape for shape in self._shapes.values()}
 
     def own_name(self, value: Any) -> str | None:
@@ -86,6 +92,10 @@ class Table:
     def own_entry(self, name: str) -> Any:
         """Returns an entry of the version's table. Raises LookupError."""
         raise LookupError(name)
+
+    def mentions(self, name: str) -> bool:
+        """Returns whether the code contains a name or a text."""
+        return True
 
     def code_number(self, code: types.CodeType) -> int | None:
         """Returns the number of a function of the frozen code."""
@@ -139,6 +149,26 @@ class Table:
         """Returns the stored form with a tag. Raises LookupError."""
         return self._tags[tag]
 
+    def _named_parts(self, shape: Shape, value: Any) -> list[Any]:
+        self._require_mentioned(shape, value, parts := shape.parts(value))
+        return parts
+
+    def _named(self, shape: Shape, *parts: Any) -> Any:
+        self._require_mentioned(shape, value := shape.make(*parts), parts)
+        return value
+
+    def _require_mentioned(self, shape: Shape, value: Any, parts: Sequence[Any]) -> None:
+        """Raises NotStorable for an attribute that only a row has chosen, because attributes lead to any code."""
+        if shape.tag == "method":
+            owner, *parts = parts
+            code = getattr(getattr(value, "__func__", None), "__code__", None)
+            is_own = code is not None and (self.code_number(code) is not None or code.co_filename.startswith(_MACHINE))
+            is_plain = isinstance(parts[0], str) and type(owner) in _BUILT_IN and not parts[0].startswith("_")
+            if is_own or is_plain or not isinstance(parts[0], str) or parts[0] in ("__exit__", "__next__"):
+                return
+        if unknown := [name for name in parts if not self.mentions(name)]:
+            raise NotStorable(f"the attribute {unknown[0]}, whose name is not in the code of the workflow")
+
     def _function_parts(self, function: types.FunctionType) -> list[Any]:
         number = self.code_number(function.__code__)
         if number is None:
@@ -158,7 +188,10 @@ class Table:
 
 
 def _import_library(module: str) -> None:
-    if module not in ("antigravity", "this") and "__main__" not in module:
+    if (
+        module.partition(".")[0] not in ("antigravity", "idlelib", "this", "turtle", "turtledemo")
+        and "__main__" not in module
+    ):
         try:
             importlib.import_module(module)
         except ImportError as error:
