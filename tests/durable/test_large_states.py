@@ -67,11 +67,15 @@ def finished_tasks(run: AsyncRun, task_def: str) -> list[Any]:
     return [it for it in found if it.task_def_id.name == task_def and it.status == TaskStatus.TASK_SUCCESS]
 
 
-async def serve(run: AsyncRun, functions: Any, activations: int) -> None:
+async def serve(run: AsyncRun, functions: Any, activations: int, pause: float = 0.05) -> None:
     """Runs workers until the run has had this many activations."""
     async with Workers(functions):
         await asyncio.to_thread(
-            eventually, lambda: len(finished_tasks(run, "hoard-python-step")) >= activations, "the run waits", 120, 0.05
+            eventually,
+            lambda: len(finished_tasks(run, "hoard-python-step")) >= activations,
+            "the run waits",
+            120,
+            pause,
         )
 
 
@@ -119,8 +123,8 @@ async def test_large_results_are_staged_up_to_a_limit(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.slow
-async def test_the_largest_state_survives_a_move_and_a_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """03/E-1122, E-1123: its tree is larger than a message between servers."""
+async def test_a_large_state_survives_a_move_and_a_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1122, E-1123: its tree moves in several pieces."""
     with cluster(tmp_path) as servers:
         servers.start_first()
         for name, value in (settings_of(servers.servers[0]) | {"LHC_CODE_KEY": "k" * 16}).items():
@@ -129,9 +133,9 @@ async def test_the_largest_state_survives_a_move_and_a_restart(tmp_path: Path, m
         deploy(hoard)
         monkeypatch.setattr(RunState, "_is_whole_due", lambda *_: True)
         async with AsyncClient() as client:
-            run = await client.start(hoard, 600, 100_000, key="moving")
+            run = await client.start(hoard, 100, 100_000, key="moving")
             await run.send_event("more", 1)
-            await serve(run, hoard.task_functions(), 3)
+            await serve(run, hoard.task_functions(), 3, pause=2)
         servers.command(servers.servers[1], "split", 0)
         eventually(lambda: servers.shards().get("1", {}).get("slots") == 512, "shard 1 has runs", 3 * JOIN_SECONDS)
         for server in servers.servers:

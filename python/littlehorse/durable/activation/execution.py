@@ -240,7 +240,7 @@ class _Activation:
             result.change.CopyFrom(self._state.change(rows))
         if result.ByteSize() > RESULT_BYTES_MAX:
             raise Fault(
-                f"The changed variables and the arguments of the calls that start here take more than "
+                "The compressed variables of this run and the arguments of the calls that start here take more than "
                 f"{RESULT_BYTES_MAX >> 20} MiB: have tasks store the data, or start fewer calls at once"
             )
         return self._repairs.complete(result)

@@ -18,10 +18,11 @@ from littlehorse.durable.state.heap import Heap, Rows
 from littlehorse.worker.calling.activations import CannotExecute
 
 STATE_BYTES_MAX = 64 << 20
-"""Maximum size of the rows of a run as JSON, which is that of about a million small records (03/E-1122)."""
+"""Maximum size of the rows of a run as JSON, which is that of about 700,000 small records (03/E-1122)."""
 
-RESULT_BYTES_MAX = 46 << 20
-"""Maximum size of the compressed rows, the variables and the steps of one activation, which the server must stage."""
+RESULT_BYTES_MAX = 24 << 20
+"""Maximum size of the compressed rows, the variables and the steps of one activation. While the server stages them,
+each flush of its shard encodes them again."""
 
 _PLAIN, _COMPRESSED = b"j", b"z"
 _PLAIN_BYTES_MAX = 512

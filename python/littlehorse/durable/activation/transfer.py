@@ -14,8 +14,8 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
 )
 from littlehorse.worker.calling.activations import ActivationCall
 
-PART_BYTES = 1 << 20
-"""Maximum size of a staged part. A report has at most as much of the rows, and as much of everything else."""
+PART_BYTES = 3 << 20
+"""Maximum size of a staged part, and of the result in a report. Both must fit into one message."""
 
 
 async def read_changes(call: ActivationCall, request: ActivationRequest, known: bytes) -> list[StateChange]:
@@ -38,27 +38,21 @@ async def read_changes(call: ActivationCall, request: ActivationRequest, known: 
 
 async def report_of(call: ActivationCall, result: ActivationResult) -> bytes:
     """Stages the parts of a large result, and returns the output of its report."""
-    if result.ByteSize() <= PART_BYTES:
-        return result.SerializeToString()
-    rest, parts = ActivationResult(), []
-    if result.HasField("change"):
-        *parts, result.change.rows = _split(result.change.rows)
-        rest.change.CopyFrom(result.change)
-        result.ClearField("change")
-    *others, end = _split(result.SerializeToString())
-    if others:
-        others.append(end)
-    else:
-        rest.MergeFromString(end)
-    rest.staged_parts, rest.staged_result_parts = len(parts), len(others)
+    parts: list[bytes] = []
+    if result.ByteSize() > PART_BYTES and result.change.rows:
+        parts, result.change.rows = _split(result.change.rows), b""
+        result.staged_parts = len(parts)
+    if result.ByteSize() > PART_BYTES:
+        others = _split(result.SerializeToString())
+        parts, result = parts + others, ActivationResult(staged_result_parts=len(others))
     task = call.task
-    for number, rows in enumerate(parts + others):
+    for number, rows in enumerate(parts):
         part = StageRowsRequest(
             task_run_id=task.task_run_id, attempt_number=task.attempt_number, part=number, rows=rows
         )
         await call.rpc("StageRows", part)
-    return rest.SerializeToString()
+    return result.SerializeToString()
 
 
 def _split(data: bytes) -> list[bytes]:
-    return [data[start : start + PART_BYTES] for start in range(0, len(data) or 1, PART_BYTES)]
+    return [data[start : start + PART_BYTES] for start in range(0, len(data), PART_BYTES)]

@@ -8,6 +8,7 @@ import functools
 import gc
 import inspect
 import itertools
+import logging
 import re
 import sys
 from collections.abc import Callable, Iterator
@@ -191,6 +192,8 @@ class Freezer:
         while self._live_keys.setdefault((module, name), unit.variable.key) != unit.variable.key:
             name += "'"
         unit.stored = {"kind": "live", "module": module, "name": name}
+        if isinstance(value, logging.Logger):  # a worker that lacks it can use another one
+            unit.stored["is_logger"] = True
         return unit
 
     def _origin(self, unit: Unit) -> Origin:
