@@ -1,27 +1,34 @@
-"""Shows the locals of the workflow function as the Variables of its run, and binds them to what the server has written."""
+"""Shows the locals of the workflow function as the Variables of its run, and reads what the server has written."""
 
 from __future__ import annotations
 
+import collections
 import contextlib
-import dataclasses
 import enum
 import gc
+import json
 import math
-from types import CellType, ModuleType
+import sys
+from datetime import datetime
+from types import CellType, FunctionType, ModuleType
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
+from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.durable.activation.borders import json_value, read_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.heap import Lost, Rows
 from littlehorse.durable.values.annotations import annotation_of, type_of_value
 from littlehorse.durable.values.passing import is_checked
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
+from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.converter.type_hints import type_definition, value_writer
+from littlehorse.worker.calling.exception_data import is_record, text_of
 
 SMALL_PARTS_MAX = 1_000
 """Number of items and fields up to which a variable is shown after every change."""
@@ -36,49 +43,73 @@ _DEPTH_MAX = 32
 _ERRORS = (SerdeException, TypeError, ValueError, RecursionError)
 
 
-def _shown(value: Any, around: tuple[int, ...] = ()) -> Any:
-    """Returns any object as JSON data, with a description in place of what has no such form."""
-    if isinstance(value, enum.Enum):
-        value = value.value
-    if value is None or isinstance(value, (bool, str)):
-        return value
-    if isinstance(value, (int, float)):
-        is_stored = value.bit_length() < 64 if isinstance(value, int) else math.isfinite(value)
-        return (
-            value
-            if is_stored
-            else f"{value:#x}"
-            if isinstance(value, int) and value.bit_length() > 4_000
-            else str(value)
-        )
-    if id(value) in around or len(around) > _DEPTH_MAX:
-        return "..."
-    around += (id(value),)
-    if isinstance(value, dict):
-        return {
-            key if isinstance(key, str) else str(_shown(key, around)): _shown(item, around)
-            for key, item in value.items()
-        }
-    if isinstance(value, (list, tuple)) or type(value).__name__ == "deque":
-        return [_shown(item, around) for item in value]
-    if isinstance(value, BaseException):
-        return f"{type(value).__name__}: {value}"
-    if not (
-        callable(value)
-        or isinstance(value, (Tracked, Lost, ModuleType))
-        or type(value).__module__.startswith(("logging", "_littlehorse_library"))
-    ):
-        with contextlib.suppress(Exception):  # a serializer of a model may raise anything
+_PARTS_MAX = 500_000
+"""Number of items and fields from which a value is cut off. An object counts once for each way to it."""
+
+_DESCRIBED = ("_littlehorse_library", "littlehorse.durable", "logging", "random", "asyncio", "contextlib")
+"""The packages whose objects are only named, because their attributes say nothing to people."""
+
+
+class _Rendering:
+    """Turns one object into JSON data, with a description in place of what has no such form."""
+
+    def __init__(self) -> None:
+        self._remaining = _PARTS_MAX
+
+    def data(self, value: Any, around: tuple[int, ...] = ()) -> Any:
+        """Returns the data of a value inside those with some ids."""
+        self._remaining -= 1
+        cls = type(value)
+        if value is None or cls is str or cls is bool or (cls is float and math.isfinite(value)):
+            return value
+        if cls is int or cls is float:
+            bits = value.bit_length() if cls is int else 64
+            return value if bits < 64 else str(value) if bits < 4_000 else f"{value:#x}"
+        if id(value) in around or len(around) > _DEPTH_MAX or self._remaining < 0:
+            return "..."
+        around += (id(value),)
+        if issubclass(cls, dict):
+            return {str(self._key(key, around)): self.data(item, around) for key, item in dict.items(value)}
+        for base in (list, tuple, collections.deque, set, frozenset):
+            if issubclass(cls, base):
+                items = [self.data(item, around) for item in base.__iter__(value)]  # type: ignore[attr-defined]
+                return sorted(items, key=repr) if base in (set, frozenset) else items
+        return self.data(self._simpler(value), around)
+
+    def _key(self, key: Any, around: tuple[int, ...]) -> str:
+        data = self.data(key, around)
+        return data if isinstance(data, str) else json.dumps(data)
+
+    def _simpler(self, value: Any) -> Any:
+        """Returns the fields, the text or the description of an object."""
+        cls = type(value)
+        module = getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__)
+        if issubclass(cls, BaseException):
+            return f"{cls.__name__}: {text_of(value)}"
+        if callable(value) or issubclass(cls, (Tracked, Lost, ModuleType)) or module.startswith(_DESCRIBED):
+            return f"<function {value.__name__}>" if cls is FunctionType else f"<{cls.__name__}>"
+        for base in () if issubclass(cls, enum.Enum) else (str, int, float):
+            if issubclass(cls, base):
+                return base.__getnewargs__(value)[0]  # type: ignore[attr-defined]
+        try:
             data = to_json_step(value)
-            is_plain = (
-                isinstance(data, dict) and not dataclasses.is_dataclass(value) and not hasattr(value, "model_dump")
-            )
-            return _shown({key: item for key, item in data.items() if key[0] != "_"} if is_plain else data, around)
-    return (
-        f"<function {value.__name__}>"
-        if callable(value) and hasattr(type(value), "__code__")
-        else f"<{type(value).__name__}>"
-    )
+        except Exception:  # it has no attributes, or the serializer of a model has failed
+            return f"<{cls.__name__}>"
+        is_plain = isinstance(data, dict) and not is_record(cls)
+        return {name: each for name, each in data.items() if not name.startswith("_")} if is_plain else data
+
+
+def _annotation_of(value: Any) -> Any:
+    """Returns the annotation that reads values like this one; Any if JSON does, or none can."""
+    try:
+        annotation = annotation_of(type_of_value(value))
+    except (UnsupportedAnnotation, RecursionError):
+        return Any
+    return annotation if is_checked(annotation) and annotation not in (bool, int, str) else Any
+
+
+def _described(value: Any, reason: str) -> VariableValue:
+    return VariableValue(str=f"<{type(value).__name__}, {reason}>")
 
 
 class Variables:
@@ -99,14 +130,10 @@ class Variables:
         name = self._facts["variables"][variable.name]
         annotation = self.annotation_of(name)
         self._bound.add(name)  # the server has another value, even if the activation restores the stored one
-        if variable.is_corrected and cell is not None and annotation in (Any, list, dict):
-            with contextlib.suppress(ValueError, IndexError):
-                present = type_of_value(gc.get_referents(cell)[0])
-                annotation = (
-                    annotation_of(present)
-                    if is_checked(annotation_of(present)) and present.kind not in ("none", "int", "str", "bool")
-                    else Any
-                )
+        for present in gc.get_referents(cell) if variable.is_corrected and name not in self._parameters else ():
+            # The source may show a narrower type, as with `total = 0`.
+            is_other = annotation in (bool, int, float, str) and type(present) is not annotation
+            annotation = _annotation_of(present) if is_other or annotation in (Any, list, dict, set) else annotation
         value = read_value(variable.value, annotation, f"the variable {name}", variable.is_masked)
         if variable.is_masked:
             self._masks.on_variable(name, variable.value)
@@ -138,15 +165,11 @@ class Variables:
             credit -= 0 if is_free or size is None or size <= SMALL_PARTS_MAX else size
             withheld = [each for each in withheld if each != name] + [name] * (size is None)
             shown = (
-                VariableValue(str=f"<{type(value).__name__}, shown when the run waits or ends>")
-                if size is None
-                else self.value_of(name, value)
+                _described(value, "shown when the run waits or ends") if size is None else self.value_of(name, value)
             )
-            if (total := total + shown.ByteSize()) > _BYTES_MAX and name not in self._facts["searchable"]:
-                total, shown = (
-                    total - shown.ByteSize(),
-                    VariableValue(str=f"<{type(value).__name__}, too large to show>"),
-                )
+            if total + shown.ByteSize() > _BYTES_MAX and name not in self._facts["searchable"]:
+                shown = _described(value, "too large to show")
+            total += shown.ByteSize()
             found.append(
                 ActivationVariable(name=stored, value=shown, is_masked=self._masks.hides_variable(name, value))
             )
@@ -176,11 +199,15 @@ class Variables:
 
     def value_of(self, name: str, value: Any) -> VariableValue:
         """Returns a variable as the server gets it."""
-        if name in self._parameters and value is not None:
-            annotation = self._annotations[name]
+        annotation = self.annotation_of(name)
+        # JSON would change these results of tasks.
+        is_native = type(value) in (bytes, datetime) or (type(value) is dict and type(next(iter(value), "")) is int)
+        if value is not None and (name in self._parameters or (is_native and name in self._facts["results"])):
             with contextlib.suppress(*_ERRORS):  # the workflow has assigned something else
                 return value_writer(annotation, type_definition(annotation))(value)
+        fault = scope.fault
         try:
-            return json_value(_shown(value))
-        except _ERRORS:  # such as a text with surrogates
+            return json_value(_Rendering().data(value))
+        except (*_ERRORS, Fault):  # a text has surrogates, or code of the workflow has read what it lacks
+            scope.fault = fault
             return VariableValue(str=f"<{type(value).__name__}>")

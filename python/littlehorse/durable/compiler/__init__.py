@@ -8,7 +8,7 @@
 | `flow.py` | finds which of them can follow which, for the diagram |
 | `derivation.py`, `derived_calls.py`, `library_effects.py` | find which values derive from which, for masks |
 | `lowering/` | rewrites coroutines and generators into blocks |
-| `graph.py`, `interfaces.py`, `source_map.py` | build the WfSpec, its variables, events and forms, and its source |
+| `graph.py`, `interfaces.py`, `guessed_types.py`, `source_map.py` | build the WfSpec, its variables, events and forms, and its source |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
 | `bundling.py` | writes the frozen code |
 """
@@ -31,7 +31,8 @@ from littlehorse.durable.compiler.derivation import Derivation, mark_returns
 from littlehorse.durable.compiler.flow import Flow
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.graph import Graph
-from littlehorse.durable.compiler.interfaces import Interfaces, local_annotations, local_of
+from littlehorse.durable.compiler.guessed_types import guessed_types
+from littlehorse.durable.compiler.interfaces import Interfaces, assigned_results, local_annotations, local_of
 from littlehorse.durable.compiler.lowering.assembly import Lowering
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.names import UNKNOWN, local_names, own_nodes
@@ -42,6 +43,7 @@ from littlehorse.durable.compiler.source_map import source_map
 from littlehorse.durable.compiler.sources import Project
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.values.signature import signature_text
+from littlehorse.durable.values.unset_fields import unset_fields_refusal
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.worker.task_definition import input_name
 
@@ -75,6 +77,9 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
         for target in (it for it in place.targets if isinstance(it, (TaskDefinition, WorkflowDefinition))):
             interfaces.require_signature(target, Location(place.unit.file, place.line) if place.unit else location)
     flow, shortcuts = Flow(places, main.tree), Shortcuts(definition, freezer)
+    _require_no_unset_fields(definition, freezer, location)
+    given = {name: each.annotation for name, each in definition.signature.parameters.items()}
+    guessed = {} if is_wrapped else guessed_types(main.tree, annotations | given)
     derivation = Derivation(freezer, definition.function, facts["variables"].values())
     sites = _lower(freezer, places, None if is_wrapped else main)
     graph = Graph(definition, places.all, interfaces)
@@ -82,7 +87,7 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
     declared = dict(annotations)
     facts["shortcuts"] = {} if is_wrapped else shortcuts.add_to(graph, facts["variables"], annotations)
     facts["types"] |= _types(freezer, {name: it for name, it in annotations.items() if declared.get(name) is not it})
-    _declare_variables(definition, graph, interfaces, facts["variables"], annotations, location)
+    _declare_variables(definition, graph, interfaces, facts["variables"], annotations | guessed, location)
     freezer.refusals.check()
     graph.draw(flow)
     source = source_map(main, graph, places.all, facts["variables"])
@@ -131,6 +136,18 @@ def _freeze(
             return freezer, annotations, facts
 
 
+def _require_no_unset_fields(definition: WorkflowDefinition[..., Any], freezer: Freezer, location: Location) -> None:
+    """Refuses tasks, and code of the workflow, that would ask an arriving model which of its fields were set."""
+    used = list(freezer.definitions.values())
+    own = [it.value for it in freezer.units if it.tree and not (it.is_library or isinstance(it.value, type))]
+    results = [each.signature.return_annotation for each in used]
+    for each in (definition, *used):
+        annotations = [it.annotation for it in each.signature.parameters.values()]
+        arguments = (own, annotations + results) if each is definition else ([each.function], annotations)
+        if reason := unset_fields_refusal(*arguments):
+            freezer.refusals.add(reason, location)
+
+
 def _facts(
     definition: WorkflowDefinition[..., Any], freezer: Freezer, main: Unit, annotations: dict[str, Any]
 ) -> dict[str, Any]:
@@ -152,6 +169,7 @@ def _facts(
         "signature": table.signature_rows(stand_in(definition)),
         "variables": variables,
         "types": _types(freezer, {name: each for name, each in annotations.items() if name in variables}),
+        "results": sorted(assigned_results(main)),
         "masked": sorted(definition.options.masked),
         "searchable": sorted(definition.options.searchable),
     }

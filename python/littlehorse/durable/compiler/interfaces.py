@@ -207,6 +207,16 @@ def local_annotations(unit: Unit) -> dict[str, Any]:
     return found
 
 
+def assigned_results(unit: Unit) -> set[str]:
+    """Returns the variables of the workflow function to which a statement assigns the result of a task."""
+    found = set()
+    for node in ast.walk(unit.tree):
+        match node:
+            case ast.Assign(targets=[ast.Name(id=name)], value=ast.Await(value=ast.Call(func=callee))):
+                found |= {name} if isinstance(static_value(callee), TaskDefinition) else set()
+    return found
+
+
 def _annotation_of(value: Any, unit: Unit) -> Any:
     call = value.value if isinstance(value, ast.Await) else value
     callee = static_value(call.func) if isinstance(call, ast.Call) else UNKNOWN

@@ -2,9 +2,24 @@
 
 from __future__ import annotations
 
-from littlehorse.model import InactiveThreadRun, InactiveThreadRunId, ThreadRun, VariableDef, WfRun, WfRunId, WfSpec
+from littlehorse.definitions.spec_extensions import is_resumable
+from littlehorse.model import (
+    InactiveThreadRun,
+    InactiveThreadRunId,
+    ListVariablesRequest,
+    ThreadRun,
+    VariableDef,
+    VariableType,
+    VariableValue,
+    WfRun,
+    WfRunId,
+    WfSpec,
+)
 from littlehorse.runs.story.generated_names import named_variables
 from littlehorse.runs.story.run_data import Call
+
+_VARIABLES_MAX = 1_000
+_TYPES = {name: VariableType.Value(name.upper()) for name in ("bool", "int", "double", "str", "json_arr", "json_obj")}
 
 
 def declared_variables(call: Call, wf_run_id: WfRunId, thread: int = 0) -> dict[str, VariableDef]:
@@ -13,7 +28,26 @@ def declared_variables(call: Call, wf_run_id: WfRunId, thread: int = 0) -> dict[
     thread_run = next((it for it in wf_run.thread_runs if it.number == thread), None) or _inactive(call, wf_run, thread)
     wf_spec: WfSpec = call("GetWfSpec", thread_run.wf_spec_id)
     declared = named_variables(wf_spec, thread_run.thread_spec_name)
-    return {variable.var_def.name: variable.var_def for variable in declared}
+    found = {variable.var_def.name: variable.var_def for variable in declared}
+    own = {it.var_def.name for it in declared if not (it.required or it.var_def.HasField("default_value"))}
+    if own and is_resumable(wf_spec):
+        request = ListVariablesRequest(wf_run_id=wf_run_id, limit=_VARIABLES_MAX)
+        values = {it.id.name: it.value for it in call("ListVariables", request).results if not it.masked}
+        found |= {name: _as_present(found[name], values.get(name, VariableValue())) for name in own}
+    return found
+
+
+def _as_present(local: VariableDef, value: VariableValue) -> VariableDef:
+    """Returns a local of a Python workflow with the type of its value, because the declared one is a guess.
+
+    Without a value, JSON_OBJ stands for an unknown type, which the result leaves unset.
+    """
+    is_description = value.str.startswith("<") and value.str.endswith(">")
+    present = None if is_description else _TYPES.get(value.WhichOneof("value") or "")
+    declared = local.type_def.primitive_type
+    if present is None or (present, declared) == (VariableType.INT, VariableType.DOUBLE):
+        present = declared or None
+    return VariableDef(name=local.name, type_def={"primitive_type": present, "masked": local.type_def.masked})
 
 
 def _inactive(call: Call, wf_run: WfRun, thread: int) -> ThreadRun:

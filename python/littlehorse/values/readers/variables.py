@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import contextlib
 from collections.abc import Callable
 from typing import Any
 
@@ -21,9 +22,21 @@ from littlehorse.values.readers.timestamps import parse_time, time_text
 def read_value(text: str, declared: TypeDefinition, struct_defs: StructDefs | None = None) -> VariableValue:
     """Parses `text` as a value of this type. Raises ValueError that contains only the reason."""
     text.encode()  # text in another encoding, e.g. of a file in UTF-16, has characters that cannot be encoded
-    if declared.WhichOneof("defined_type") in (None, "primitive_type"):  # without a type, JSON_OBJ (01/TYP-2)
+    if declared.HasField("primitive_type"):
         return _primitive(text, declared.primitive_type)
+    if declared.WhichOneof("defined_type") is None:
+        return _untyped(text)
     return json_value(read_json(text), declared, struct_defs)
+
+
+def _untyped(text: str) -> VariableValue:
+    """Parses text as the first type that it fits. The server checks a variable without a type as JSON_OBJ (01/TYP-2)."""
+    if kind := {"{": "JSON_OBJ", "[": "JSON_ARR"}.get(trimmed(text)[:1]):
+        return _primitive(text, getattr(VariableType, kind))
+    for each in (VariableType.BOOL, VariableType.INT, VariableType.DOUBLE):
+        with contextlib.suppress(ValueError):
+            return _primitive(text, each)
+    return _primitive(text, VariableType.STR)
 
 
 def json_value(content: Any, declared: TypeDefinition, struct_defs: StructDefs | None = None) -> VariableValue:

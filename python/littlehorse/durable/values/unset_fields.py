@@ -1,0 +1,42 @@
+"""Finds code that asks a pydantic model which of its fields were given. A model that has been passed has them all."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterable, Iterator
+from types import CodeType
+from typing import Any
+
+from littlehorse.durable.values.unions import field_annotations, unions_in
+from littlehorse.values.converter.json_values import is_pydantic_model
+
+_ASKING = frozenset(("exclude_unset", "model_fields_set"))
+
+
+def _names(code: Any) -> Iterator[str]:
+    """Yields the attributes, globals and keywords in a function."""
+    if isinstance(code, CodeType):
+        yield from code.co_names
+        for each in code.co_consts:
+            yield from (it for it in each if isinstance(it, str)) if isinstance(each, tuple) else _names(each)
+    elif inspect.isfunction(function := inspect.unwrap(getattr(code, "fget", code))):
+        yield from _names(function.__code__)
+
+
+def unset_fields_refusal(functions: Iterable[Any], annotations: Iterable[Any]) -> str | None:
+    """Returns why one of some functions would misread the models that arrive under some annotations."""
+    classes = list(annotations)
+    for each in classes:
+        members = (it for union in unions_in(each) for it in union if isinstance(it, type))
+        parts = (part for it in members for part in (it, *field_annotations(it).values()))
+        classes += [part for part in list(parts) if part not in classes]
+    models = [each for each in classes if is_pydantic_model(each)]
+    own = (vars(base) for model in models for base in model.__mro__ if not base.__module__.startswith("pydantic"))
+    asking = _ASKING | {name for members in own for name, it in members.items() if _ASKING.intersection(_names(it))}
+    for function in functions if models else ():
+        if asking.intersection(_names(function)):
+            return (
+                f"{function.__name__} asks which fields of a model were set, but a model is passed with all of them: "
+                "use exclude_defaults or exclude_none, or pass a dict"
+            )
+    return None
