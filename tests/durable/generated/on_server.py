@@ -86,8 +86,9 @@ async def _disturb(server: ServerProcess, module: ModuleType, progress: Callable
 
     host, _, port = server.address.rpartition(":")
     command = [sys.executable, "-m", __name__, str(module.__file__)]
+    environment = os.environ | {"LHC_API_HOST": host, "LHC_API_PORT": port}
     for share in (0.25, 1):
-        with subprocess.Popen(command, env=os.environ | {"LHC_API_HOST": host, "LHC_API_PORT": port}) as worker:
+        with subprocess.Popen(command, env=environment) as worker:  # noqa: ASYNC220
             try:
                 if share == 1:
                     await reach(0.5)

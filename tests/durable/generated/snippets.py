@@ -67,7 +67,7 @@ A = [[$int], [2], [3]]; await safe(1); B = A[1:]; B[0].append(await safe(2)); sh
 A = defaultdict(list); A[$str].append(await safe(1)); A[$str] += [await safe(2)]; show(A)
 A = Counter(@strs); A[$str] += await safe(1); A.update('ab'); show(A.most_common(2))
 A = deque(@ints, 3); A.append(await safe(1)); A.rotate(); A.appendleft(await safe(2)); show((A.pop(), A))
-A = OrderedDict(@counts); A['z'] = await safe(1); A.move_to_end('z', False); show([(B, await safe(1)) for B in A.items()])
+A = OrderedDict(@counts); A['z'] = await safe(1); A.move_to_end('z', 0); show([(B, await safe(1)) for B in A.items()])
 A = [$int]; A.append(A); await safe(1); A[1].append(2); show(A)
 A = 3 ** (70 + $int % 9); B = A * await safe($int); show((B, B % 7, -A >> 3))
 A = iter(@ints); B = next(A, None); await safe(1); show((B, list(A)))

@@ -51,7 +51,7 @@ PLANTED_FAULTS = {
     "the tracking misses an append": (tracking._View, "_edits", lambda _: [], r"\.append\("),
     "a loaded exception lacks its attributes": (instances, "_set_attributes", lambda *_: None, r"Throttled\("),
     "a loaded dict has its items in reverse": (
-        shapes, "pairs", lambda parts, start=0: reversed(list(zip(parts[::2], parts[1::2], strict=True))), r"\.items\(\)",
+        shapes, "pairs", lambda parts: zip(parts[-2::-2], parts[::-2], strict=True), r"\.items\(\)",
     ),
     "except* loses the rest": (statements.Star, "finish", lambda _: None, r"except\* LookupError"),
     "tasks wake in another order": (futures.Future, "settle", _settle_in_reverse, r"asyncio\.Event"),
@@ -73,9 +73,9 @@ def test_the_programs_have_every_kind_of_statement() -> None:
     """A change of the generator cannot drop one unnoticed."""
     trees = [ast.parse(str(generate(seed).tree)) for seed in range(80)]
     assert {type(node).__name__ for tree in trees for node in ast.walk(tree)} >= {
-        "If", "IfExp", "Match", "While", "For", "Break", "Continue", "Try", "Raise", "AugAssign", "NamedExpr", "ListComp",
+        "If", "IfExp", "Match", "While", "For", "Break", "Continue", "Try", "Raise", "AugAssign", "NamedExpr",
         "DictComp", "GeneratorExp", "Lambda", "JoinedStr", "Slice", "Starred", "With", "AsyncWith", "AsyncFor", "Yield",
-        "YieldFrom", "TryStar", "ClassDef", "Nonlocal",
+        "YieldFrom", "TryStar", "ClassDef", "Nonlocal", "ListComp",
     }  # fmt: skip
 
 

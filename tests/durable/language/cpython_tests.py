@@ -64,7 +64,7 @@ class Case:
         return nullcontext()
 
     def assertRaises(self, expected: Any, *call: Any, **named: Any) -> Any:
-        return self.assertRaisesRegex(expected, "", *call, **named)
+        return self.assertRaisesRegex(expected, "", *call, **named)  # noqa: PT027
 
     def assertRaisesRegex(self, expected: Any, pattern: str, *call: Any, **named: Any) -> Any:
         if not call:

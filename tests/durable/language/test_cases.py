@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.durable import task, workflow
+from littlehorse.durable import CompileError, task, workflow
 from littlehorse.durable.definitions import WorkflowDefinition
 from tests.durable.language import changes, values
 from tests.durable.language.changes import echo
@@ -50,6 +50,16 @@ def test_a_value_without_a_stored_form_fails_only_if_it_is_read_later() -> None:
         simulate(holds_a_hash, True)
     with pytest.raises(Failed, match="the local class Line"):
         simulate(holds_a_local_record)
+
+
+@workflow
+async def forgets_an_await() -> None:
+    echo(1)  # type: ignore[unused-coroutine]
+
+
+def test_a_call_that_is_never_awaited_is_refused() -> None:
+    with pytest.raises(CompileError, match="unless it is awaited"):
+        forgets_an_await.compile()
 
 
 @task

@@ -145,7 +145,8 @@ async def all_of_itertools() -> str:
         *(itertools.accumulate([1, 2, 3]), itertools.accumulate([2, 3], operator.mul, initial=5), one, other),
         *(itertools.chain("a", "bc"), itertools.chain.from_iterable(["a", "bc"]), itertools.pairwise("abc")),
         *(itertools.compress("abc", [1, 0, 1]), itertools.starmap(pow, [(2, 3), (3, 2)]), itertools.repeat(1, 2)),
-        *(itertools.dropwhile(bool, [1, 0, 1]), itertools.takewhile(bool, [1, 0, 1]), itertools.filterfalse(None, [0, 1])),
+        *(itertools.dropwhile(bool, [1, 0, 1]), itertools.takewhile(bool, [1, 0, 1])),
+        itertools.filterfalse(None, [0, 1]),
         *(itertools.islice(itertools.count(2, 3), 1, 6, 2), itertools.islice(itertools.cycle("ab"), 3)),
         *(itertools.zip_longest("ab", "c", fillvalue="-"), itertools.permutations("abc", 2)),
         *(itertools.combinations("abc", 2), itertools.combinations_with_replacement("ab", 2)),
@@ -153,7 +154,7 @@ async def all_of_itertools() -> str:
     ]  # fmt: skip
     seen: list[Any] = [[(item, await echo(1))[0] for item in source] for source in sources]
     for key, group in itertools.groupby("aAbccc", str.lower):
-        seen += [key, await echo(1), list(group) if key != "a" else next(group)]
+        seen += [key, await echo(1), list(group) if key != "a" else next(group)]  # noqa: B031
     rest = iter(range(9))
     seen += [list(itertools.islice(rest, 1, 4, 2)), list(itertools.islice(rest, 2, 1)), next(rest)]
     with contextlib.suppress(ValueError):

@@ -133,7 +133,7 @@ def _discard(coroutine: Any) -> None:
 def in_cpython(
     definition: WorkflowDefinition[..., Any], /, *args: Any, seed: int | None = None, left: Any = None, **kwargs: Any
 ) -> Any:
-    """Returns the result of a workflow, or raises its exception or Stuck. The list `left` gets the tasks that remain."""
+    """Returns the result of a workflow, or raises its exception or Stuck. The list `left` gets remaining tasks."""
     loop = _Loop(seed)
     with (
         mock.patch.object(TaskDefinition, "__call__", _operation),

@@ -185,7 +185,8 @@ class _Completions:
         self.finished.append(future)
         while self.waiters:
             if not (waiter := self.waiters.popleft()).done():
-                return waiter.set_result(None)
+                waiter.set_result(None)
+                return
 
     def _on_done(self, future: Future) -> None:
         if future in self.open:

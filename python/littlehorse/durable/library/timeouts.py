@@ -87,7 +87,7 @@ class TaskGroup:
         state = "has not been entered" if self._parent is None else "is shutting down" if self._is_aborting else ""
         if state := "is finished" if self._is_exiting and not self._tasks else state:
             coro.close()
-            if self._is_aborting and scope.task.must_cancel:  # the result of a task has delayed its cancellation
+            if self._is_aborting and scope.task and scope.task.must_cancel:  # a task's result has delayed it
                 raise CancelledError
             raise RuntimeError(f"TaskGroup {self!r} {state}")
         task = Task(coro, name=name, context=context)

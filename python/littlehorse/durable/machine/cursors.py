@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import enum
 import gc
 import itertools
 import operator
@@ -118,8 +117,6 @@ def iterate(iterable: Any) -> Any:
     cls = type(iterable)
     if cls in (list, tuple, str) or (cls is range and abs(iterable.stop - iterable.start) < 2**62):
         return Cursor(iterable)
-    if cls is enum.EnumType or isinstance(iterable, enum.Flag):
-        return Cursor(tuple(iterable))
     if cls in (dict, set, frozenset, Counter, OrderedDict, defaultdict):
         return KeyCursor(iterable, "keys")
     if cls in VIEWS:

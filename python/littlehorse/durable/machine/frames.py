@@ -323,7 +323,7 @@ class Generator(_Delegate):
         if id(self) in scope.generators:
             scope.generators.remove(id(self))
             if self.blocks and scope.task is not None and scope.fault is None:
-                self.close()
+                Resumable.close(self)  # type: ignore[arg-type]
 
 
 class Awaiting(Resumable):

@@ -116,7 +116,8 @@ class Loop(Tracked):
         key = detail[0]
         for operation in self.operations.values():
             if operation.kind == RECEIVE and operation.target == name and operation.detail[0] == key:
-                return operation.set_result(content)
+                operation.set_result(content)
+                return
         touch(self).unread += ((name, key, content),)
 
     def take_unread(self, name: str, key: str | None) -> list[Any]:

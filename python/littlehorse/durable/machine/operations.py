@@ -143,7 +143,7 @@ class Operation(Future):
         self.kind, self.target = call.kind, call.target
         self.detail: Any = call.args if call.kind in (SLEEP, DEADLINE, RECEIVE, HANDLE) else None
         if call.kind in (SLEEP, DEADLINE):
-            self.detail += (scope.now,)
+            self.detail = (*(call.args or ()), scope.now)
         self.is_stopping = self.is_late = False
         self.number = scope.loop.add_operation(self)
         self.branch = self.number if branch is None else branch

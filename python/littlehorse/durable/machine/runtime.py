@@ -3,7 +3,7 @@
 A name keeps its meaning for as long as a stored version may use it, so this list only grows.
 """
 
-from builtins import BaseException, aiter, next
+from builtins import BaseException, aiter, next  # noqa: UP029  # frozen code may hide these names
 from sys import exc_info, exception
 
 from littlehorse.durable.machine.async_generators import Advance, AsyncGenerator

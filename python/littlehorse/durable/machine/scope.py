@@ -88,7 +88,7 @@ class Scope(threading.local):
         self.changed: set[int] = set()
         """Ids of objects that may have changed themselves."""
         self.edited: dict[int, list[Any]] = {}
-        """Ids of lists and dicts that may have grown at their end, with the keys that were set; of sets, with new items."""
+        """Ids of containers that may have grown, with the keys that were set; for a set, with its new items."""
         self.generators: set[int] = set()
         """Ids of the generators that were created."""
         self.now = 0.0

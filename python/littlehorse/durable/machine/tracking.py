@@ -17,7 +17,7 @@ from littlehorse.durable.machine.scope import scope
 
 T = TypeVar("T")
 
-_CONTAINERS = frozenset((list, dict, set, tuple, deque, defaultdict, Counter))
+_CONTAINERS: frozenset[type] = frozenset((list, dict, set, tuple, deque, defaultdict, Counter))
 VIEWED_LENGTH_MIN = 16
 """Length below which checking all items of a container costs less than finding out which ones were used."""
 
@@ -43,7 +43,7 @@ def inspected(value: T) -> T:
 
 
 def holder(value: T, name: str, is_updated: bool = False) -> T:
-    """Returns an object whose attribute is about to be used. The caller touches that, unless it `is_updated` in place."""
+    """Returns an object whose attribute is about to be used. The caller touches that, unless it `is_updated`."""
     cls: Any = type(value)
     is_plain = cls.__getattribute__ is object.__getattribute__ and cls.__dictoffset__
     if is_plain and name in value.__dict__ and not hasattr(getattr(cls, name, None), "__set__"):

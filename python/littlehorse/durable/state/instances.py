@@ -1,4 +1,4 @@
-"""Describes how exceptions and instances of other classes are stored: by their attributes, without calling their code."""
+"""Describes how exceptions, instances and local classes are stored: by their attributes, without their code."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import operator
 import sys
 import types
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeVar
 
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import Message
@@ -20,6 +20,8 @@ from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
+
+T = TypeVar("T")
 
 LOCAL = "__lh_local__"
 """Attribute of a class that was loaded from a row."""
@@ -45,11 +47,15 @@ _DERIVED_MEMBERS = frozenset((
 """Members of a class that Python creates, or that only describe it."""
 
 
+def _by_class(function: Callable[[type], T]) -> Callable[[type], T]:
+    return functools.lru_cache(maxsize=4096)(function)  # type: ignore[return-value]
+
+
 def _is_written_in_python(cls: type) -> bool:
     return bool(cls.__flags__ & _HEAP_TYPE and not cls.__flags__ & _IMMUTABLE_TYPE)
 
 
-@functools.lru_cache(maxsize=4096)
+@_by_class
 def _native_base(cls: type) -> type:
     """Returns the class of the interpreter or of an extension that determines the layout of the instances."""
     base: Any = cls
@@ -59,7 +65,7 @@ def _native_base(cls: type) -> type:
     return found
 
 
-@functools.lru_cache(maxsize=4096)
+@_by_class
 def _slots(cls: type) -> dict[str, Any]:
     members = (item for base in reversed(cls.__mro__) if _is_written_in_python(base) for item in vars(base).items())
     return {
@@ -78,9 +84,9 @@ def _attributes(value: Any) -> list[Any]:
     return parts
 
 
-@functools.lru_cache(maxsize=4096)
+@_by_class
 def _instance_reader(cls: type) -> Callable[[Any], list[Any]]:
-    """Returns the function for the parts of instances. Objects of the machine have a value in each of their slots."""
+    """Returns the function for the parts of instances. The machine's own have a quick one."""
     names = list(_slots(cls))
     if not issubclass(cls, Tracked) or cls.__dictoffset__ or len(names) < 2:
         return lambda value: [cls, *_attributes(value)]
@@ -88,7 +94,10 @@ def _instance_reader(cls: type) -> Callable[[Any], list[Any]]:
 
     def read(value: Any) -> list[Any]:
         parts = template.copy()
-        parts[2::2] = values(value)
+        try:
+            parts[2::2] = values(value)
+        except AttributeError:  # a slot has no value
+            return [cls, *_attributes(value)]
         return parts
 
     return read

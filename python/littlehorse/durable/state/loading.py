@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import contextlib
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from littlehorse.durable.state.heap import LOST, LOST_SHAPE, PATCH, Entry, Heap, Rows
@@ -14,27 +15,35 @@ class DamagedRows(Exception):
     """Rows are not what a worker has written, or name something that this one lacks."""
 
 
+@contextlib.contextmanager
+def _reading() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:  # the constructors of the standard library raise many kinds
+        raise DamagedRows(str(error) or type(error).__name__) from error
+
+
+@_reading()
 def merge(changes: Iterable[Rows]) -> Rows:
     """Returns the rows of a whole state after later changes, oldest first. Raises DamagedRows."""
     rows: Rows = {}
-    try:
-        for change in changes:
-            for number, row in change.items():
-                if row[0] == PATCH:
-                    rows[number][1 + row[1] : 1 + row[2]] = row[3:]
-                else:
-                    rows[number] = row
-    except (LookupError, TypeError) as error:
-        raise DamagedRows(f"a change does not fit its row: {error!r}") from error
+    for change in changes:
+        for number, row in change.items():
+            if row[0] == PATCH:
+                rows[number][1 + row[1] : 1 + row[2]] = row[3:]
+            else:
+                rows[number] = row
     return rows
 
 
+@_reading()
 def load(heap: Heap, rows: Rows) -> Any:
     """Fills an empty heap, and returns its root. Raises DamagedRows."""
     _Loader(heap, rows).run([[1]])
     return heap.by_number[1].value
 
 
+@_reading()
 def update(heap: Heap, change: Rows) -> bool:
     """Applies the change of another worker to loaded objects. Returns False, at once, if that is impossible.
 
@@ -69,17 +78,14 @@ class _Loader:
 
     def run(self, parts: list[Any]) -> list[Any]:
         """Returns the values of parts."""
-        try:
-            for number in self._in_order(_references(parts)):
-                entry = self._made(number)
-                keys = _references(self._rows[number][1:]) if entry.shape.is_hashing else ()
-                if not any(key in self._unfilled or key not in self._heap.by_number for key in keys):
-                    self._fill(entry)
-            for entry in list(self._unfilled.values()):
+        for number in self._in_order(_references(parts)):
+            entry = self._made(number)
+            keys = _references(self._rows[number][1:]) if entry.shape.is_hashing else ()
+            if not any(key in self._unfilled or key not in self._heap.by_number for key in keys):
                 self._fill(entry)
-            return list(map(self._decode, parts))
-        except Exception as error:  # the constructors of the standard library raise many kinds
-            raise DamagedRows(str(error) or type(error).__name__) from error
+        for entry in list(self._unfilled.values()):
+            self._fill(entry)
+        return list(map(self._decode, parts))
 
     def _in_order(self, numbers: list[int]) -> list[int]:
         order: list[int] = []

@@ -3,7 +3,7 @@
 | Name | Meaning |
 |---|---|
 | `rt:Task` | an object of `machine/runtime.py` |
-| `class:module:Name` | a class that holds data or is an exception, of the standard library or of a package that is used |
+| `class:module:Name` | a data class or an exception, of the standard library or of a package that is used |
 | any other | an entry of the version's own table, which was fixed at its deployment |
 """
 
@@ -27,7 +27,8 @@ from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shap
 
 _DATA_MODULES = frozenset((
     "collections", "dataclasses", "datetime", "decimal", "enum", "fractions", "http", "ipaddress", "numbers", "pathlib",
-    "statistics", "string", "textwrap", "typing", "urllib.parse", "uuid", "zoneinfo", "collections.abc", "annotated_types",
+    "statistics", "string", "textwrap", "typing", "urllib.parse", "uuid", "zoneinfo", "collections.abc",
+    "annotated_types",
 ))  # fmt: skip
 _DATA_PACKAGES = ("pydantic", "pydantic_core")
 _BUILT_IN = (

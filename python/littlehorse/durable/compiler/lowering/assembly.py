@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import inspect
 from collections.abc import Callable
 from typing import Any
 
@@ -11,13 +12,14 @@ from littlehorse.durable.compiler.lowering.liveness import find_live_variables
 from littlehorse.durable.compiler.lowering.statements import Statements
 from littlehorse.durable.compiler.lowering.templates import expression, statements
 from littlehorse.durable.compiler.lowering.tracked import Tracking
-from littlehorse.durable.compiler.names import declared_names, is_lowered, own_nodes, parameter_names
+from littlehorse.durable.compiler.names import declared_names, is_lowered, own_nodes, parameter_names, static_value
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 
 _LINEAR_BLOCKS_MAX = 4
 
 
 class Lowering(ast.NodeTransformer):
-    """Gives each coroutine function and generator function its blocks, as `blocks_`, whose statements become its body."""
+    """Gives each coroutine function and generator function its blocks, as `blocks_` and as its body."""
 
     def __init__(self, refuse: Callable[[str, Any], None], main: ast.AST | None, tracks_all: bool = False) -> None:
         """With `tracks_all`, plain functions report what they use too. Those inside lowered ones always do."""
@@ -31,6 +33,9 @@ class Lowering(ast.NodeTransformer):
         for call in nodes if needs_blocks else ():
             if isinstance(call, ast.Call) and getattr(call.func, "id", "") == "super" and not call.args:
                 call.args = [expression(name, call) for name in ("__class__", *parameter_names(node.args)[:1])]
+        for statement in nodes if isinstance(node, ast.AsyncFunctionDef) else ():
+            if isinstance(statement, ast.Expr) and _returns_coroutine(statement.value):
+                self._refuse("this call does nothing unless it is awaited: put `await` before it", statement)
         hoisting = Comprehensions()
         body = [hoisting.visit(statement) for statement in node.body]
         node.body = hoisting.functions + body
@@ -58,6 +63,11 @@ class Lowering(ast.NodeTransformer):
     visit_AsyncFunctionDef = visit_FunctionDef
 
 
+def _returns_coroutine(call: ast.expr) -> bool:
+    callee = static_value(getattr(call, "func", None))
+    return isinstance(callee, (TaskDefinition, WorkflowDefinition)) or inspect.iscoroutinefunction(callee)
+
+
 class Assembly(ast.NodeTransformer):
     """Replaces each function that has blocks by one that returns a frame."""
 
@@ -76,7 +86,8 @@ class Assembly(ast.NodeTransformer):
             STEP=cells + _dispatch(blocks, 0, node),
         )
         vars(body[-2])["step_of_"] = function
-        assembled = ast.FunctionDef(**{**{name: getattr(node, name, None) for name in node._fields}, "body": body})
+        fields: dict[str, Any] = {name: getattr(node, name, None) for name in node._fields} | {"body": body}
+        assembled = ast.FunctionDef(**fields)
         vars(assembled)["kind_"] = node.kind_
         return ast.copy_location(assembled, node)
 

@@ -12,6 +12,7 @@ from littlehorse.durable.compiler.lowering.templates import expression, statemen
 from littlehorse.durable.compiler.names import SCOPES, own_nodes, static_value, suspends
 from littlehorse.durable.library.substitutes import substitute
 
+_AWAIT_FIRST = "assign the result of this `await` to a variable first"
 _WITH = """\
 MANAGER = E
 EXIT = _rt_.exit_method(MANAGER, {a!r})
@@ -95,13 +96,15 @@ class Statements(Expressions):
             self.jump(again, again)
         is_whole = not isinstance(node, ast.Return) and isinstance(getattr(node, "value", None), ast.Await)
         if isinstance(node, ast.Assign) and suspends(*node.targets):
-            return self._assign_parts(node)
+            self._assign_parts(node)
+            return
         if isinstance(node, (ast.Expr, ast.Return, ast.Assign, ast.AnnAssign)):
             node.value = self.value(node.value)
         elif isinstance(node, ast.Raise):
             node.exc, node.cause = self.in_order([node.exc, node.cause])
         if suspends(node):
-            return self.refuse("assign the result of this `await` to a variable first", node)
+            self.refuse(_AWAIT_FIRST, node)
+            return
         site = self.sites.get(self.current)
         self.emit("S", S=[_Jumps(self).visit(node)])
         if site is not None:
@@ -115,8 +118,9 @@ class Statements(Expressions):
         value = self.keep(self.value(node.value))
         for target in node.targets:
             if suspends(target) and not isinstance(target, (ast.Attribute, ast.Subscript)):
-                return self.refuse("assign the result of this `await` to a variable first", node)
-            self.emit("T = V", T=self.value(target), V=value)
+                self.refuse(_AWAIT_FIRST, node)
+            else:
+                self.emit("T = V", T=self.value(target), V=value)
 
     def _assert(self, node: ast.Assert) -> None:
         self.lower("if not C: raise AssertionError" + "(M)" * bool(node.msg), C=node.test, M=node.msg)
