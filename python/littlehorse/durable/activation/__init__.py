@@ -11,5 +11,6 @@
 | `steps.py` | tells the threads of the branches where to go |
 | `borders.py`, `failures.py`, `exceptions.py` | convert the values and exceptions that enter and leave a run |
 | `variables.py` | shows the locals of the workflow function as Variables, and applies corrections |
+| `shortcuts.py` | allows the server to continue by itself, and catches up with it |
 | `masks.py` | decides which values clients must not see |
 """
