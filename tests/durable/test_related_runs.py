@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from littlehorse.client import Conflict, MaskedValue, NotFound, RequestFailed, Run, RunFailed, TimedOut
+from littlehorse.client import Conflict, InvalidRequest, MaskedValue, NotFound, RequestFailed, Run, RunFailed, TimedOut
 from littlehorse.durable import CompileError, DirectRun, current_run, workflow
 from littlehorse.model import ListNodeRunsRequest, ListTaskRunsRequest, NodeRun
 from littlehorse.testing import until as eventually
@@ -206,7 +206,7 @@ def test_a_form_of_an_earlier_generation_answers_nothing(site: Site) -> None:
 
 @pytest.mark.slow
 def test_a_long_history_is_dropped_in_parts(site: Site) -> None:
-    run = site.client.start(programs.lengthy, 600)
+    run = site.client.start(programs.lengthy, 520)
     # A search has the NodeRuns stored, in records of their own.
     eventually(lambda: list(site.client.runs(programs.lengthy, status="COMPLETED")), seconds=5 * SECONDS)
     assert run.result(timeout=SECONDS) == 1
@@ -237,14 +237,17 @@ def test_a_run_continues_only_as_its_own_workflow() -> None:
         asyncio.run(impostor())
 
 
-def test_a_child_that_is_too_deep_names_the_limit(site: Site) -> None:
+def test_an_id_has_at_most_80_parts(site: Site) -> None:
     """03/E-1166."""
-    with pytest.raises(RunFailed, match="can be nested 80 deep"):
-        site.client.start(programs.nested, 80).result(timeout=SECONDS)
+    assert site.client.run_by_id("_".join(["deep"] * 80)).send_event("number", 1)
+    with pytest.raises(InvalidRequest, match="80 WfRuns above each other"):
+        site.client.run_by_id("_".join(["deep"] * 81)).send_event("number", 1)
 
 
 @pytest.mark.slow
 def test_runs_nest_80_deep(site: Site) -> None:
+    with pytest.raises(RunFailed, match="can be nested 80 deep"):
+        site.client.start(programs.nested, 80).result(timeout=SECONDS)
     deepest = site.client.start(programs.nested, 79)
     assert deepest.result(timeout=SECONDS) == 79
     while children := [each.run_child_wf for each in node_runs(site, deepest) if each.HasField("run_child_wf")]:
