@@ -96,6 +96,16 @@ async def discreet(count: int) -> None:
     await listener.with_options(key="discreet").start(count)
 
 
+@workflow(retention=0)
+async def fleeting() -> None:
+    await listener.with_options(key="survivor").start(1)
+
+
+@workflow
+async def announcer() -> None:
+    await send_event("number", 7, run_key="latecomer")
+
+
 @workflow
 async def launcher(key: str, count: int) -> list[str]:
     ids = [await listener.with_options(key=key).start(count), await listener.with_options(key=key).start(9)]
@@ -258,3 +268,18 @@ async def ledger() -> list[int]:
 
     await until(lambda: is_closed)
     return booked.copy()
+
+
+@workflow
+async def straight() -> int:
+    """Has only calls for which the server could do without a worker, if they had no options."""
+    first = await flaky.with_options(retries=1)(1)
+    return await keyed_child(first)
+
+
+@workflow
+async def identity(number: int) -> int:
+    return number if current_run().key == "only" else -1
+
+
+keyed_child = identity.with_options(key="only")

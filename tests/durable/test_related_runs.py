@@ -48,6 +48,7 @@ def test_options_apply_to_one_call(site: Site) -> None:
     tasks = site.config.stub().ListTaskRuns(ListTaskRunsRequest(wf_run_id=run.wf_run_id)).results
     assert sorted(each.timeout_seconds for each in tasks if each.task_def_id.name == "flaky") == [7, 60, 60, 60]
     assert site.client.run_task(programs.flaky.with_options(retries=2), 2).result(timeout=SECONDS) == 2
+    assert site.client.start(programs.straight).result(timeout=SECONDS) == 1
     with pytest.raises(ValueError, match="retries is -1"):
         programs.flaky.with_options(retries=-1)
 
@@ -70,6 +71,21 @@ def test_a_started_run_outlives_the_one_that_started_it(site: Site, end: str) ->
         parent.delete()
     started.send_event("number", 4)
     assert started.result(timeout=SECONDS) == [4]
+
+
+def test_a_started_run_outlives_the_retention_of_the_one_that_started_it(site: Site) -> None:
+    site.client.start(programs.fleeting)
+    eventually(lambda: not list(site.client.runs(programs.fleeting)))
+    site.client.run("survivor").send_event("number", 4)
+    assert site.client.run("survivor").result(timeout=SECONDS) == [4]
+
+
+def test_a_rescue_sends_a_refused_event_again(site: Site) -> None:
+    run = site.client.start(programs.announcer)
+    assert run.wait(SECONDS) == "ERROR"
+    listener = site.client.start(programs.listener, 1, key="latecomer")
+    run.rescue()
+    assert (run.wait(SECONDS), listener.result(timeout=SECONDS)) == ("COMPLETED", [7])
 
 
 def test_a_masked_input_stays_masked_in_a_started_run(site: Site) -> None:
