@@ -168,7 +168,7 @@ async def cart() -> int:
 
 
 @workflow
-async def collector(seen: list[int], keys: list[str], count: int) -> tuple[list[int], list[str]]:
+async def collector(seen: list[int], keys: list[str], count: int) -> tuple[list[int], list[str]]:  # noqa: RET503
     """Continues as new as soon as it has got an event."""
     before = len(seen)
 
