@@ -167,8 +167,8 @@ async def cart() -> int:
     return total
 
 
-@workflow
-async def collector(seen: list[int], keys: list[str], count: int) -> tuple[list[int], list[str]]:  # noqa: RET503
+@workflow  # noqa: RET503
+async def collector(seen: list[int], keys: list[str], count: int) -> tuple[list[int], list[str]]:
     """Continues as new as soon as it has got an event."""
     before = len(seen)
 
