@@ -20,6 +20,7 @@ from littlehorse.mcp_server.catalog import OfferedWorkflow
 from littlehorse.mcp_server.names import argument_names, tool_name
 from littlehorse.model import DeleteWfSpecRequest, GetLatestWfSpecRequest, WfSpec
 from littlehorse.pydantic_ai import DurableAgent
+from littlehorse.worker import Workers
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.mcp_server.test_tools import call, error_of, with_assistant
 from tests.pydantic_ai.earlier_agent import RECORDING
@@ -116,8 +117,9 @@ async def test_a_function_offers_its_parameters(client: Client) -> None:
     assert list(tool.input_schema["properties"]) == ["numbers", "note", "_start", "run_key"]
     assert (tool.input_schema["required"], tool.input_schema["properties"]["note"]) == (["numbers"], {"type": "string"})
     assert str(tool.description).endswith("\n\nAdds numbers.")
-    assert (await call(client, "add-up", numbers=[1, 2]))["output"] == 14
-    assert (await call(client, "add-up", numbers=[], note="nothing"))["output"] is None
+    async with Workers([add_up]):
+        assert (await call(client, "add-up", numbers=[1, 2]))["output"] == 14
+        assert (await call(client, "add-up", numbers=[], note="nothing"))["output"] is None
     assert "has no input total" in await error_of(client, "add-up", numbers=[], total=1)
     assert len((await call(client, "search_runs", workflow="add-up", variables={"total": 14}))["runs"]) == 1
 

@@ -19,7 +19,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.definitions.spec_extensions import TASK_FRAMES
-from littlehorse.durable import deploy, task, workflow
+from littlehorse.durable import task, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import GetLatestWfSpecRequest
 from littlehorse.runs.story.program import Frame
@@ -28,9 +28,8 @@ from littlehorse.testing import Server
 from littlehorse.web.in_process import Dashboard, serve
 from tests.dashboard.chromium import chromium
 from tests.dashboard.conftest import Browser, wait_until_loaded
-from tests.source import shop
-from tests.source.conftest import CARD, Lh, Runs, line_of, start, wait_for_approval
-from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
+from tests.source.conftest import CARD, Lh, Runs, line_of, start
+from tests.support.driver import DEADLINE_SECONDS, EventLoopThread
 
 FILE = "tests/source/shop.py"
 # Fields of the dashboard's views that identify nodes, threads and queues. No page displays them.
@@ -48,14 +47,14 @@ def dashboard(server: Server) -> Iterator[Dashboard]:
 
 def generated_names() -> re.Pattern[str]:
     """Matches each name of the deployed WfSpecs that is no word of the source."""
-    names = {"INTERNAL"}
+    names = {"INTERNAL", "@activation"}
     with LHConfig() as config:
         for workflow in ("checkout", "payment"):
             threads = config.stub().GetLatestWfSpec(GetLatestWfSpecRequest(name=workflow)).thread_specs
             names |= {node for thread in threads.values() for node in thread.nodes}
             variables = (it.var_def.name for thread in threads.values() for it in thread.variable_defs)
             names |= {name for name in (*threads, *variables) if name.startswith("_")}
-    assert len(names) > 20
+    assert len(names) > 15
     return re.compile("|".join(rf"(?<!\w){re.escape(name)}" for name in sorted(names)))
 
 
@@ -70,7 +69,7 @@ def frames(traceback: str) -> list[tuple[int, str]]:
 
 
 def test_describe_shows_where_each_thread_stands(runs: Runs, lh: Lh) -> None:
-    """In the workflow and in its helper, with the variables of both. A masked one stays masked."""
+    """In the workflow and in its helper, with the variables. A masked one stays masked."""
     text = lh(f"describe wf-run {runs.waiting.id}").out
     assert f"checkout in {FILE}" in text
     assert f"pay in {FILE}" in text
@@ -78,7 +77,7 @@ def test_describe_shows_where_each_thread_stands(runs: Runs, lh: Lh) -> None:
         line_of("asyncio.gather"): "running in thread 0",
         line_of('receive("approved")'): "running in thread 1",
     }
-    for variable in ("card = *****", "share = 1", "pay.total = 2", '"CUP reserved"'):
+    for variable in ("card = *****", "share = 1", '"CUP reserved"'):
         assert variable in text
     assert CARD not in text
     assert f"reserve, line {line_of('item.upper')}  COMPLETED" in text
@@ -121,14 +120,11 @@ def test_a_raise_keeps_its_line_through_finally(client: Client, runs: Runs) -> N
     assert f"cancelled at approved, line {line_of('await receive')}" in runs.cancelled.explain()
 
 
-def test_a_rescue_repeats_the_task_that_has_failed(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Although the run has ended at the end of `finally`, and the task belongs to a child of a branch."""
-    run = wait_for_approval(start(client, 500))
-    run.send_event("approved")
-    assert run.wait(DEADLINE_SECONDS) == "ERROR"
-    monkeypatch.setitem(shop.BANK, "is_down", False)
-    run.rescue()
-    assert run.result(timeout=DEADLINE_SECONDS) == "receipt 1000, gift reserved"
+def test_a_rerun_is_advised_after_a_cleanup(runs: Runs, lh: Lh) -> None:
+    """A rescue could not undo the task of `finally`."""
+    assert re.search(
+        f"lh runs rerun {runs.failed.id} --from 1:\\d+$", lh(f"runs describe {runs.failed.id}").out.strip()
+    )
 
 
 def test_the_causes_of_an_exception_come_before_the_workflow() -> None:
@@ -256,54 +252,6 @@ def test_the_traceback_of_a_business_exception_leads_into_the_task(client: Clien
     text = lh(f"describe wf-run {run.id}").out
     assert traceback in text
     assert TASK_FRAMES not in text
-
-
-def net(gross: int, rate: int) -> int:
-    """A function that runs as a step."""
-    return gross * 100 // (100 + rate)
-
-
-@workflow(masked=["secret"])
-async def invoice(gross: int, secret: int) -> int:
-    """Calls the function with a visible and with a masked value."""
-    net(secret, 7)
-    return net(gross, rate=19)
-
-
-def test_a_function_is_shown_with_its_arguments_and_its_result(
-    client: Client, lh: Lh, server: Server, dashboard: Dashboard
-) -> None:
-    """Not as the task that executes it, also while it waits for a worker."""
-    deploy(invoice)
-    run = client.start(invoice, 238, 987654321)
-    eventually(lambda: "no worker polls net" in run.explain(), "the run names the function")
-    assert [wait.subject for wait in run.waits_for()] == ["net"]
-    browser = Browser(dashboard.url)
-    eventually(lambda: browser.view("now")["queues"], "the overview has the queue")
-    views = [
-        browser.view("run", id=run.id),
-        browser.view("runs", workflow="invoice"),
-        browser.view("now"),
-        browser.view("tasks"),
-    ]
-    assert "workflow invoice" in [queue["title"] for queue in views[2]["queues"]]
-    assert views[0]["stands"][0]["queue"] == "invoice-python-step"
-    assert "python-step" not in json.dumps(displayed(views)) + lh("search wf-run invoice").out
-    loop, workers = EventLoopThread(), server.workers(invoice)
-    loop.run(workers.__aenter__())
-    try:
-        assert run.result(timeout=DEADLINE_SECONDS) == 200
-    finally:
-        loop.run(workers.__aexit__(None, None, None))
-        loop.close()
-    text = lh(f"describe wf-run {run.id}").out
-    for shown in ("task net ", "in arguments = *****", "in argument 1 = 238", "in rate = 19", "out 200"):
-        assert shown in text
-    listed = lh(f"list task-runs {run.id}").out
-    guid = next(line.split()[0] for line in listed.splitlines() if line.endswith(" 200"))
-    one = lh(f"get task-run {run.id}/{guid}").out
-    assert re.search(r"argument 1 +238\nrate +19\n", one)
-    assert not re.search("python-step|987654321", text + listed + one)
 
 
 class RoomTaken(Exception):

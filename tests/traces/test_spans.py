@@ -101,7 +101,7 @@ def with_workers(server: Server, scenario: Callable[[AsyncClient], Awaitable[T]]
 
 
 def test_one_trace_leads_from_the_caller_into_the_functions(server: Server, collector: Collector) -> None:
-    """Attempts and the child run belong to it, and functions in the event loop and in threads continue it."""
+    """03/E-1143: attempts and the child run belong to it, and no activation does. Functions continue it."""
     OUTAGES["a"] = 1
 
     async def scenario(client: AsyncClient) -> tuple[str, str, list[str]]:
@@ -212,7 +212,11 @@ def test_a_long_run_is_visible_before_its_end(server: Server, collector: Collect
     start = collector.wait_for("start subscription", run_id)
     server.skip(days=100)
     sleep = collector.wait_for("step sleep", run_id).message
-    assert (sleep.end_time_unix_nano - sleep.start_time_unix_nano) // 10**9 == timedelta(days=90).total_seconds()
+    # The time counts from the activation, which precedes the step.
+    assert (
+        round(timedelta(seconds=(sleep.end_time_unix_nano - sleep.start_time_unix_nano) / 1e9) / timedelta(hours=1))
+        == 90 * 24
+    )
     assert "run subscription" not in [span.name for span in collector.of_trace(start.trace)]
     with Client() as client:
         client.run_by_id(run_id).cancel()

@@ -31,11 +31,6 @@ async def charge() -> None:
         raise ConnectionError("the bank is down")
 
 @task
-async def audit() -> None:
-    while (HERE / "hold-audit").exists():
-        await asyncio.sleep(0.05)
-
-@task
 async def note() -> None: ...
 
 @workflow
@@ -45,8 +40,7 @@ async def pay(notes: int = 0) -> None:
     try:
         await charge()
     finally:
-        await note()
-        await audit()
+        notes = 0
     await receive("confirmed", bool)
 
 @workflow
@@ -94,22 +88,17 @@ def await_checks(lh: Lh) -> None:
 
 
 @pytest.mark.parametrize(
-    ("workflow", "held", "notes"),
-    [
-        ("pay", "charge", 0),
-        pytest.param("pay", "audit", 70, marks=pytest.mark.slow),
-        pytest.param("batch", "charge", 0, marks=pytest.mark.slow),
-        pytest.param("batch", "audit", 0, marks=pytest.mark.slow),
-    ],
+    ("workflow", "notes"),
+    [("pay", 0), pytest.param("pay", 70, marks=pytest.mark.slow), pytest.param("batch", 0, marks=pytest.mark.slow)],
 )
 def test_the_result_is_that_of_the_step(
-    bank: Lh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, workflow: str, held: str, notes: int
+    bank: Lh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, workflow: str, notes: int
 ) -> None:
-    """A run is not rescued while its step is open or its `finally` clause runs, but it is before it has ended."""
+    """A run is not rescued while its step is open, but it is before it has ended."""
     monkeypatch.setattr("littlehorse.cli.commands.many_runs.repair.TRIAL_SECONDS", 0)
-    run = f"{workflow}-{held}"
+    run = f"{workflow}-{notes}"
     assert bank(f"runs start {workflow} --id {run} --var notes={notes} --wait").exit_code == 1
-    hold = tmp_path / f"hold-{held}"
+    hold = tmp_path / "hold-charge"
     hold.touch()
     repair = json.loads(bank(f"repairs rescue {workflow} -o json").out)["id"]
     eventually(lambda: json.loads(bank(f"runs get {run} -o json").out)["status"] == "RUNNING", "the run is rescued")
@@ -122,14 +111,16 @@ def test_the_result_is_that_of_the_step(
     eventually(lambda: re.search(f"{run} +rescued +running", bank(f"repairs show {repair}").out), "it has got past")
 
 
-@pytest.mark.parametrize(("workflow", "advice"), [("pair", "retries only one"), ("group", "lh repairs rerun group")])
-def test_the_advice_names_what_a_rescue_does_not_retry(bank: Lh, tmp_path: Path, workflow: str, advice: str) -> None:
-    """The run fails again although the cause is fixed."""
+@pytest.mark.parametrize(("workflow", "state", "text"), [("pair", "stopped", "only one"), ("group", "done", "rescued")])
+def test_the_advice_names_what_a_rescue_does_not_retry(
+    bank: Lh, tmp_path: Path, workflow: str, state: str, text: str
+) -> None:
+    """With two failed children, the run fails again although the cause is fixed. The tasks of a group are retried."""
     assert bank(f"runs start {workflow} --id {workflow} --wait").exit_code == 1
     (tmp_path / "fixed").touch()
     repair = json.loads(bank(f"repairs rescue {workflow} -o json").out)["id"]
-    await_state(bank, repair, "stopped")
-    assert advice in bank(f"repairs show {repair}").out
+    await_state(bank, repair, state)
+    assert text in bank(f"repairs show {repair}").out
 
 
 def test_waiting_for_a_repair_that_stops_is_a_failure(bank: Lh) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import pairwise
 
-from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, RAISE, RAISED_AT
+from littlehorse.definitions.spec_extensions import RAISE, RAISED_AT
 from littlehorse.model import (
     LHStatus,
     NodeRun,
@@ -196,7 +196,7 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
     if role in ("deadline", "handler") and [it.problem.name for it in failures] == ["cancelled"]:
         status, failures, is_plain = "HALTED", (), True
     detail = details.of(node)
-    title = node.wf_spec_id.name if node.node_name in (RAISE, ACTIVATION_NODE) else node_title(node.node_name)
+    title = node_title(node.node_name, node.wf_spec_id.name)
     if isinstance(detail, Task):
         detail = as_call(detail, title)
     return Step(
@@ -214,7 +214,7 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
         frames=() if program is None else program.frames_of_step(node),
         role=role,
         is_in_call=bool(context.call_path),
-        origin=FailureOrigin(origin.thread_run_number, origin.position, node_title(origin.node_name))
+        origin=FailureOrigin(origin.thread_run_number, origin.position, origin.node_name)
         if (origin := optional(context, "origin"))
         else None,
     )

@@ -43,8 +43,6 @@ _WORD_LENGTH_MAX = 80
 _OPEN_QUOTE = re.compile(r"""(?<!\w)b?['"](?![^'"]{0,40}\d)""")
 # The name that the SDK gives a node: a number, the purpose, the kind.
 _NODE_NAME = re.compile(r"\d+-(?P<name>.+)-[A-Z_]+")
-# The title of the nodes at which a resumable WfSpec executes its code, or ends.
-_OWN_CODE = "code"
 _NODE_IN_CAUSE = re.compile(r"…-([\w.…-]{1,160}?)-[A-Z][A-Z_]{2,30}(?![\w-])")
 # What precedes an error in the reason of a run, and in the error of each thread that passes it on (03/E-454).
 _PLACE = re.compile(r"(?:Reason {1,20})?it failed at (?P<step>[\w.-]{1,300})(?:, line \d{1,9})?: ")
@@ -55,11 +53,11 @@ _PASSED_ON = re.compile(
 )
 
 
-def node_title(name: str) -> str:
-    """Returns the purpose of a node from the name that the SDK gives it."""
+def node_title(name: str, workflow: str = "code") -> str:
+    """Returns the purpose of a node from the name that the SDK gives it; `workflow` for its own code."""
     match = _NODE_NAME.fullmatch(name)
     if match is None:
-        return _OWN_CODE if name.startswith("@") else name
+        return workflow if name.startswith("@") else name
     return match["name"]
 
 

@@ -219,11 +219,11 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class FailureOrigin:
-    """The step whose failure has led to that of a run, and its name."""
+    """The step whose failure has led to that of a run, and its node."""
 
     thread: int
     position: int
-    name: str
+    node: str
 
 
 @dataclass(frozen=True, slots=True)

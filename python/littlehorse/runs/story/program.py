@@ -35,6 +35,15 @@ class Function:
         at = line - self.first_line
         return Frame(self.name, self.file, line, self.lines[at].strip() if 0 <= at < len(self.lines) else "")
 
+    def parsed(self) -> ast.AST | None:
+        """Returns the tree with the positions of the file; None if a client has registered no Python."""
+        # The function may be indented.
+        text = "\n".join(("if True:" if self.lines[0][:1].isspace() else "", *self.lines))
+        try:
+            return ast.increment_lineno(ast.parse(text), self.first_line - 2)
+        except (SyntaxError, ValueError, RecursionError):
+            return None
+
 
 @dataclass(frozen=True, slots=True)
 class Frame:

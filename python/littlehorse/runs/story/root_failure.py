@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from littlehorse.definitions.spec_extensions import RAISE
 from littlehorse.runs.story.error_causes import cause_of, node_title
 from littlehorse.runs.story.final_failure import FAILED, failure_path, final_failure, origin_of, problem_of
 from littlehorse.runs.story.generated_names import is_internal
@@ -28,6 +27,8 @@ class RootFailure:
     title: str
     name: str
     text: str
+    node: str
+    """The node whose title is `title`."""
 
     @property
     def cause(self) -> str:
@@ -52,13 +53,9 @@ def root_failure(story: Story) -> RootFailure | None:
         problem = problem if story.cancellation else problem_of(step) or problem
     text = "" if problem is None else reason_of(problem.message)
     # The row of a long run lacks the step at which its failure began.
-    title = last.origin.name if last.origin and origin_of(story, last) is None else _title(story, last)
-    return RootFailure(thread, step, title, last.status if problem is None else problem.name, text)
-
-
-def _title(story: Story, step: Step) -> str:
-    """Returns the same title with and without the source, so that lists and counts agree."""
-    return story.wf_spec.name if step.node == RAISE else node_title(step.node)
+    node = last.origin.node if last.origin and origin_of(story, last) is None else last.node
+    name = last.status if problem is None else problem.name
+    return RootFailure(thread, step, node_title(node, story.wf_spec.name), name, text, node)
 
 
 def _root(story: Story, thread: Thread) -> tuple[Thread, Step] | None:

@@ -143,7 +143,7 @@ def _of_step(step: Step) -> tuple[Kind, str, str, Timestamp | None] | None:
 def _of_activation(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
     """Describes the task in which a worker executes the code of a workflow. Its name is that of the workflow."""
     problem = next((it.problem for it in reversed(task.attempts) if it.problem), None)
-    if task.status == "TASK_SCHEDULED" and task.workers == ():
+    if task.status == "TASK_SCHEDULED" and task.workers == () and problem is None:
         advice = "run `lh work` on a file that has it"
         return "no worker", task.name, f"no worker polls the workflow {task.name}: {advice}", None
     if problem is not None:

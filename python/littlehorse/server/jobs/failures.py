@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from littlehorse.model import ERROR, EXCEPTION, LHErrorType, NodeRun, ThreadRun, WfRun, WfRunId
 from littlehorse.runs.story import RunData, describe_run
 from littlehorse.runs.story.error_causes import has_pasted_cause, node_title
+from littlehorse.runs.story.resumable.step_context import context_of
 from littlehorse.runs.story.root_failure import root_failure
 from littlehorse.runs.story.tracebacks import reason_of, whole_reason_of
 from littlehorse.text.run_ids import run_name
@@ -61,7 +62,8 @@ def failure_of(wf_run: WfRun, nodes: list[NodeRun]) -> FailurePoint | None:
         # An EXIT node that raises a failure again may have children whose errors were handled (03/E-1003).
         is_own = node.HasField("exit") and last.failure_name != "CHILD_FAILURE"
         if node.WhichOneof("node_type") not in ("wait_for_threads", "exit") or not failed or is_own:
-            return FailurePoint(run_name(wf_run.id), number, node.node_name, last.failure_name, reason_of(last.message))
+            name = context_of(node).origin.node_name or node.node_name
+            return FailurePoint(run_name(wf_run.id), number, name, last.failure_name, reason_of(last.message))
         number = failed[0]
 
 
@@ -75,7 +77,8 @@ def has_failed_with(cause: str, failure: FailurePoint, row: RunWithNodes) -> boo
     """Returns whether a run has a cause. That of a failed handler, which lists show, counts too."""
     wf_run, nodes = row
     failures = [it for node in nodes for it in node.failures]
-    labels = {node_title(node.node_name) for node in nodes if node.failures} | {it.failure_name for it in failures}
+    names = (name for it in nodes if it.failures for name in (it.node_name, context_of(it).origin.node_name) if name)
+    labels = {node_title(name, wf_run.wf_spec_id.name) for name in names} | {it.failure_name for it in failures}
     if failure.failure == "CHILD_FAILURE":
         # The traceback ends with the name of the child's failure, which its parent does not know.
         labels.update(LHErrorType.keys())
@@ -106,6 +109,9 @@ def rescue_target(
         node = next((node for node in row[1][::-1] if node.id.thread_run_number == thread and node.failures), None)
         if node is None:
             break
+        origin = context_of(node).origin
+        place = (origin.thread_run_number, origin.position, origin.node_name)
+        node = next((it for it in row[1] if (it.id.thread_run_number, it.id.position, it.node_name) == place), node)
         if node.HasField("exit") and node.failures[-1].failure_name == "CHILD_FAILURE":
             inner = _raised_again(node, filter(None, map(find, children(row[0].id))))
         else:

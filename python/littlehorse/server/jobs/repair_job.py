@@ -9,6 +9,7 @@ from typing import Any
 
 from google.protobuf.json_format import ParseDict
 
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -24,6 +25,7 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.story.generated_names import is_branch
 from littlehorse.server.definitions import StoredDefinition
 from littlehorse.server.jobs.failures import (
     FailurePoint,
@@ -256,7 +258,11 @@ def result_of(
         return "same" if now is not None and now.cause == before.cause else "other", text
     if wf_run.status == COMPLETED or repair.does == RESUME:
         return "good", status
-    is_unchanged = any(node.node_name == before.node and node.id.thread_run_number == before.thread for node in nodes)
+    # A resumable WfSpec is rescued in thread 0, whichever branch has failed, and an activation may fail it again.
+    threads = {before.thread, *(it.number for it in wf_run.thread_runs if is_branch(it))}
+    is_unchanged = any(
+        it.node_name in (before.node, ACTIVATION_NODE) and it.id.thread_run_number in threads for it in nodes
+    )
     return None if is_unchanged or (not repair.skips and is_retrying(wf_run.id)) else ("good", status)
 
 

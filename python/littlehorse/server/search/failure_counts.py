@@ -16,6 +16,7 @@ import time
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 
+from littlehorse.definitions.spec_extensions import RAISE
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, NodeRun, WfRun, WfRunId
 from littlehorse.runs.story import RunData, describe_run
 from littlehorse.runs.story.root_failure import root_failure
@@ -268,6 +269,9 @@ def _failure(services: DataServices, wf_spec: str, record: bytes) -> Failure:
         return Failure(hash(record), None, run_name(run.id), ended, "")
     # A row has the origins first, then the current nodes.
     origins, current = _positions(run, reversed(nodes)), _positions(run, nodes)
+    if failure is not None and current and current[0][1] == RAISE:
+        # The branch in which an operation has failed is only halted.
+        origins = ((current[0][0], sys.intern(failure.node), run.status), *current[1:])
     places = origins, () if current == origins else current
     if failure is None:
         return Failure(hash(record), Cause(wf_spec, run.status, "", "", ""), run_name(run.id), ended, "", *places)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 import grpc
 
 from littlehorse.connection.admin.admin_pb2 import WfRunMoment
+from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import ListVariablesRequest, Node, NodeRunId, ThreadSpec, VariableValue, WfRun, WfRunId
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -28,8 +29,10 @@ def inputs_of_run(client: ServerClient, id: WfRunId) -> RunInputs:
     run: WfRun = client.call("GetWfRun", id)
     spec = client.wf_spec(run.wf_spec_id)
     changed = _changed_after(node for thread in spec.thread_specs.values() for node in thread.nodes.values())
-    changed_late = changed - _changed_after(_before_first_step(spec.thread_specs[spec.entrypoint_thread_name]))
     declared = {it.var_def.name: it.var_def for it in inputs_of(spec)}
+    # An activation may change any variable.
+    changed |= declared.keys() if is_resumable(spec) else set()
+    changed_late = changed - _changed_after(_before_first_step(spec.thread_specs[spec.entrypoint_thread_name]))
     listed = client.results("ListVariables", ListVariablesRequest(wf_run_id=id), _VARIABLES_MAX)
     variables = [it for it in listed if it.id.name not in changed]
     if changed_late & declared.keys():

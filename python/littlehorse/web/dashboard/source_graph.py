@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 from collections.abc import Iterable
 from typing import Any
 
@@ -9,6 +10,8 @@ from littlehorse.model import ThreadSpec
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.program import Frame, Program
 from littlehorse.runs.story.step_order import steps_of
+
+_SPARE_KINDS = ("sleep", "wait_for_condition")
 
 
 def source_of(program: Program | None) -> list[dict[str, Any]]:
@@ -25,12 +28,29 @@ def lines_of(program: Program | None, frames: Iterable[Frame]) -> list[list[int]
     return [[at, frame.line] for frame in frames for at, it in enumerate(functions) if it.frame(frame.line) == frame]
 
 
+def written_assignee(program: Program | None, node: str) -> str:
+    """Returns the group or the user of a user task as the source of a resumable WfSpec has it; empty if it does not."""
+    if program is None or node not in program.call_ends:
+        return ""
+    lines = {it for (_, name), frames in program.frames.items() if name == node for it in frames}
+    trees = (it.parsed() for it in program.functions if any(it.frame(line.line) == line for line in lines))
+    for call in (it for tree in filter(None, trees) for it in ast.walk(tree) if isinstance(it, ast.Call)):
+        given = {it.arg: it.value for it in call.keywords}
+        value = given.get("group") or given.get("user")
+        if value is not None and (call.end_lineno, call.end_col_offset) == program.call_ends[node]:
+            return str(value.value) if isinstance(value, ast.Constant) else ast.unparse(value)
+    return ""
+
+
 def python_nodes(name: str, spec: ThreadSpec, program: Program | None) -> list[dict[str, Any]]:
     """Describes the steps of a thread."""
     described = []
     for node_name in steps_of(spec):
         node = spec.nodes[node_name]
         frames = () if program is None else program.frames_of(name, node_name)
+        # A resumable WfSpec has spare nodes for waits that its source does not show.
+        if program is not None and program.places and not frames and node.WhichOneof("node") in _SPARE_KINDS:
+            continue
         facts = [[f"line {frame.line}", frame.text] for frame in frames]
         facts += [["retries", str(node.task.retries)]] if node.task.retries else []
         facts += [["timeout", f"{node.task.timeout_seconds} s"]] if node.task.timeout_seconds else []

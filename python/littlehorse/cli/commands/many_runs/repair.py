@@ -337,7 +337,8 @@ def _advice_after_stop(repair: Repair) -> str:
         )
     if any(OF_TASK_GROUP in error for error in errors):
         advice.append(
-            "A rescue does not retry the tasks of a failed TaskGroup. Rerun such runs from the group instead: "
+            "In versions that an earlier release has compiled, a rescue does not retry the tasks of a failed "
+            "TaskGroup. Rerun such runs from the group instead: "
             f"lh repairs rerun {repair.wf_spec or 'WORKFLOW'} --status failed --from STEP, with the same filters"
         )
     return "\n".join(advice)

@@ -31,6 +31,7 @@ from littlehorse.runs.story.checkpoints import fetch_checkpoints
 from littlehorse.runs.story.corrections import describe_tasks
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.failure_trace import failure_traceback
+from littlehorse.runs.story.final_failure import origin_of
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import duration_text
 
@@ -82,12 +83,24 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     if history.trace_id:
         notes.append(f"Trace: {history.trace_url or history.trace_id}")
     if story.status == "ERROR" and is_current():
-        notes.append(f"After you have fixed the cause: lh runs rescue {run_name(story.id)}")
+        notes.append(f"After you have fixed the cause: {_repair_command(story)}")
     traceback = failure_traceback(connection.call, story)
     source = [*listings(story, arguments.all), *([Listing.of_error(traceback)] if traceback else [])]
     return CommandResult(
         _messages(data), [_head(story, data), *source, *trees, *_corrections(history)], "\n".join(notes)
     )
+
+
+def _repair_command(story: Story) -> str:
+    """Returns a rescue, unless the workflow has started operations because of the failure (03/E-1112)."""
+    main = story.threads[0]
+    thread, failed = (origin_of(story, main.steps[-1]) if main.steps else None) or (main, None)
+    if failed is not None and failed.ended is not None:
+        later = [it for it in thread.steps if it.position > failed.position]
+        later += [it for it in main.steps if it.arrived.ToNanoseconds() > failed.ended.ToNanoseconds()]
+        if any(it.detail is not None and not it.role for it in later):
+            return f"lh runs rerun {run_name(story.id)} --from {thread.number}:{failed.position}"
+    return f"lh runs rescue {run_name(story.id)}"
 
 
 def _head(story: Story, data: RunData) -> FieldList:

@@ -9,7 +9,7 @@ from littlehorse.definitions.spec_extensions import EXCLUSIVE
 from littlehorse.model import ThreadSpec
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.generated_names import is_caught_error, is_generated
-from littlehorse.runs.story.program import Frame, Function, Program
+from littlehorse.runs.story.program import Frame, Program
 from littlehorse.runs.story.step_order import steps_of
 from littlehorse.web.dashboard.diagram.flow import OTHERWISE, STARTS, Item, Link, in_order, predecessors, simplified
 from littlehorse.web.dashboard.diagram.labels import case_at, edge_labels, line_within, side_of
@@ -229,20 +229,10 @@ class _Reader:
                     link.target = headings.setdefault(link.target, heading)
 
 
-def parsed(function: Function) -> ast.AST | None:
-    """Returns the tree of a function with the positions of its file; None if its text is no Python."""
-    # The function may be indented.
-    text = "\n".join(("if True:" if function.lines[0][:1].isspace() else "", *function.lines))
-    try:
-        return ast.increment_lineno(ast.parse(text), function.first_line - 2)
-    except (SyntaxError, ValueError, RecursionError):  # any client can register a text; its steps are still drawn
-        return None
-
-
 def _statements(program: Program) -> Iterator[tuple[Frame, _Statement]]:
     """Yields the statements that are drawn, by their first line. Their line numbers are those of the file."""
     for function in program.functions:
-        for node in reversed(list(ast.walk(parsed(function) or ast.Pass()))):
+        for node in reversed(list(ast.walk(function.parsed() or ast.Pass()))):
             if isinstance(node, _SHOWN) and node.lineno >= function.first_line:
                 yield function.frame(node.lineno), node
             # The tests of a `match` statement have the lines of its patterns.

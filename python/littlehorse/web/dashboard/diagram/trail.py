@@ -34,7 +34,7 @@ class Trail:
         self.progress, self.thread, self._plan = progress, thread, plan
         self.steps = progress.steps(thread)
         self.removed: dict[tuple[str, str], list[NodeRun]] = defaultdict(list)
-        """The steps before a migration that the present version lacks, or that no outline has, by their version and node."""
+        """The steps that the present version or its outline lacks, by their version and node."""
         self.last: Item | None = None
         """The latest item that the thread has reached."""
         self._visits: dict[str, list[NodeRun]] = defaultdict(list)

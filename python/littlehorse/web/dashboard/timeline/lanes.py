@@ -8,10 +8,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import WfSpec
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.generated_names import is_generated, is_python
-from littlehorse.runs.story.program import Program, thread_title
+from littlehorse.runs.story.program import Program, role_of, thread_title
 from littlehorse.web.dashboard.graph import title_of
 from littlehorse.web.dashboard.timeline.folding import Folding, Loop
 from littlehorse.web.dashboard.timeline.loops import loops_of
@@ -57,12 +58,14 @@ class Timeline:
     """The timeline of one run: its threads in lanes, and the rounds of loops that the user has opened."""
 
     def __init__(self, recording: Recording, spec: WfSpec, window: Window, program: Program | None = None) -> None:
-        self._program = program
+        self._program, self._is_resumable = program, is_resumable(spec)
         self._recording = recording
         self._window = window
         # Tasks are read last. Until then it is unknown how long they were in the queue.
         waits = _WAITS if recording.is_complete else _WAITS | {"task": "work"}
-        self._waits = [waits.get(kind, "") for _, _, kind in recording.keys]
+        self._waits = [
+            "others" if role_of(program, node) == "join" else waits.get(kind, "") for _, node, kind in recording.keys
+        ]
         loops = {name: loops_of(thread) for name, thread in spec.thread_specs.items()}
         numbers = {(thread, node): number for number, (thread, node, _) in enumerate(recording.keys)}
         self._chains = [
@@ -88,9 +91,11 @@ class Timeline:
             if not start or start > window.end or end < window.start:
                 continue
             name = self._name(times)
-            if is_generated(name) and not any(self._waits[node] for node in times.nodes):
+            steps = (self.nodes[node]["title"] for node in times.nodes if self._waits[node])
+            is_branch = number > 0 and self._is_resumable
+            if (first := next(steps, None)) is None and (is_branch or is_generated(name)):
                 continue
-            name = thread_title(self._program, name)
+            name = first if is_branch and first else thread_title(self._program, name)
             shared = open_lanes.setdefault((parent if number else -1, name), [])
             index = next((index for index in shared if ends[index] <= start), None)
             if index is None and len(lanes) >= LANES_MAX:
@@ -291,5 +296,6 @@ def _node(spec: WfSpec, thread: str, name: str, kind: str) -> dict[str, str]:
     threads = spec.thread_specs
     # Reading a missing key of a protobuf map would insert it.
     is_known = thread in threads and name in threads[thread].nodes
-    title = title_of(name, kind, threads[thread].nodes[name]) if is_known and not is_python(spec) else node_title(name)
+    title = title_of(name, kind, threads[thread].nodes[name]) if is_known and not is_python(spec) else None
+    title = title or node_title(name, spec.id.name)
     return {"thread": thread, "node": name, "title": title, "kind": kind}

@@ -12,6 +12,7 @@ from littlehorse.web.dashboard.gaps import first_of
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.run_pages import DAY_MS, DailyRunCounts, fetch_page, first_day_ms, run_counts
 from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.source_graph import written_assignee
 
 # Number of days that are shown, and compared with the same number of days before them.
 DAYS = 7
@@ -74,7 +75,8 @@ def _people(client: ServerClient) -> list[dict[str, Any]]:
             nodes = threads[step.thread].nodes
             if step.node in nodes and nodes[step.node].HasField("user_task"):
                 task = nodes[step.node].user_task
-                open_tasks[task.user_task_def_name, _assignee(task)] += step.threads
+                assignee = written_assignee(client.program(_id(part)), step.node) or _assignee(task)
+                open_tasks[task.user_task_def_name, assignee] += step.threads
     return [{"form": form, "who": assignee, "open": tasks} for (form, assignee), tasks in open_tasks.most_common()]
 
 

@@ -95,7 +95,7 @@ def failing_versions(counted: CountWfRunsResponse) -> dict[tuple[str, str], set[
     for part in (*counted.counts, *counted.late_failures):
         for at in part.standing:
             if at.status in (ERROR, EXCEPTION):
-                found[part.wf_spec, node_title(at.node)].add(f"{part.major_version}.{part.revision}")
+                found[part.wf_spec, node_title(at.node, part.wf_spec)].add(f"{part.major_version}.{part.revision}")
     return found
 
 

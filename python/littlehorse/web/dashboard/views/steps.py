@@ -15,6 +15,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.generated_names import is_internal, is_python
+from littlehorse.runs.story.program import role_of
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.web.dashboard.json_view import to_milliseconds
 from littlehorse.web.dashboard.query import Query
@@ -56,8 +57,10 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     name = query.required_text("name")
     id = version_named(name, query.text("version")) if query.text("version") else _latest(client, query)
     wf_spec = client.wf_spec(id)
+    program = client.program(id) if is_python(wf_spec) else None
     own = {
-        (thread, name): node.WhichOneof("node") not in _OF_OTHERS or node.exit.HasField("failure_def")
+        (thread, name): (node.WhichOneof("node") not in _OF_OTHERS or node.exit.HasField("failure_def"))
+        and role_of(program, name) not in ("join", "deadline")
         for thread, spec in wf_spec.thread_specs.items()
         for name, node in spec.nodes.items()
     }
@@ -82,7 +85,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "runs": runs,
         "elsewhere": other_versions,
         "steps": [
-            {"thread": key[0], "node": key[1], "title": node_title(key[1])}
+            {"thread": key[0], "node": key[1], "title": node_title(key[1], name)}
             | {kind: numbers[key][kind] for kind in ("here", "stopped", "errors", "exceptions")}
             | {
                 "median": round(statistics.median(durations[key])) if key in durations else None,

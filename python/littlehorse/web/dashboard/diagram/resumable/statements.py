@@ -18,7 +18,7 @@ from littlehorse.runs.story.program import Frame, Function, Program, role_of
 from littlehorse.runs.story.step_order import drawn_edges
 from littlehorse.web.dashboard.diagram.flow import OTHERWISE, Item, Kind, Link
 from littlehorse.web.dashboard.diagram.labels import case_heading
-from littlehorse.web.dashboard.diagram.python_flow import heading, parsed
+from littlehorse.web.dashboard.diagram.python_flow import heading
 from littlehorse.web.dashboard.diagram.resumable.outline import Branch, CallPath, Outline
 
 # Helpers are no longer repeated from this number of nodes on, or at this depth of calls.
@@ -73,7 +73,7 @@ class _Source:
         self.functions: dict[str, list[_Definition]] = defaultdict(list)
         self.main: _Definition | None = None
         for function in program.functions:
-            for node in ast.walk(parsed(function) or ast.Pass()):
+            for node in ast.walk(function.parsed() or ast.Pass()):
                 if isinstance(node, _DEFINITIONS):
                     self.functions[node.name].append((function, node))
                     self.main = self.main or ((function, node) if function is program.functions[0] else None)
