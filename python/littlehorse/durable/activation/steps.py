@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from asyncio import CancelledError
-from typing import Any
+from collections import Counter
 
 from littlehorse.connection.admin.workflow_activation_pb2 import BranchStep
 from littlehorse.definitions.spec_extensions import END_NODE, EXCEPTION_TAG, WORKFLOW_FRAMES
@@ -27,11 +27,14 @@ MAIN_BRANCH = 1
 OPEN_TASKS_MAX = 1_024
 """Number of tasks of a run that the server has at a time. Further ones begin as these end."""
 
+OPEN_CHILDREN_MAX = 10_000
+"""The same for child runs."""
+
 OPERATIONS_MAX = 100_000
 """Maximum number of operations that a run waits for."""
 
-WAITS_MAX = 10_000
-"""Maximum number of them that are no tasks, since each has a thread from its start."""
+WAITS_MAX = 30_000
+"""Maximum number of them that are neither, since each has a thread from its start. 10,000 branches can have three."""
 
 _ARGUMENTS_BYTES_MAX = 1 << 20
 """Size of the arguments of one activation from which further tasks and child runs begin later."""
@@ -73,35 +76,37 @@ class Steps:
                 self._steps.append(
                     BranchStep(action=BranchStep.CANCEL, branch=operation.branch, operation=operation.number)
                 )
-        moved = {
-            branch: loop.main if branch == MAIN_BRANCH else loop.tasks.get(branch) for branch in sorted(idle)
-        } | scope.moved
-        waiting = []
-        for branch, each in moved.items():
-            operation = each.waiter if isinstance(each, Task) else each
-            is_own = isinstance(operation, Operation) and operation.branch == branch and not operation.done()
-            if is_own and operation.arguments is not None:  # type: ignore[union-attr]
-                waiting.append(operation)
-            elif not is_own:
+        moved = {branch: loop.main if branch == MAIN_BRANCH else loop.tasks.get(branch) for branch in sorted(idle)}
+        new = []
+        for branch, each in (moved | scope.moved).items():
+            awaited = each.waiter if isinstance(each, Task) else each
+            if not isinstance(awaited, Operation) or awaited.branch != branch or awaited.done():
                 self._leave(branch, each, branch in idle)
-        self._begin(waiting, idle)
+            elif awaited.arguments is not None:
+                new.append(awaited)
+        if new or loop.queued:
+            self._begin(new, idle)
         return self._steps
 
     def _leave(self, branch: int, each: Task | Operation | None, is_idle: bool) -> None:
         """Ends the thread of a branch without an operation, or shows where it waits."""
-        has_thread = each.node if isinstance(each, Task) else each is None or each.arguments is None
-        if branch != MAIN_BRANCH and (each is None or each.done() or not has_thread):
-            if isinstance(each, Task) and each.done() and (each.error or each.cancelled()):
-                self._end_with_exception(branch, each)
-            elif has_thread:
+        if not isinstance(each, Task):
+            if each is None or each.arguments is None:  # otherwise the server has never had it
                 self._steps.append(BranchStep(branch=branch, node_name=END_NODE))
-            return
-        assert isinstance(each, Task)
-        path = self.call_path(each)
+        elif branch == MAIN_BRANCH or (each.node and not each.done()):
+            self._park(each, is_idle)
+        elif each.error or each.cancelled():
+            self._end_with_exception(branch, each)
+        elif each.node:
+            self._steps.append(BranchStep(branch=branch, node_name=END_NODE))
+
+    def _park(self, task: Task, is_idle: bool) -> None:
+        """Moves a thread to the node of the `await` at which its branch waits for other branches."""
+        path = self.call_path(task)
         node = self._borders.node_of("wait", None, path[-1] if path else None)
-        if is_idle or node != each.node:
-            touch(each).node = node
-            self._steps.append(BranchStep(branch=branch, node_name=node, call_path=path))
+        if is_idle or node != task.node:
+            touch(task).node = node
+            self._steps.append(BranchStep(branch=task.branch, node_name=node, call_path=path))
 
     def _end_with_exception(self, branch: int, task: Task) -> None:
         """Ends a thread with the exception of its branch as its output, for people (03/E-1142)."""
@@ -120,30 +125,26 @@ class Steps:
         }
         return VariableValue(json_obj=json.dumps({EXCEPTION_TAG: shown}))
 
-    def _begin(self, new: list[Any], idle: set[int]) -> None:
+    def _begin(self, new: list[Operation], idle: set[int]) -> None:
         """Starts operations in their order, as far as the server may have them."""
         loop = self._loop
         if len(loop.operations) > OPERATIONS_MAX:
             raise Fault(f"A run can wait for {OPERATIONS_MAX:,} operations at a time: use each(), or child workflows")
-        if not (new or loop.queued):
-            return
-        begun = [each for each in loop.operations.values() if each.arguments is None]
-        free, size = OPEN_TASKS_MAX - sum(each.kind == TASK for each in begun), 0
-        queued = []
+        begun = Counter(each.kind for each in loop.operations.values() if each.arguments is None)
+        limits, queued, size = {TASK: OPEN_TASKS_MAX, CHILD: OPEN_CHILDREN_MAX}, [], 0
         for operation in dict.fromkeys((*loop.queued, *new)):
             if operation.done() or operation.arguments is None:
                 continue
-            is_held = (operation.kind == TASK and free <= 0) or (
-                operation.kind in (TASK, CHILD) and size > _ARGUMENTS_BYTES_MAX
-            )
-            if is_held and operation.branch != MAIN_BRANCH:
+            can_wait = operation.kind in limits and operation.branch != MAIN_BRANCH
+            if can_wait and (begun[operation.kind] >= limits[operation.kind] or size > _ARGUMENTS_BYTES_MAX):
                 queued.append(operation)
                 continue
-            free, size = free - (operation.kind == TASK), size + len(operation.arguments)
+            begun[operation.kind] += 1
+            size += len(operation.arguments)
             self._enter(operation)
-        if sum(each.kind != TASK for each in (*begun, *new)) > WAITS_MAX:
-            raise Fault(f"A run can wait for {WAITS_MAX:,} timers, events and child runs at a time: use each()")
-        for operation in set(queued).intersection(new):
+        if begun.total() - begun[TASK] - begun[CHILD] > WAITS_MAX:
+            raise Fault(f"A run can wait for {WAITS_MAX:,} timers and events at a time: use each()")
+        for operation in filter(set(queued).__contains__, new):
             self._leave(operation.branch, loop.tasks.get(operation.branch), operation.branch in idle)
         loop.queued[:] = queued
         scope.changed.add(id(loop.queued))
