@@ -391,6 +391,10 @@ PROJECTS = {
             return taken()
     """,
 }
+PROJECTS["long chains"] = (
+    "@workflow\nasync def main() -> Any:\n    return f60()\ndef f0(): return «1¦2»\nclass C0: ...\n"
+    + "".join(f"def f{n + 1}(): return f{n}() + bool(C60)\nclass C{n + 1}: inner = C{n}\n" for n in range(60))
+)
 if sys.version_info >= (3, 12):
     PROJECTS["type parameters"] = """
         from pydantic import BaseModel

@@ -7,7 +7,7 @@
 | `versions.py`, `trust.py` | fetch the code of other versions, and decide by its signatures whether it may run |
 | `transfer.py` | reads and stages rows that do not fit into a request or a report |
 | `run_state.py` | the heap of one run, and the bytes in which the server stores its changes |
-| `execution.py` | one activation: gives outcomes to the workflow, and returns what it does next |
+| `execution.py`, `outcomes.py` | one activation: gives outcomes to the workflow, and returns what it does next |
 | `steps.py` | tells the threads of the branches where to go |
 | `borders.py`, `failures.py`, `exceptions.py` | convert the values and exceptions that enter and leave a run |
 | `variables.py` | shows the locals of the workflow function as Variables, and applies corrections |

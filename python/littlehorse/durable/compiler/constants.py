@@ -80,29 +80,37 @@ def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
     return None
 
 
-def _plain(annotation: Any, aliases: tuple[Any, ...] = ()) -> Any:
-    """Returns an annotation without what conversions ignore, which may not be storable."""
+def _plain(annotation: Any, known: dict[Any, Any]) -> Any:
+    """Returns an annotation without what conversions ignore, which may not be storable.
+
+    Equal ones are the same object in `known`, since only some versions of Python share them.
+    """
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is typing.Annotated:
-        return _plain(arguments[0], aliases)
+        return _plain(arguments[0], known)
     if isinstance(annotation, typing.NewType):
-        return _plain(annotation.__supertype__, aliases)
+        return _plain(annotation.__supertype__, known)
     if type(annotation).__name__ == "TypeAliasType":
-        return Any if annotation in aliases else _plain(annotation.__value__, (*aliases, annotation))
+        if annotation not in known:
+            known[annotation] = Any  # where it contains itself
+            known[annotation] = _plain(annotation.__value__, known)
+        return known[annotation]
     if origin is None or origin is typing.Literal or not arguments:
         return Any if annotation is inspect.Signature.empty else annotation
-    plain = tuple(_plain(each, aliases) for each in arguments)
-    return typing.Union[plain] if origin is typing.Union or origin is type(int | str) else origin[plain]  # noqa: UP007
+    plain = tuple(_plain(each, known) for each in arguments)
+    origin = typing.Union if origin is type(int | str) else origin
+    return known.setdefault((origin, *map(id, plain)), origin[plain])
 
 
 def stand_in(definition: TaskDefinition[..., Any] | WorkflowDefinition[..., Any]) -> Definition:
     """Returns what frozen code calls in place of a task or a workflow."""
+    known: dict[Any, Any] = {}
     parameters = tuple(
         (
             it.name,
             int(it.kind),
             input_name(it),
-            _plain(it.annotation),
+            _plain(it.annotation, known),
             *([] if it.default is it.empty else [it.default]),
         )
         for it in definition.signature.parameters.values()
@@ -113,7 +121,7 @@ def stand_in(definition: TaskDefinition[..., Any] | WorkflowDefinition[..., Any]
         and not definition.is_external
         and is_coroutine_function(definition.function)
     )
-    signature = parameters, _plain(definition.signature.return_annotation)
+    signature = parameters, _plain(definition.signature.return_annotation, known)
     found = Definition(TASK if is_task else CHILD, (definition.name, definition.__name__), signature, is_interruptible)
     # A node without retries has no backoff, which a call with retries needs.
     needs_backoff = isinstance(definition, TaskDefinition) and not definition.options.retries

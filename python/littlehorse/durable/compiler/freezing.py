@@ -29,6 +29,9 @@ from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.state.table import runtime_name
 
+_DEPTH_MAX = 8
+"""Number of nested definitions from which further ones are rewritten later, so that the stack suffices."""
+
 _WRAPPERS = ("functools", "typing", "typing_extensions")
 _CONTEXT_MANAGERS: dict[Any, Any] = {
     each(iter).__code__: each  # type: ignore[arg-type]
@@ -106,13 +109,16 @@ class Freezer:
         self._known: dict[Any, Unit] = {}
         self._live_keys: dict[tuple[str, str], Any] = {}
         self._namespace_numbers: dict[int, int] = {}
+        self._postponed: list[Unit] = []
+        self._depth = 0
         self.entry = self.entry_of(function, None, None)
         self.main = self.unit(self.entry_of(inspect.unwrap(function), None, None))
 
     def finish(self) -> None:
         """Completes the units, after which none may be added."""
-        while self.methods.freeze_named() or self._add_subclasses():
-            pass
+        while self._postponed or self.methods.freeze_named() or self._add_subclasses():
+            if self._postponed:
+                self._rewrite(self._postponed.pop())
         self.methods.finish()
         self._review()
 
@@ -264,10 +270,17 @@ class Freezer:
         if (number := self._namespace_numbers.setdefault(key, len(self.namespaces))) == len(self.namespaces):
             self.namespaces.append({"module": stable_module_name(unit.module), "names": {}})
         unit.stored |= {"namespace": number, "is_lazy": module.has_lazy_annotations}
+        self._postponed.append(unit)
+        if self._depth < _DEPTH_MAX:
+            self._rewrite(self._postponed.pop())
+
+    def _rewrite(self, unit: Unit) -> None:
+        self._depth += 1
         try:
             unit.tree = References(self, unit).rewritten()
         except StaysLive:
             self.findings.add(id(unit.value))
+        self._depth -= 1
 
     def _member_unit(self, unit: Unit) -> Unit | None:
         """Adds the unit of a method or an inner class of a frozen class, which needs the statement around it."""

@@ -163,8 +163,10 @@ class Loop(Tracked):
 
         With `spares_work`, a task that waits for a worker or another run continues until it waits for something else.
         """
-        kinds = (TASK, CHILD, START, SEND, EMIT, REPLY) if spares_work else (REPLY,)
         while True:
+            # A cleanup that waits for other tasks may have started them.
+            is_cleaning = any(it.cancels and not isinstance(it.waiter, Operation) for it in self.tasks.values())
+            kinds = (TASK, CHILD, START, SEND, EMIT, REPLY) if spares_work or is_cleaning else (REPLY,)
             remaining = [task for task in self.tasks.values() if not task.cancels]
             is_spared = [getattr(task.waiter, "kind", None) in kinds for task in remaining]
             waiting = [task for task, spared in zip(remaining, is_spared, strict=True) if not spared]

@@ -1,0 +1,133 @@
+"""Gives a run the outcomes of its operations, and runs it after each until every branch waits."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterable
+from typing import Any
+
+from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse.durable.activation import failures
+from littlehorse.durable.activation.borders import json_data, read_value
+from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.repairs import Repairs
+from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.machine import operations as kinds
+from littlehorse.durable.machine.futures import Task
+from littlehorse.durable.machine.operations import Operation, Renewing
+from littlehorse.durable.machine.tracking import touch
+from littlehorse.durable.values.contents import form_name
+
+
+class Delivery:
+    """Delivers the outcomes of one activation."""
+
+    def __init__(self, state: RunState, masks: Masks, repairs: Repairs) -> None:
+        self._loop, self._program, self._masks, self._repairs = state.loop, state.program, masks, repairs
+        self._timers: list[Operation] | None = None
+        self.idle: set[int] = set()
+        """The branches whose threads have left their nodes."""
+        self.is_halted = False
+        """Whether the workflow function has failed so that it can be rescued, after which nothing more is executed."""
+
+    @property
+    def error(self) -> BaseException | None:
+        """The exception with which the workflow function has ended."""
+        main = self._loop.main
+        if main is None or not main.done() or isinstance(main.error, Renewing):
+            return None
+        return main.cancelled_error() if main.cancelled() else main.error
+
+    def deliver_all(self, outcomes: Iterable[OperationOutcome]) -> None:
+        """Delivers outcomes in their order. Raises Fault."""
+        for outcome in outcomes:
+            if not self.is_halted:  # otherwise a rescue delivers it again
+                self._deliver(outcome)
+                self._resume()
+        self._resume()
+
+    def _resume(self) -> None:
+        """Runs until every branch waits. Branches that remain after the workflow function clean up."""
+        loop = self._loop
+        loop.run()
+        if loop.main is not None and loop.main.done():
+            error = self.error
+            self.is_halted = error is not None and failures.is_rescuable(failures.failure_data(error)[0])
+            if not self.is_halted:
+                loop.wind_down(spares_work=error is None)
+
+    def start(self) -> None:
+        """Calls the workflow function."""
+        loop, parameters = touch(self._loop), self._program.signature.parameters
+        inputs, loop.inputs = touch(loop.inputs) or {}, None
+        by_position = [inputs.get(it[0]) for it in parameters if it[1] <= inspect.Parameter.POSITIONAL_OR_KEYWORD]
+        call = self._program.main(*by_position, **{it[0]: inputs.get(it[0]) for it in parameters[len(by_position) :]})
+        loop.main = Task(call)
+        if self._program.facts["main_step"] is not None:
+            loop.frame = call
+            for name, cell in call.cells().items():
+                if name in inputs:
+                    cell.cell_contents = inputs[name]
+
+    def _deliver(self, outcome: OperationOutcome) -> None:
+        loop = self._loop
+        if loop.main is None:
+            self.start()
+        if outcome.kind == OperationOutcome.RUN_CANCELLED:
+            for task in [loop.main] if loop.main and not loop.main.done() else list(loop.tasks.values()):
+                task.cancel()
+            return
+        operation = loop.operations.get(outcome.operation)
+        node = self._program.facts["nodes"].get(outcome.node_name, {})
+        if node.get("kind") != kinds.HANDLE and (operation is not None or not outcome.operation):
+            self.idle.add(outcome.branch)
+        self._masks.on_outcome(outcome)
+        if node.get("kind") in (kinds.RECEIVE, kinds.HANDLE) and outcome.kind == OperationOutcome.FINISHED:
+            self._deliver_event(node, operation, outcome)
+        elif operation is not None:
+            self._settle(operation, outcome)
+
+    def _deliver_event(self, node: dict[str, Any], operation: Operation | None, outcome: OperationOutcome) -> None:
+        """Delivers an event. Its operation may have been cancelled while the server had already claimed it."""
+        content = json_data(outcome.value)
+        if node["kind"] == kinds.HANDLE and self._loop.renewal is not None:
+            self._loop.put_back(node["target"], (None,), content)
+        elif node["kind"] == kinds.HANDLE:
+            for each in list(self._loop.operations.values()):
+                if each.kind == kinds.HANDLE and each.target == node["target"]:
+                    touch(each.detail[0])(content)
+        elif operation is None:
+            self._loop.put_back(node["target"], (outcome.key or None,), content)
+        else:
+            operation.set_result(content)
+
+    def _settle(self, operation: Operation, outcome: OperationOutcome) -> None:
+        if outcome.kind == OperationOutcome.CANCELLED:
+            operation.end_cancelled()
+        elif outcome.kind == OperationOutcome.FAILED and self._repairs.postpones(operation):
+            return
+        elif outcome.kind == OperationOutcome.FAILED:
+            form = form_name(operation.target) if operation.kind == kinds.ASK else None
+            operation.set_exception(failures.exception_of(outcome, form, self._program))
+        elif outcome.kind != OperationOutcome.FINISHED:
+            self._repairs.redirect(operation, outcome)
+        elif operation.kind in (kinds.TASK, kinds.CHILD):
+            what = f"the result of {operation.target.__name__}"
+            operation.set_result(read_value(outcome.value, operation.target.result, what, outcome.is_masked))
+        elif operation.kind == kinds.START:
+            operation.set_result(outcome.value.wf_run_id.id)
+        elif operation.kind in (kinds.SLEEP, kinds.DEADLINE):
+            self._expire_until(operation)
+        else:
+            operation.set_result(json_data(outcome.value) if operation.kind == kinds.ASK else None)
+
+    def _expire_until(self, last: Operation) -> None:
+        """Ends a timer after all earlier ones, which the server may report in any order if they expire together."""
+        if self._timers is None:
+            timers = (each for each in self._loop.operations.values() if each.kind in (kinds.SLEEP, kinds.DEADLINE))
+            self._timers = sorted(timers, key=lambda each: (each.detail, each.number), reverse=True)
+        while self._timers and not (last.done() or self.is_halted):
+            if not (timer := self._timers.pop()).done():
+                self._repairs.on_expired(timer)
+                timer.set_result(None)
+                self._resume()
