@@ -35,7 +35,7 @@ CASES: list[tuple[str, tuple[Any, ...], int]] = [
     ("counting_down", (4,), 0),
     ("counting_down", (8,), 0),
     ("pricing", (3, 2.0), 0),
-    ("changing_items", (4,), 3),
+    ("changing_items", (4,), 1),
     ("aliasing", (3,), 3),
     ("reverting", (1,), 2),
     ("logging_first", (8,), 2),
@@ -117,7 +117,7 @@ def test_results_are_the_same_with_and_without_shortcuts(
 @pytest.mark.parametrize(
     ("order", "mode", "expected"),
     [
-        ({"number": 1, "lines": [{"name": "pen", "price": 2}], "extra": {"key": 0}}, "a", "None 2.0 0 a"),
+        ({"number": 1, "lines": [{"name": "pen", "price": 2}], "extra": {"key": 0}}, "a", "None 2 0 a"),
         ({"number": 1}, "a", "needs lines"),
         ({"number": 1, "lines": []}, "c", "'c' is not of type"),
     ],

@@ -167,7 +167,7 @@ class Shortcuts:
             end = self._read(hidden[f"{stored}-end"])
             with contextlib.suppress(AttributeError, IndexError):  # the list has no variable, or a client has set that
                 own = functools.reduce(getattr, origin[1:], self._value(origin[0]))
-                end = end if differences(own, end) else own
+                end = end if origin[0] in corrected and differences(own, end) else own
         index = self._read(hidden[stored])
         self._bind(name, iterate(range(index, end, step)) if step else Cursor(end, index))
         if target and target not in corrected and index:

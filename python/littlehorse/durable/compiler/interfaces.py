@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 import dataclasses
 import inspect
-from typing import Any
+from typing import Any, cast
 
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.names import UNKNOWN, static_value
@@ -118,7 +118,7 @@ class Interfaces:
             self._refuse("the form must be a dataclass: write its name", place)
             return request.name
         for each in dataclasses.fields(form):
-            declared = fields_of(form)[each.name]
+            declared = fields_of(cast(Any, form))[each.name]
             has_default = each.default is not dataclasses.MISSING or each.default_factory is not dataclasses.MISSING
             if declared.kind not in _SCALARS or (declared.is_optional and not has_default):
                 advice = "use str, int, float or bool, and a default if it is optional"
@@ -218,7 +218,7 @@ def assigned_results(unit: Unit) -> set[str]:
 
 
 def _annotation_of(value: Any, unit: Unit) -> Any:
-    call = value.value if isinstance(value, ast.Await) else value
+    call: Any = value.value if isinstance(value, ast.Await) else value
     callee = static_value(call.func) if isinstance(call, ast.Call) else UNKNOWN
     if isinstance(callee, (TaskDefinition, WorkflowDefinition)):
         return callee.result_type if call is not value else UNKNOWN

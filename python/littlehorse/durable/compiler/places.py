@@ -113,7 +113,7 @@ class Places:
                 self._freezer.refuse(reason, unit, call.lineno)
                 return
         if callee is primitives.on_request:
-            targets = [REQUEST_PREFIX + each for each in targets]
+            targets = [f"{REQUEST_PREFIX}{each}" for each in targets]
             self.add(unit, function, statement, kind=REPLY, targets=targets, call=call)
         vars(call)["place_"] = self.add(unit, function, statement, kind=kind, targets=targets, call=call)
 

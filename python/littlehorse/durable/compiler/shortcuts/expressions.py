@@ -84,7 +84,7 @@ class Expressions:
             self.conditions[count:] = [term("if", test, all_of(added), True)]
 
     def stored(self, found: Term, annotation: Any, origin: tuple[Any, ...] = ()) -> Value:
-        """Returns a stored value."""
+        """Returns a variable, an output or a field of a model, where an int stands for a float."""
         if (annotation := plain(annotation)) is float:
             found = term("if", term("is_none", found), None, term("float", found))
         return Value(found, annotation, origin)
@@ -108,13 +108,13 @@ class Expressions:
         if tests:
             self.require(term("if", term("is_none", found), True, all_of(tests)))
 
-    def part(self, found: Term, annotation: Any, origin: tuple[Any, ...]) -> Value:
+    def part(self, found: Term, annotation: Any, origin: tuple[Any, ...], accepts_int: bool = False) -> Value:
         """Returns a field or an item. JSON may have other classes than its annotation says, and larger numbers."""
         if (cls := plain(annotation)) in SCALARS:
-            self.require(has_class(found, cls, True))
+            self.require(has_class(found, cls, accepts_int))
         if not field_annotations(cls):
             self.check(found, annotation)
-        return self.stored(found, annotation, origin)
+        return Value(found, cls, origin)
 
     def scalar(self, value: Value) -> Value:
         """Returns a value if it is a scalar."""
@@ -191,9 +191,9 @@ class Expressions:
                 fields, member = field_annotations(owner.annotation), getattr(owner.annotation, name, None)
                 if name not in fields or (hasattr(member, "__get__") and not inspect.ismemberdescriptor(member)):
                     raise Unsupported
-                return self.part(
-                    term("getitem", owner.term, name), fields[name], owner.origin and (*owner.origin, name)
-                )
+                origin = owner.origin and (*owner.origin, name)
+                field = self.part(term("getitem", owner.term, name), fields[name], origin, accepts_int=True)
+                return self.stored(*field[:3]) if is_pydantic_model(owner.annotation) else field
             case ast.Subscript(holder, key):
                 owner = self._container(holder)
                 found = term("getitem", owner.term, self._term(key))

@@ -13,7 +13,7 @@ from littlehorse.durable import primitives
 from littlehorse.durable.compiler.graph import START, Step
 from littlehorse.durable.compiler.interfaces import local_of
 from littlehorse.durable.compiler.names import static_value
-from littlehorse.durable.compiler.shortcuts.calls import Arrival, Operand, filled, inputs_of, result_of
+from littlehorse.durable.compiler.shortcuts.calls import Arrival, Operand, filled, inputs_of, result, result_of
 from littlehorse.durable.compiler.shortcuts.expressions import Value
 from littlehorse.durable.compiler.shortcuts.paths import Path, Point
 from littlehorse.durable.compiler.shortcuts.terms import (
@@ -96,7 +96,7 @@ class FanOut:
                 (node := thread.nodes[name]).CopyFrom(filled(arrival.graph.thread.nodes[name], terms))
                 del node.failure_handlers[:], node.outgoing_edges[:]
                 node.outgoing_edges.add(sink_node_name=sink)
-            content = output(step.awaited) if self._is_read and result_of(step) is not NoneType else constant(None)
+            content = result(step, inner).term if self._is_read else constant(None)
             thread.nodes[end].exit.return_content.CopyFrom(message(content))
         arrival.threads[name := f"gather-{self._pc}"] = thread
         limit = {AT_ONCE: message(constant(int(self._at_once)))}

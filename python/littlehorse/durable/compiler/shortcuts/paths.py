@@ -164,7 +164,8 @@ class Path(Expressions):
         if items.origin[:1] == SHARED:
             raise Unsupported
         loop = self.variables.loops.setdefault(source, Loop(name, None, get_args(items.annotation)[0], items.origin))
-        return Cursor(loop, constant(0), term("array", items.term))
+        # Reading an item of an Array takes constant time, but would turn an int among floats into one.
+        return Cursor(loop, constant(0), items.term if loop.item is float else term("array", items.term))
 
     def execute(self, statement: ast.stmt) -> None:
         """Executes a statement that does not branch."""
