@@ -186,7 +186,8 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
     shown = without_edges if internal or program else str
     failures = tuple(
         Failure(problem(failure.failure_name, shown(failure.message), failure.content), failure.was_properly_handled)
-        for failure in node.failures
+        # The end of a cancelled run has the workflow's CancelledError first.
+        for failure in (node.failures[-1:] if node.node_name == RAISE else node.failures)
     )
     error = "" if any(it.message == node.error_message for it in node.failures) else node.error_message
     status = LHStatus.Name(node.status)

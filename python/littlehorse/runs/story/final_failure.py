@@ -73,7 +73,10 @@ def _path_of_exception(story: Story, main: Thread, last: Step) -> Iterator[tuple
     if found is not None and story.cancellation is None and not _is_same(problem_of(found[1]), problem_of(last)):
         found = None
     if found is None or found[0] is not main:
-        yield main, last
+        # A cancellation has no traceback.
+        began = (found[1] if found else last).arrived.ToNanoseconds()
+        waits = (it for it in reversed(main.steps) if it.role == "join" and it.arrived.ToNanoseconds() <= began)
+        yield main, next(waits, last) if found and not last.frames else last
     if found is not None:
         yield found
 

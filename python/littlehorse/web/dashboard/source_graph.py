@@ -6,12 +6,10 @@ import ast
 from collections.abc import Iterable
 from typing import Any
 
-from littlehorse.model import ThreadSpec
+from littlehorse.model import Node, ThreadSpec
 from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.program import Frame, Program
 from littlehorse.runs.story.step_order import steps_of
-
-_SPARE_KINDS = ("sleep", "wait_for_condition")
 
 
 def source_of(program: Program | None) -> list[dict[str, Any]]:
@@ -42,14 +40,19 @@ def written_assignee(program: Program | None, node: str) -> str:
     return ""
 
 
+def is_spare(program: Program | None, thread: str, name: str, node: Node) -> bool:
+    """Returns whether a resumable WfSpec has a node only for waits that its source does not show."""
+    is_wait = node.WhichOneof("node") in ("sleep", "wait_for_condition")
+    return is_wait and program is not None and bool(program.places) and not program.frames_of(thread, name)
+
+
 def python_nodes(name: str, spec: ThreadSpec, program: Program | None) -> list[dict[str, Any]]:
     """Describes the steps of a thread."""
     described = []
     for node_name in steps_of(spec):
         node = spec.nodes[node_name]
         frames = () if program is None else program.frames_of(name, node_name)
-        # A resumable WfSpec has spare nodes for waits that its source does not show.
-        if program is not None and program.places and not frames and node.WhichOneof("node") in _SPARE_KINDS:
+        if is_spare(program, name, node_name, node):
             continue
         facts = [[f"line {frame.line}", frame.text] for frame in frames]
         facts += [["retries", str(node.task.retries)]] if node.task.retries else []

@@ -14,6 +14,7 @@ from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.run_pages import version_named
 from littlehorse.web.dashboard.server_client import ServerClient
+from littlehorse.web.dashboard.source_graph import is_spare
 from littlehorse.web.dashboard.timeline.step_totals import StepName, StepTotals, compare_totals, step_names
 from littlehorse.web.dashboard.versions import changes
 from littlehorse.web.dashboard.views.overview import cause_row, failing_versions
@@ -60,6 +61,7 @@ def _version_steps(client: ServerClient, id: WfSpecId, days: list[WfRunCount]) -
         (thread, name, node.WhichOneof("node") or "nop")
         for thread, spec in client.wf_spec(id).thread_specs.items()
         for name, node in spec.nodes.items()
+        if not is_spare(client.program(id), thread, name, node)
     ]
     return {
         name: StepTotals(
