@@ -195,3 +195,15 @@ async def counting() -> int:
 
     await until(lambda: count >= 600)
     return count
+
+
+@workflow
+async def by_shortcuts(names: list[str], parts: int) -> int:
+    """Needs no activation."""
+    total = 0
+    for name in names:
+        await do(name)
+        total += await share(12, parts)
+    await asyncio.gather(do("left"), do("right"))
+    await asyncio.sleep(0.01)
+    return total

@@ -173,3 +173,26 @@ def test_a_stopped_run_takes_hundreds_of_events_at_once(site: Site) -> None:
         run.send_event("tick")
     run.resume()
     assert run.result(timeout=SECONDS) == 600
+
+
+@pytest.mark.parametrize(
+    ("step", "effects", "result"), [("share", "left right", 18), ("gather", "left right", 12), ("sleep", "", 12)]
+)
+def test_a_rerun_continues_after_shortcuts(site: Site, step: str, effects: str, result: int) -> None:
+    """03/E-1153"""
+    run = site.client.start(programs.by_shortcuts, ["a", "b"], 2)
+    assert run.result(timeout=SECONDS) == 12
+    DONE.clear()
+    assert run.rerun(step, variables={"parts": 1}).result(timeout=SECONDS) == result
+    assert " ".join(sorted(DONE)) == effects
+
+
+@pytest.mark.slow
+def test_a_failed_run_is_rescued_and_rerun_after_a_restart(site: Site) -> None:
+    run = failed(site, programs.pooled)
+    site.server.kill()
+    site.server.start()
+    run.rescue()
+    run.result(timeout=SECONDS)
+    assert " ".join(sorted(DONE)) == EFFECTS[programs.pooled]
+    run.rerun("do").result(timeout=SECONDS)

@@ -109,7 +109,7 @@ def test_calls_of_one_task_are_paired_by_their_arguments(version: Version, clien
     run = advance(client.start(old))
     version(call("new"), call("a"), WAIT, call("d"), call("c"), call("last"))
     result = lh(f"migrate {old.name} --from 0.0 --step reserve:{FIRST + 2}=")
-    rows = [line.split(maxsplit=1) for line in result.out.splitlines()]
+    rows = [line.split()[:2] for line in result.out.splitlines()]
     for before, after in ((0, 1), (3, 4), (4, 3)):
         assert [f"reserve:{FIRST + before}", f"reserve:{FIRST + after}"] in rows
     assert "does not execute the new reserve" in result.out

@@ -91,7 +91,7 @@ class Steps:
     def _leave(self, branch: int, each: Task | Operation | None, is_idle: bool) -> None:
         """Ends the thread of a branch without an operation, or shows where it waits."""
         if not isinstance(each, Task):
-            if each is None or each.arguments is None:  # otherwise the server has never had it
+            if is_idle or each is None or each.arguments is None:  # otherwise the server has never had it
                 self._steps.append(BranchStep(branch=branch, node_name=END_NODE))
         elif branch == MAIN_BRANCH or (each.node and not each.done()):
             self._park(each, is_idle)

@@ -149,6 +149,8 @@ class _Translation(Table):
         is_own = site is not None and site.facts["place"] is not None
         if frame.pc is None or (old.text == new.text and not is_own):
             return
+        if site is None and frame.pc:  # shortcuts were passing a loop
+            raise _CannotMove("It was between two steps: migrate it again")
         if site is not None and (obstacle := self._pairs.obstacle(site)):
             step = site.nodes and self._pairs.old.nodes[site.nodes[0]]["target"]
             raise _CannotMove(f"From {f'step {step}' if step else f'line {site.line}'} on, {obstacle}")

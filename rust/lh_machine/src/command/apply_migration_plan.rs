@@ -128,7 +128,7 @@ fn check(
     let id_text = key::path(id).join("_");
     let run = state.run(&key::run(tenant, id)).filter(|run| !run.is_being_deleted());
     let run = run.ok_or_else(|| Rejection::not_found(format!("Couldn't find WfRun {id_text}.")))?;
-    if run.is_terminal() && !activation::rescue::applies(run) {
+    if run.is_terminal() && !(run.spec.is_resumable && run.wf_run.status() == LhStatus::Error) {
         return Err(failed_precondition(format!(
             "WfRun {id_text} has ended: it is {}.",
             run.wf_run.status().as_str_name()

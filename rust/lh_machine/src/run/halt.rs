@@ -132,7 +132,9 @@ pub fn release_queued(run: &mut Run, number: i32) -> bool {
 /// Resumes the thread. If its node has an unhandled failure, the thread ends with it (03/E-607).
 fn resume(run: &mut Run, number: i32, context: &mut Context<'_>) {
     let Some(node_ref) = run.current_node_ref(number) else { return };
-    if let Some(node_run) = run.node_run_mut(node_ref) {
+    // A branch that was rescued is idle at the node that has failed.
+    let is_idle = run.threads.get(&number).is_some_and(|state| state.branch.as_ref().is_some_and(|it| it.is_idle));
+    if let Some(node_run) = run.node_run_mut(node_ref).filter(|_| !is_idle) {
         if matches!(node_run.status(), LhStatus::Halted | LhStatus::Halting) {
             node_run.set_status(LhStatus::Running);
         }

@@ -41,7 +41,9 @@ pub fn move_if_not_begun(run: &mut Run, context: &mut Context<'_>) -> bool {
     let (Some(migration), Some(activations)) = (whole::pending(run), run.history.activations.as_deref()) else {
         return false;
     };
-    let has_begun = activations.state.is_some() || branch(run, 0).is_some_and(|main| main.follows_shortcuts);
+    let has_begun = activations.state.is_some()
+        || branch(run, 0).is_some_and(|main| main.follows_shortcuts)
+        || activations.inbox.iter().flat_map(|pending| &pending.outcome).any(|outcome| outcome.follows_shortcuts);
     if has_begun || activations.current.is_some() || activations.failure.is_some() || run.history.start.is_some() {
         return false;
     }
@@ -98,7 +100,7 @@ fn header(spec: &CompiledWfSpec) -> Option<String> {
 pub(super) fn finish(
     run: &mut Run,
     node_ref: NodeRunRef,
-    activation: ActivationRecord,
+    mut activation: ActivationRecord,
     mut result: ActivationResult,
     context: &mut Context<'_>,
 ) -> bool {
@@ -113,6 +115,11 @@ pub(super) fn finish(
         refuse(run, &refusal);
         return false;
     }
+    // The repetition of a failed activation needs its corrections.
+    let activations = activations_mut(run);
+    let is_pinned =
+        |name: &String| activations.assignments.contains_key(name) && activations.written.get(name) == Some(&true);
+    activation.variables.retain(|name| !is_pinned(name));
     commit::store(run, node_ref, activation, &result);
     adopt(run, &answer, context);
     // The next activation shows the variables of the new version, and tests its conditions.

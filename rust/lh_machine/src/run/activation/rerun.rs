@@ -202,7 +202,7 @@ impl Past<'_> {
                 restored.activations.threads.insert(id, at.thread);
             }
         }
-        self.add_outcomes(&mut restored);
+        self.add_outcomes(&mut restored, open);
         restored.activations.inbox.extend(unfinished);
         self.add_written(&mut restored.activations.written);
         restored.steps = (!steps.is_empty()).then_some(steps);
@@ -240,9 +240,12 @@ impl Past<'_> {
         let kind = (operation.outcome_order > 0).then(|| operation.outcome_kind());
         match node_type(run, at) {
             _ if at.position == 0 || run.nodes[&at].activation.is_some() => Some(Continuation::Closed),
+            // Thread 0 was rescued.
+            Some(NodeType::Exit(_)) if at.thread == 0 => Some(Continuation::Closed),
             Some(NodeType::Exit(_)) => restarted(),
             _ if is_parked(run, at) || has_mark(run, at, REPEATED) => restarted(),
             _ if (1..=self.known_outcomes).contains(&operation.outcome_order) => Some(Continuation::Closed),
+            Some(NodeType::WaitForThreads(_)) => None,
             _ if !is_awaited(run, at) => None,
             _ if self.is_timer(at) => closed_as(Kind::Outdated),
             _ if is_cancelled && kind.is_none() => closed_as(Kind::Cancelled),
@@ -268,7 +271,7 @@ impl Past<'_> {
     }
 
     /// Gives the listed outcomes their values, and appends those that operations before the step have got since.
-    fn add_outcomes(&self, restored: &mut RestoredActivations) {
+    fn add_outcomes(&self, restored: &mut RestoredActivations, open: &[NodeRunRef]) {
         let whole = |listed: PendingOutcome| {
             let outcome = listed.outcome.as_ref()?;
             let at = NodeRunRef::new(outcome.thread_run_number, outcome.position);
@@ -290,7 +293,9 @@ impl Past<'_> {
             *order > self.decision.outcomes
                 && self.arrival_of(*at) < self.arrival
                 && !is_replaced
-                && !matches!(restored.current.get(at), Some(Continuation::Restarted(_)))
+                && (at.thread == self.step.thread
+                    || !open.contains(at)
+                    || matches!(restored.current.get(at), Some(Continuation::Closed)))
         };
         let orders = self.run.nodes.keys().map(|at| (self.operation(*at).outcome_order, *at));
         let later: BTreeSet<_> = orders.filter(is_delivered).collect();

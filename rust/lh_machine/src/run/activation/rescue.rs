@@ -155,11 +155,14 @@ pub fn check(run: &Run) -> Result<(), String> {
     }
     let mut later: Vec<&str> = activations.later_nodes.iter().map(|name| title_of(name)).collect();
     later.dedup();
-    let later = if later.is_empty() { "further steps".to_owned() } else { later.join(", ") };
+    let later = match later.is_empty() {
+        true => "gone on".to_owned(),
+        false => format!("begun or cancelled {}", later.join(", ")),
+    };
     let origin = run.threads.get(&0).and_then(|main| main.origin.as_deref());
     let failed = origin.map_or("the step that failed", |origin| title_of(&origin.node_name));
     Err(format!(
-        "Since its failure, the workflow has begun or cancelled {later}, which a rescue cannot undo. Start a rerun \
+        "Since its failure, the workflow has {later}, which a rescue cannot undo. Start a rerun \
          from {failed} or an earlier step instead."
     ))
 }
