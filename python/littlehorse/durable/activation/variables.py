@@ -43,7 +43,7 @@ _DEPTH_MAX = 32
 _ERRORS = (SerdeException, TypeError, ValueError, RecursionError)
 
 
-_PARTS_MAX = 500_000
+_PARTS_MAX = 400_000
 """Number of items and fields from which a value is cut off. An object counts once for each way to it."""
 
 _DESCRIBED = ("_littlehorse_library", "littlehorse.durable", "logging", "random", "asyncio", "contextlib")

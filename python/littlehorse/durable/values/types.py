@@ -1,4 +1,4 @@
-"""Defines the types of values in a workflow. A type determines how its values are stored, as JSON.
+"""Defines the types that annotations stand for. In WfSpecs of earlier releases, they determine the stored form of values.
 
 Values have the form that `littlehorse.values.converter` gives them inside JSON, so that tasks read them directly.
 As for type checkers, a `float` may be an `int`, and an `int` a `bool`: each value keeps its own class.
@@ -11,7 +11,7 @@ from functools import reduce
 from typing import Any, NamedTuple
 
 DEPTH_MAX = 8
-"""Nesting of containers beyond which a type becomes ANY, so that inference ends for `x = [x]` in a loop."""
+"""Nesting of containers beyond which a type becomes ANY."""
 
 
 class Kind(StrEnum):
@@ -44,20 +44,16 @@ class Kind(StrEnum):
     ANY = "any"
     """Any storable value. Its stored form names its type, and only steps compute with it."""
     ERROR = "error"
-    """An exception, stored as the object that describes a failure."""
     OUTCOME = "outcome"
-    """A result or an exception. `args` has the types of both."""
     TASK = "task"
-    """A task of the TaskGroup that `cls` names. `args` is that of its OUTCOME."""
     FUNCTION = "function"
-    """One of several functions, each a CASE. It is stored as a list of the case's tag and the bound arguments."""
     CASE = "case"
     STATIC = "static"
-    """A module, a class or another object that exists only while the workflow is compiled."""
+    """These last six occur only in the steps of earlier releases."""
 
 
 class Type(NamedTuple):
-    """A type. `args` has the types of items, or of keys and items; `cls` is the class, or the tag of a CASE."""
+    """A type. `args` has the types of items, or of keys and items, and `cls` the class."""
 
     kind: Kind
     args: tuple[Type, ...] = ()
@@ -67,9 +63,9 @@ class Type(NamedTuple):
     def __str__(self) -> str:
         if isinstance(self.cls, type):
             name = self.cls.__name__
-        elif self.kind in (Kind.UNION, Kind.OUTCOME):
+        elif self.kind is Kind.UNION:
             name = " | ".join(map(str, self.args))
-        elif self.args and self.kind is not Kind.FUNCTION:
+        elif self.args:
             name = f"{'tuple' if self.kind is Kind.ROW else self.kind}[{', '.join(map(str, self.args))}]"
         else:
             name = {Kind.NONE: "None", Kind.JSON: "Any", Kind.ANY: "object"}.get(self.kind, self.kind.value)
@@ -89,14 +85,12 @@ class Type(NamedTuple):
 NEVER, NONE, BOOL, INT, FLOAT, STR = (
     Type(kind) for kind in (Kind.NEVER, Kind.NONE, Kind.BOOL, Kind.INT, Kind.FLOAT, Kind.STR)
 )
-JSON, ANY, STATIC = Type(Kind.JSON), Type(Kind.ANY), Type(Kind.STATIC)
+JSON, ANY = Type(Kind.JSON), Type(Kind.ANY)
 
 NUMBERS = (Kind.BOOL, Kind.INT, Kind.FLOAT)
 """The kinds of numbers. Each includes those before it."""
 SCALARS = (Kind.NEVER, Kind.NONE, *NUMBERS, Kind.STR)
-SEQUENCES = (Kind.LIST, Kind.TUPLE, Kind.ROW)
 SETS = (Kind.SET, Kind.FROZENSET)
-DYNAMIC = (Kind.JSON, Kind.ANY)
 
 
 def _depth(type: Type) -> int:
@@ -110,22 +104,6 @@ def container(kind: Kind, *args: Type) -> Type:
         args[0].kind in (*SCALARS, Kind.TEXT, Kind.ENUM) and not args[0].may_be_none
     )
     return made if has_text_keys and _depth(made) <= DEPTH_MAX else ANY
-
-
-def list_of(item: Type) -> Type:
-    """Returns the type of a list."""
-    return container(Kind.LIST, item)
-
-
-def item_type(type: Type) -> Type | None:
-    """Returns the type of the values that iterating gives; None if the type is not iterable."""
-    if type.kind in (Kind.LIST, Kind.TUPLE, Kind.DICT, *SETS):
-        return type.args[0]
-    if type.kind is Kind.ROW:
-        return join(*type.args)
-    if type.kind in (Kind.STR, Kind.NEVER, Kind.NONE, *DYNAMIC):
-        return type.present
-    return INT if type.cls is bytes else ANY if type.kind is Kind.UNION else None
 
 
 def is_plain(type: Type) -> bool:
@@ -161,42 +139,11 @@ def _join_present(first: Type, second: Type) -> Type:
     kinds = {first.kind, second.kind}
     if kinds <= set(NUMBERS):
         return max(first, second, key=lambda each: NUMBERS.index(each.kind))
-    if kinds == {Kind.FUNCTION}:
-        cases = {case.cls: case for case in first.args}
-        for case in second.args:
-            known = cases.get(case.cls, case)
-            cases[case.cls] = case._replace(args=tuple(map(_join_pair, known.args, case.args)))
-        return Type(Kind.FUNCTION, tuple(cases[tag] for tag in sorted(cases)))
-    if kinds == {Kind.ERROR}:
-        return Type(Kind.ERROR, cls=next(base for base in first.cls.__mro__ if issubclass(second.cls, base)))
     if Kind.UNION in kinds:
-        return first if fits(second, first) else second if fits(first, second) else ANY
+        return ANY
     if first.cls is None and second.cls is None and (first.args or second.args):
         if len(kinds) == 1 and len(first.args) == len(second.args):
             return container(first.kind, *map(_join_pair, first.args, second.args))
         if kinds <= {Kind.ROW, Kind.TUPLE}:
             return container(Kind.TUPLE, join(*first.args, *second.args))
     return JSON if is_plain(first) and is_plain(second) else ANY
-
-
-def fits(source: Type, target: Type) -> bool:
-    """Returns whether stored values of `source` are, unchanged, the same values of `target`. None fits every type."""
-    if source.kind in (Kind.NEVER, Kind.NONE) or source == target:
-        return True
-    if target.kind is Kind.JSON:
-        return is_plain(source)
-    if target.kind is Kind.ANY:
-        return source.kind in SCALARS or (source.kind is Kind.LIST and fits(source.args[0], ANY))
-    if source.kind in NUMBERS and target.kind in NUMBERS:
-        return NUMBERS.index(source.kind) <= NUMBERS.index(target.kind)
-    if target.kind is Kind.UNION:
-        members = source.args if source.kind is Kind.UNION else (source,)
-        return all(any(fits(member, option) for option in target.args) for member in members)
-    if target.kind is Kind.TUPLE and source.kind is Kind.ROW and source.cls is None:
-        return all(fits(each, target.args[0]) for each in source.args)
-    if source.kind is not target.kind:
-        return False
-    if source.kind is Kind.FUNCTION:
-        return all(any(fits(case, option) for option in target.args) for case in source.args)
-    is_same_class = source.kind is Kind.ERROR or source.cls == target.cls
-    return is_same_class and len(source.args) == len(target.args) and all(map(fits, source.args, target.args))

@@ -1,5 +1,6 @@
 """Arguments, results and events arrive as in a direct call, or are refused. None changes silently."""
 
+import contextlib
 from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
@@ -8,10 +9,9 @@ import pytest
 
 from littlehorse.client import InvalidRequest, RunFailed
 from littlehorse.durable import DirectRun
-from littlehorse.durable.compiler import CompileError, compile_workflow
-from tests.durable.compiler.sources import main_with, module_of
-from tests.durable.compiler.test_records import RECORDS
-from tests.durable.compiler.test_runs import SECONDS, result_of, serving
+from tests.durable.simulated.runs import Failed, simulate
+from tests.durable.values.modules import SECONDS, main_with, module_of, result_of, serving
+from tests.durable.values.test_records import RECORDS
 
 pytestmark = pytest.mark.anyio
 
@@ -36,6 +36,10 @@ class Open(BaseModel, extra="allow"):
     pass
 class OwnGroup(ExceptionGroup):
     pass
+class Bad(Exception):
+    pass
+class Stage(enum.StrEnum):
+    NEW = "new"
 def spoil(items): items.clear()
 """
 
@@ -55,25 +59,27 @@ def module_with(body: str, annotation: str, made: str, folder: Path, parameters:
         ("dict[str, Any]", "return await show({'price': Decimal(3)})", "Decimal would arrive changed: name its type"),
         ("dict[str, Any]", "return await show({'n': 1, 'all': ['', date.today()]})", "date would arrive changed"),
         ("list[Any]", "return await child([date.today()])", "date would arrive changed"),
-        ("dict[str, Any]", "return await show({'a': (1, 2)})", r"tuple\[int, int\] would arrive changed"),
+        ("dict[str, Any]", "return await show({'a': (1, 2)})", "tuple would arrive changed"),
     ],
 )
-def test_a_change_that_the_text_shows_is_refused(annotation: str, body: str, reason: str, tmp_path: Path) -> None:
-    with pytest.raises(CompileError, match=reason) as raised:
-        compile_workflow(module_with(body, annotation, "None", tmp_path).main)
-    assert str(raised.value).endswith(f"\n    {body}")
+def test_an_argument_that_would_change_fails_the_run(annotation: str, body: str, reason: str, tmp_path: Path) -> None:
+    with pytest.raises(Failed, match=reason):
+        simulate(module_with(body, annotation, "None", tmp_path).main)
 
 
 def test_a_result_under_any_is_json_data(tmp_path: Path) -> None:
-    with pytest.raises(CompileError, match="the result is declared as Any"):
-        compile_workflow(module_of(main_with("return date.today()"), tmp_path).main)
+    with pytest.raises(Failed, match="the result of main: Any stands for JSON data"):
+        simulate(module_of(main_with("return date.today()"), tmp_path).main)
 
 
-def test_a_task_of_another_program_gets_the_types_of_the_contract(tmp_path: Path) -> None:
+@pytest.mark.usefixtures("lh_server")
+async def test_a_task_of_another_program_gets_the_types_of_the_contract(tmp_path: Path) -> None:
     source = "@external_task\nasync def send(at: datetime, data: dict[str, Any]) -> str: ...\n"
+    source += "@task(name='send')\nasync def other(at: datetime, data: dict[str, Any]) -> str: return f'{at} {data}'\n"
     body = "return await send(EVENING, {'price': Decimal(3)})"
-    compiled = compile_workflow(module_of(RECORDS + DEFINITIONS + source + main_with(body), tmp_path).main)
-    assert not compiled.steps
+    module = module_of(RECORDS + DEFINITIONS + source + main_with(body), tmp_path)
+    async with serving(module.other):
+        assert await result_of(module.main) == f"{EVENING.astimezone(UTC)} {{'price': '3'}}"
 
 
 @pytest.mark.usefixtures("lh_server")
@@ -176,10 +182,11 @@ async def test_a_direct_run_reads_events_like_a_run(tmp_path: Path) -> None:
     assert "Cents would be another value" in result
 
 
-@pytest.mark.usefixtures("lh_server")
-@pytest.mark.parametrize("group", ["OwnGroup('a', [Bad()])", "ExceptionGroup('a', [Bad()] * 500)"])
-async def test_a_group_that_a_run_has_not_kept_fails_the_run(group: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("group", "is_kept"), [("OwnGroup('a', [Bad()])", True), ("ExceptionGroup('a', [Bad()] * 500)", False)]
+)
+def test_only_a_group_that_a_run_has_not_kept_fails_the_run(group: str, is_kept: bool, tmp_path: Path) -> None:
     source = f"@task\nasync def fail() -> None: raise {group}\n"
     body = "try:\n    await fail()\nexcept* Bad:\n    pass"
-    with pytest.raises(RunFailed, match="cannot split"):
-        await result_of(module_of(RECORDS + DEFINITIONS + source + main_with(body, "", "None"), tmp_path).main)
+    with contextlib.nullcontext() if is_kept else pytest.raises(Failed, match="exceptions has not come"):
+        simulate(module_of(RECORDS + DEFINITIONS + source + main_with(body, "", "None"), tmp_path).main)

@@ -19,9 +19,8 @@ from littlehorse.exceptions import SerdeException
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.type_hints import from_typed_value, type_definition, value_writer
 from littlehorse.worker import Workers
-from tests.durable.compiler.random_values import DEFINITIONS, Shapes
-from tests.durable.compiler.sources import main_with, module_of
-from tests.durable.compiler.test_runs import SECONDS, result_of, serving
+from tests.durable.values.modules import SECONDS, main_with, module_of, result_of, serving
+from tests.durable.values.random_values import DEFINITIONS, Shapes
 
 pytestmark = pytest.mark.anyio
 

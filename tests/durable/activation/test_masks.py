@@ -11,9 +11,9 @@ from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import deploy
 from littlehorse.model import ListNodeRunsRequest, ListTaskRunsRequest, ListVariablesRequest, WfRunId
 from littlehorse.testing import Server
-from tests.durable import masked_programs as programs
+from tests.durable.activation import masked_programs as programs
+from tests.durable.activation.masked_programs import SECRET
 from tests.durable.background_workers import served
-from tests.durable.masked_programs import SECRET
 
 PROGRAMS = [*programs.RELEASED, programs.classes, programs.closures]
 

@@ -7,8 +7,9 @@ import pytest
 
 from littlehorse.client import InvalidRequest, RunFailed
 from littlehorse.durable.compiler import CompileError, compile_workflow
-from tests.durable.compiler.sources import main_with, module_of
-from tests.durable.compiler.test_runs import result_of
+from tests.durable.simulated.runs import simulate
+from tests.durable.simulated.workers import Mode
+from tests.durable.values.modules import main_with, module_of, result_of
 
 pytestmark = pytest.mark.anyio
 
@@ -93,7 +94,6 @@ def module_with(body: str, annotation: str, folder: Path, made: str = "None", pa
             "try: return repr(await make())\nexcept Exception: return ''",
             "Private would be another value",
         ),
-        ("int", "1", "try: raise Declined()\nexcept Declined as it: return f'{it.limit}'", "not kept Declined.limit"),
         ("tuple[int, Mail]", "1, Urgent('a')", "return repr(await make())", "Urgent would arrive as Mail"),
     ],
 )
@@ -124,16 +124,30 @@ async def test_constructors_and_validators_may_normalise_and_check(tmp_path: Pat
 
 
 @pytest.mark.parametrize(
-    ("body", "reason"),
+    "body",
     [
-        ("user = User()\nuser.name = 'B'", "may change name"),
-        ("scaled = Scaled(n=1)\nscaled.n += 1", "may change n"),
-        ("total = Sum()\ntotal.parts.append(1)", "may change parts"),
-        ("return str(Cached(1).get())", "its constructor sets twice"),
-        ("await patch(User(age=1))", "patch asks which fields of a model were set"),
-        ("return User(age=1).changes()", "changes asks which fields of a model were set"),
+        "value = User()\nvalue.name = 'B'",
+        "value = Scaled(n=1)\nvalue.n += 1",
+        "value = Sum()\nvalue.parts.append(1)",
+        "value = Cached(1)",
+        "value = User(age=1)",
+        "value = Declined()",
     ],
 )
-def test_what_the_text_shows_is_refused(body: str, reason: str, tmp_path: Path) -> None:
-    with pytest.raises(CompileError, match=reason):
-        compile_workflow(module_with(body, "int", tmp_path).main)
+async def test_a_run_keeps_a_record_without_running_its_code(body: str, tmp_path: Path) -> None:
+    body += "\nawait make()\nreturn f'{vars(value)} {value.changes() if isinstance(value, User) else None}'"
+    workflow = module_with(body, "int", tmp_path, "1").main
+    assert simulate(workflow, mode=Mode.RELOADED) == await workflow()
+
+
+@pytest.mark.parametrize(
+    ("body", "name"),
+    [
+        ("await patch(User(age=1))", "patch"),
+        ("return (await make()).changes()", "main"),
+        ("return str((await make()).model_dump(exclude_unset=True))", "main"),
+    ],
+)
+def test_code_that_asks_a_passed_model_for_its_set_fields_is_refused(body: str, name: str, tmp_path: Path) -> None:
+    with pytest.raises(CompileError, match=f"{name} asks which fields of a model were set"):
+        compile_workflow(module_with(body, "User", tmp_path).main)
