@@ -27,7 +27,7 @@ from littlehorse.utils import sendable
 from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationHost, CannotExecute
-from littlehorse.worker.calling.exception_details import describe
+from littlehorse.worker.calling.exception_details import describe, without_native_values
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.failover import UNREACHABLE_CODES
@@ -108,7 +108,7 @@ async def _execute(
         result = await task.call(arguments, threads, attempt)
     except BusinessException as exception:
         _log.about(scheduled_task).info("it raised the business exception %s", exception.exception_name)
-        return _with_details(_report_exception(scheduled_task, exception), exception)
+        return _with_details(scheduled_task, _report_exception(scheduled_task, exception), exception)
     except ReportTooLarge:  # the result of a checkpoint; a retry would only repeat its work
         return _failure(scheduled_task, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
     except GeneratorExit:
@@ -119,7 +119,9 @@ async def _execute(
         is_cancelled = current is not None and current.cancelling() and not isinstance(error, BaseExceptionGroup)
         if attempt.is_interrupted or is_cancelled:
             raise
-        return _with_details(_failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR), error)
+        return _with_details(
+            scheduled_task, _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR), error
+        )
 
     report = new_report(scheduled_task)
     try:
@@ -130,10 +132,11 @@ async def _execute(
     return report
 
 
-def _with_details(report: ReportTaskRun, error: BaseException) -> ReportTaskRun:
+def _with_details(task: ScheduledTask, report: ReportTaskRun, error: BaseException) -> ReportTaskRun:
     """Adds the classes, the text and the attributes of an exception, in a field that other servers ignore."""
     cause = error.__cause__
-    report.MergeFromString(cause.details if isinstance(cause, RemoteTraceback) else describe(error))
+    details = cause.details if isinstance(cause, RemoteTraceback) else describe(error)
+    report.MergeFromString(without_native_values(details) if any(it.masked for it in task.variables) else details)
     return report
 
 

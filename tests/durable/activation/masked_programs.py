@@ -22,6 +22,10 @@ class Order:
     id: str
     card: str = ""
 
+    @classmethod
+    def of(cls, id: str) -> "Order":
+        return cls(id)
+
     def label(self) -> str:
         return f"order {self.id}"
 
@@ -43,6 +47,13 @@ async def token() -> str:
 @task
 async def refuse(value: str) -> None:
     raise Refused("no")
+
+
+@task
+async def refuse_key(key: bytes) -> None:
+    error = Refused("no key")
+    vars(error)["key"] = key
+    raise error
 
 
 def shout(text: str) -> str:
@@ -163,6 +174,8 @@ async def failing(secret: str, plain: str) -> int:
             raise Refused("no number") from error
     if plain == "task":
         await refuse(secret)
+    if plain == "bytes":
+        await refuse_key(secret.encode())
     raise Refused(f"not {plain}")
 
 
@@ -190,6 +203,7 @@ async def classes(secret: str, plain: str) -> str:
     hidden_session = Session(plain)
     async with hidden_session:
         hidden_session.keep(secret)
+    await look("hidden", Order.of(secret).id)
     hidden_outer = {"inner": (hidden_inner := [])}
     hidden_outer["inner"].append(secret)
     await look("hidden", str(hidden_inner))

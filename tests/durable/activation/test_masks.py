@@ -61,6 +61,7 @@ def test_masks_follow_the_data(client: Client, program: Any) -> None:
         ("library", "ValueError: *****"),
         ("cause", "Refused: no number"),
         ("task", "Refused: no"),
+        ("bytes", "Refused: no key"),
         ("plain", "Refused: not plain"),
     ],
 )

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.cli import main
+from littlehorse.cli.main import main
 from littlehorse.client import Client, Run
 from littlehorse.durable import receive, task, workflow
 from littlehorse.model import VariableType

@@ -92,7 +92,12 @@ async def test_a_task_of_another_program_gets_the_types_of_the_contract(tmp_path
             "await show((await make()).astimezone(WEST))",
             "show: it would arrive in UTC",
         ),
-        ("dict[str, datetime]", "{}", "await child({'a': datetime.now(WEST)})", "child: it would arrive in UTC"),
+        (
+            "dict[str, datetime]",
+            "{}",
+            "await child({'a': datetime.now(WEST)})",
+            r"child, at \['a'\]: it would arrive in UTC",
+        ),
         ("datetime | None", "EVENING", "repr(await make())", "has another time zone"),
         ("list[datetime]", "[datetime(2026, 3, 1)]", "repr(await make())", "has no time zone"),
         ("Visit", "Visit(datetime.now(ZoneInfo('Asia/Tokyo')))", "repr(await make())", "only the offset"),
@@ -142,10 +147,12 @@ async def child(a: float, b: Visit, c: str) -> float:
     await show(a, 1, [repr((a, b, c))], b, [], Decimal(1))
     return len(repr((a, b, c)))
 """
+    source += "@workflow\nasync def whole() -> tuple[list[float], Visit]: return [1], Visit(EVENING, 2)\n"
     body = """
         numbers = [1, 2.5]
         text = await show(2, True, (Stage.NEW,), Visit(EVENING, 2), numbers, sum(Decimal(n) for n in numbers[:0]))
         text += await mixed({"a": [1, {"b": text[:1]}], "c": Decimal(text[1]).is_zero(), "d": divmod(3, 2)[0]})
+        text += repr(await whole())
         return f"{text} {numbers} {await make(3)} {await visit()} {await child(1, Visit(EVENING, 2), Stage.NEW)}"
     """
     workflow = module_of(RECORDS + DEFINITIONS + source + main_with(body, "", "str"), tmp_path).main

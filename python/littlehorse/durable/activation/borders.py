@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import contextlib
 import contextvars
 import functools
 import inspect
 import json
 import math
 import typing
-from collections.abc import Iterator
 from datetime import UTC, datetime
 from types import CodeType, NoneType, TracebackType
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
 from littlehorse.durable.activation.masks import MASK, Masks
@@ -41,6 +39,7 @@ from littlehorse.durable.values.contents import form_name, read_data, recipient
 from littlehorse.durable.values.failures import failure_of, failure_of_class
 from littlehorse.durable.values.losses import Unstorable
 from littlehorse.durable.values.passing import Passage, is_checked
+from littlehorse.durable.values.unions import members_of
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, UTActionTrigger, VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
@@ -50,25 +49,32 @@ from littlehorse.utils import extract_value
 from littlehorse.values.converter import codec_for, json_text
 from littlehorse.values.converter.codec import keeps_integers
 from littlehorse.values.converter.json_values import to_json_value
-from littlehorse.values.converter.type_hints import to_typed_value, value_reader
+from littlehorse.values.converter.type_hints import to_typed_value, type_definition, value_reader, value_writer
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
 
 _LAST_MILLISECOND = 253_402_300_799_000
 """The end of the year 9999, which stands for any later time."""
 
 _passage = functools.lru_cache(maxsize=4096)(Passage)
+_writer = functools.lru_cache(maxsize=4096)(lambda annotation: value_writer(annotation, type_definition(annotation)))
 _reader = functools.lru_cache(maxsize=4096)(value_reader)
 
 
-@contextlib.contextmanager
-def _converting(what: str, is_masked: bool) -> Iterator[None]:
+class _Converting(NamedTuple):
     """Ends the run for a value that cannot cross its border, since Python would not have raised anything."""
-    try:
-        yield
-    except (SerdeException, TypeError, ValueError, RecursionError) as error:
-        if is_masked:
-            raise Fault(f"{what}: {MASK}") from None
-        raise Fault(str(error) if isinstance(error, Unstorable) else f"{what}: {error}") from error
+
+    what: str
+    is_masked: bool
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, cls: object, error: BaseException | None, traceback: object) -> None:
+        if not isinstance(error, (SerdeException, TypeError, ValueError, RecursionError)):
+            return
+        if self.is_masked:
+            raise Fault(f"{self.what}: {MASK}") from None
+        raise Fault(str(error) if isinstance(error, Unstorable) else f"{self.what}: {error}") from error
 
 
 def json_data(value: VariableValue) -> Any:
@@ -91,7 +97,9 @@ def read_value(value: VariableValue, annotation: Any, what: str, is_masked: bool
     """Returns an input or a result as a value of its annotation. Raises Fault."""
     if annotation in (None, NoneType):
         return None
-    with _converting(f"{what} is not a valid {getattr(annotation, '__name__', annotation)}", is_masked):
+    if value.HasField("int") and float in members_of(annotation):  # the result of a child keeps its class
+        return value.int
+    with _Converting(f"{what} is not a valid {getattr(annotation, '__name__', annotation)}", is_masked):
         context = contextvars.copy_context()
         context.run(keeps_integers.set, True)
         return context.run(codec_for(annotation).read if is_checked(annotation) else _reader(annotation), value)
@@ -104,7 +112,7 @@ def result_argument(value: Any, definition: Definition, is_masked: bool) -> Vari
         return argument(VariableValue(), is_masked)
     if annotation in (None, NoneType):
         raise Fault(f"{what} is declared as None, but is a {type(value).__qualname__}: change the annotation")
-    with _converting(f"{what} cannot be stored", is_masked):
+    with _Converting(f"{what} cannot be stored", is_masked):
         _passage(annotation, what).check_json(value)
         codec = codec_for(annotation)
         data = {WRAPPER: value} if isinstance(codec, UnionCodec) and not codec.stands_alone else value
@@ -114,7 +122,7 @@ def result_argument(value: Any, definition: Definition, is_masked: bool) -> Vari
 @functools.lru_cache(maxsize=4096)
 def signature_of(definition: Definition) -> inspect.Signature:
     """Returns the signature that the arguments of a call are bound to."""
-    kinds = type(inspect.Parameter.KEYWORD_ONLY)
+    kinds: Any = type(inspect.Parameter.KEYWORD_ONLY)
     parameters = (
         inspect.Parameter(name, kinds(kind), default=default[0] if default else inspect.Parameter.empty)
         for name, kind, _, _, *default in definition.parameters
@@ -188,7 +196,7 @@ class Borders:
             arguments = Node(external_event={})
         elif call.kind in (EMIT, SEND):
             is_masked = self.masks.hides_argument(node, "content", given[0])
-            with _converting(f"the event {name} cannot be stored", is_masked):
+            with _Converting(f"the event {name} cannot be stored", is_masked):
                 is_native = isinstance(given[0], (bytes, datetime))
                 content = to_typed_value(given[0], TypeDefinition()) if is_native else json_value(given[0])
             arguments = Node(throw_event={"content": argument(content, is_masked)})
@@ -211,14 +219,16 @@ class Borders:
                 raise TypeError(f"{definition.__name__}() {error}") from None
             bound.apply_defaults()
             values = bound.arguments.values()
-        inputs = {}
+        inputs, is_external = {}, definition.kind == TASK and definition.name in self._program.facts["external"]
         for (name, _, stored, annotation, *_), value in zip(definition.parameters, values, strict=True):
             what, is_masked = (
                 f"the parameter {name} of {definition.__name__}",
                 self.masks.hides_argument(node, name, value),
             )
-            with _converting(f"{what} cannot be stored", is_masked):
-                inputs[stored] = argument(_passage(annotation, what).send(value), is_masked)
+            with _Converting(f"{what} cannot be stored", is_masked):
+                # Another program may read the contract's values in any way, so nothing counts as a loss.
+                write = _writer(annotation) if is_external else _passage(annotation, what).send
+                inputs[stored] = argument(write(value), is_masked)
         return inputs
 
     def _user_task(self, node: str, user: Any, group: Any, notes: Any, delay: Any, successor: Any) -> Node:
@@ -266,5 +276,4 @@ class Borders:
 def _node_index(program: Program) -> dict[tuple[str, str | None, int | None], str]:
     """Returns the nodes by kind, target and place. The place -1 stands for any."""
     nodes = sorted(program.facts["nodes"].items())
-    index = {(node["kind"], node["target"], place): name for name, node in nodes for place in (-1, node["place"])}
-    return index
+    return {(node["kind"], node["target"], place): name for name, node in nodes for place in (-1, node["place"])}

@@ -147,7 +147,7 @@ class ExceptionReader:
 
     def _object(self, cls: Any, attributes: dict[str, Any], part: Any, what: str) -> Any:
         if cls is not None and issubclass(cls, tuple) and is_record(cls):
-            return tuple.__new__(cls, map(attributes.__getitem__, cls._fields))  # type: ignore[attr-defined]
+            return tuple.__new__(cls, map(attributes.__getitem__, cls._fields))
         if cls is None or (is_installed(cls) and not is_record(cls)) or self._program.shape_of(cls) is not INSTANCE:
             return _copy(part, what, **{name: it for name, it in attributes.items() if not name.startswith("_")})
         assert INSTANCE.fill is not None

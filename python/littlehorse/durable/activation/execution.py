@@ -30,7 +30,6 @@ from littlehorse.durable.activation.unstorable import require_storable
 from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import (
-    CHILD,
     TASK,
 )
 from littlehorse.durable.machine.scope import Fault, scope
@@ -130,7 +129,7 @@ class _Activation:
         if self._state.heap.lost and not is_over:
             require_storable(self._state)
         is_resting = len(loop.operations) < _INSPECTED_MAX and all(
-            each.kind not in (TASK, CHILD) for each in loop.operations.values()
+            each.kind != TASK for each in loop.operations.values()
         )
         shown = None if self._request.is_rescued else rows
         result = ActivationResult(

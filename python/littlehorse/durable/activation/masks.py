@@ -6,10 +6,10 @@
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import itertools
 import logging
 import re
+import zlib
 from collections.abc import Iterable, Iterator
 from typing import Any
 
@@ -38,8 +38,8 @@ _TEXTS_MAX = 32
 """Number of masked texts that a run recognises. Each takes a pass over each value."""
 
 _TEXT = re.compile(r'"((?:[^"\\]|\\.)*+)"(:?)')
-_TEXT_LENGTH_MIN = 12
-"""Length from which a text does not occur by chance."""
+_TEXT_LENGTHS = range(12, 4_096)
+"""A shorter text may occur by chance, and a longer one is slow to find."""
 
 
 def _json(value: Any) -> str:
@@ -54,12 +54,13 @@ def _json(value: Any) -> str:
 
 
 def _fingerprint(text: str) -> list[Any]:
-    return [text[:2], len(text), hashlib.sha256(text.encode(errors="replace")).hexdigest()[:8]]
+    """Returns what recognises a text without showing it: its first and last character, its length and a checksum."""
+    return [text[0], text[-1], len(text), zlib.crc32(text.encode(errors="replace"))]
 
 
 def _occurs(fingerprint: list[Any], text: str) -> bool:
-    start, length, _ = fingerprint
-    found = re.finditer(f"(?={re.escape(start)})", text)
+    first, last, length, _ = fingerprint
+    found = re.finditer(f"{re.escape(first)}(?=.{{{length - 2}}}{re.escape(last)})", text)
     return any(_fingerprint(text[it.start() : it.start() + length]) == fingerprint for it in found)
 
 
@@ -86,7 +87,7 @@ class Masks:
         self._notes |= {"masked": sorted(self._sources), "masked_in": self._program.bundle.code_digest}
 
     def _add_texts(self, value: Any) -> None:
-        texts = (it[1] for it in _TEXT.finditer(_json(value)) if len(it[1]) >= _TEXT_LENGTH_MIN and not it[2])
+        texts = (it[1] for it in _TEXT.finditer(_json(value)) if len(it[1]) in _TEXT_LENGTHS and not it[2])
         known = self._notes.setdefault("texts", [])
         new = (it for it in map(_fingerprint, texts) if it not in known)
         known += itertools.islice(new, _TEXTS_MAX - len(known))
@@ -106,7 +107,8 @@ class Masks:
     def on_outcome(self, outcome: OperationOutcome) -> None:
         """Records what an operation has given."""
         if not outcome.is_masked:
-            return self.on_public(outcome.value)
+            self.on_public(outcome.value)
+            return
         nodes = self._program.facts["nodes"]
         node = next((name for name, it in nodes.items() if outcome.node_name in (name, it["awaited"])), None)
         if outcome.kind == OperationOutcome.FINISHED:
@@ -170,7 +172,7 @@ class Masks:
 
 
 def shown_values(bundle: Bundle, tasks: Iterable[Any]) -> Iterator[str]:
-    """Describes each place at which a value that is declared as masked goes to something that people read (01/MSK-3)."""
+    """Describes each place at which a value that is declared as masked goes to what people read (01/MSK-3)."""
     results = {task.name for task in tasks if RESULT in task.options.masked}
     for name, node in bundle.code["nodes"].items():
         calls = bundle.lines["flows"]["arguments"].get(f"#{node['place']}", {}) if node["kind"] in _READ else {}

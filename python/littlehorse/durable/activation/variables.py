@@ -36,7 +36,13 @@ SMALL_PARTS_MAX = 1_000
 _CREDIT = 2_000
 """Number of items and fields of large variables that each activation pays for showing."""
 
-_BYTES_MAX = 2 << 20
+_DEBT_MAX = 300_000
+"""Number of them that a run may show before it has paid for them."""
+
+_VALUE_BYTES_MAX = 3_000_000
+"""Size from which a variable is only described. The server accepts 3 MiB."""
+
+_BYTES_MAX = 12 << 20
 """Size of the variables of one activation from which further ones are only described."""
 
 _DEPTH_MAX = 32
@@ -72,7 +78,7 @@ class _Rendering:
             return {str(self._key(key, around)): self.data(item, around) for key, item in dict.items(value)}
         for base in (list, tuple, collections.deque, set, frozenset):
             if issubclass(cls, base):
-                items = [self.data(item, around) for item in base.__iter__(value)]  # type: ignore[attr-defined]
+                items = [self.data(item, around) for item in base.__iter__(value)]
                 return sorted(items, key=repr) if base in (set, frozenset) else items
         return self.data(self._simpler(value), around)
 
@@ -90,7 +96,7 @@ class _Rendering:
             return f"<function {value.__name__}>" if cls is FunctionType else f"<{cls.__name__}>"
         for base in () if issubclass(cls, enum.Enum) else (str, int, float):
             if issubclass(cls, base):
-                return base.__getnewargs__(value)[0]  # type: ignore[attr-defined]
+                return base.__getnewargs__(value)[0]
         try:
             data = to_json_step(value)
         except Exception:  # it has no attributes, or the serializer of a model has failed
@@ -146,36 +152,36 @@ class Variables:
     ) -> list[ActivationVariable]:
         """Returns the variables that changed rows belong to; all of them without rows.
 
-        A large value that changes in place is shown only when the run rests or ends, and described until then.
+        A large value that changes in place is only described until the run rests or ends, and then too if the run has
+        shown too many of them: each is a copy in its history.
         """
-        state, found, total = self._state, [], 0
-        withheld: list[str] = state.notes.get("withheld", [])
-        credit = state.notes.get("credit", 0) + _CREDIT
+        notes, found, total = self._state.notes, [], 0
+        withheld: set[str] = set(notes.pop("withheld", ()))
+        debt = max(notes.pop("debt", 0) - _CREDIT, 0)
         for stored, name in self._facts["variables"].items():
-            entry = state.heap.by_id.get(id(cells.get(name)))
+            entry = self._state.heap.by_id.get(id(cells.get(name)))
             if entry is None or (name not in withheld and rows is not None and not self._is_changed(name, entry, rows)):
                 continue
-            is_free = rows is None or entry.number in rows or is_last or name in self._facts["searchable"]
-            if name in withheld and not (is_free or is_resting):
+            is_searchable = name in self._facts["searchable"]
+            is_free = rows is None or entry.number in rows or is_last or is_searchable
+            is_due = is_free or (is_resting and debt < _DEBT_MAX)
+            if name in withheld and not is_due:
                 continue
-            size = self._measure(name, entry, None if is_free else credit if is_resting else SMALL_PARTS_MAX)
+            size = self._measure(name, entry, None if is_due else SMALL_PARTS_MAX)
             value = next(iter(gc.get_referents(entry.value)), None)
-            if size is None and name in withheld:
-                continue
-            credit -= 0 if is_free or size is None or size <= SMALL_PARTS_MAX else size
-            withheld = [each for each in withheld if each != name] + [name] * (size is None)
-            shown = (
-                _described(value, "shown when the run waits or ends") if size is None else self.value_of(name, value)
-            )
-            if total + shown.ByteSize() > _BYTES_MAX and name not in self._facts["searchable"]:
+            if size is None:
+                shown = _described(value, "shown when the run waits or ends")
+                withheld.add(name)
+            else:
+                shown = self.value_of(name, value)
+                withheld.discard(name)
+                debt += 0 if is_free or size <= SMALL_PARTS_MAX else size
+            if shown.ByteSize() > min(_VALUE_BYTES_MAX, _BYTES_MAX - total * (not is_searchable)):
                 shown = _described(value, "too large to show")
             total += shown.ByteSize()
-            found.append(
-                ActivationVariable(name=stored, value=shown, is_masked=self._masks.hides_variable(name, value))
-            )
-        state.notes.pop("withheld", None)
-        state.notes.pop("credit", None)
-        state.notes |= {"withheld": withheld, "credit": credit} if withheld else {}
+            is_masked = self._masks.hides_variable(name, value)
+            found.append(ActivationVariable(name=stored, value=shown, is_masked=is_masked))
+        notes |= {key: each for key, each in (("withheld", sorted(withheld)), ("debt", debt)) if each}
         return found
 
     def _is_changed(self, name: str, entry: Any, rows: Rows) -> bool:

@@ -8,8 +8,9 @@
 | `flow.py` | finds which of them can follow which, for the diagram |
 | `derivation.py`, `derived_calls.py`, `library_effects.py` | find which values derive from which, for masks |
 | `lowering/` | rewrites coroutines and generators into blocks |
-| `graph.py`, `interfaces.py`, `guessed_types.py`, `source_map.py` | build the WfSpec, its variables, events and forms, and its source |
+| `graph.py`, `interfaces.py`, `source_map.py` | build the WfSpec, its variables, events and forms, and its source |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
+| `guessed_types.py` | gives the variables their declared types |
 | `bundling.py` | writes the frozen code |
 """
 
@@ -94,6 +95,7 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
     inputs = {input_name(each): each.annotation for each in definition.signature.parameters.values()}
     source.signature = signature_text(inputs, definition.signature.return_annotation)
     mark_returns(main.tree)
+    facts["external"] = sorted(it.name for it in freezer.definitions.values() if getattr(it, "is_external", False))
     bundle = Bundling(freezer, sites).bundle(graph, facts)
     bundle.lines["flows"] = derivation.data()
     graph.finish(bundle.code_digest, bundle.data_digest)

@@ -41,7 +41,7 @@ _DISPLAYS = (ast.List, ast.Set, ast.Dict, ast.ListComp, ast.SetComp, ast.DictCom
 class Derivation(Calls):
     """The sources of one workflow's values. Create it before the code is lowered.
 
-    A source is the name of a variable, `TARGET#PLACE` for the result of an operation, or that after `!` for its failure.
+    A source is the name of a variable, `TARGET#PLACE` for the result of an operation, or that after `!` for a failure.
     """
 
     def __init__(self, freezer: Freezer, function: Any, variables: Iterable[str]) -> None:
@@ -158,7 +158,7 @@ class Derivation(Calls):
                 subject = self._value(node.subject)
                 for pattern in (it for case in node.cases for it in ast.walk(case.pattern)):
                     subject |= self._read(pattern, subject)
-                    self._add(self._variable(getattr(pattern, "name", None) or getattr(pattern, "rest", "")), subject)
+                    self._add(self._variable(getattr(pattern, "name", "") or getattr(pattern, "rest", "")), subject)
             case ast.FunctionDef() | ast.AsyncFunctionDef():
                 value = self._value(node)
                 for decorator in reversed(node.decorator_list):
@@ -207,18 +207,12 @@ class Derivation(Calls):
     def _value(self, node: Any) -> Value:
         if node is None or isinstance(node, ast.Constant):
             return set()
-        is_static = static_value(node) is not UNKNOWN
-        value = self._constant(node, static_value(node)) if is_static else self._expression(node)
-        if (
-            is_static
-            and isinstance(node, ast.Attribute)
-            and (methods := self._bound(node, self._value(node.value), node.attr))
-        ):
-            value = (
-                methods
-                if isinstance(static_value(node.value), type) and not is_installed(static_value(node.value))
-                else value
-            )
+        known, owner = static_value(node), static_value(node.value) if isinstance(node, ast.Attribute) else None
+        is_frozen = isinstance(owner, type) and not is_installed(owner)
+        if known is UNKNOWN or (inspect.isroutine(known) and is_frozen and self._methods[node.attr]):
+            value = self._expression(node)
+        else:
+            value = self._constant(node, known)
         for line in {self._line, getattr(node, "lineno", self._line)}:
             self._lines[f"{self._file}:{line}"] |= value
         return value

@@ -1,4 +1,4 @@
-"""Defines the types that annotations stand for. In WfSpecs of earlier releases, they determine the stored form of values.
+"""Defines the types that annotations stand for. For WfSpecs of earlier releases, they determine stored forms.
 
 Values have the form that `littlehorse.values.converter` gives them inside JSON, so that tasks read them directly.
 As for type checkers, a `float` may be an `int`, and an `int` a `bool`: each value keeps its own class.

@@ -30,7 +30,7 @@ def read_value(text: str, declared: TypeDefinition, struct_defs: StructDefs | No
 
 
 def _untyped(text: str) -> VariableValue:
-    """Parses text as the first type that it fits. The server checks a variable without a type as JSON_OBJ (01/TYP-2)."""
+    """Parses text as the first type that it fits. The server checks an untyped variable as JSON_OBJ (01/TYP-2)."""
     if kind := {"{": "JSON_OBJ", "[": "JSON_ARR"}.get(trimmed(text)[:1]):
         return _primitive(text, getattr(VariableType, kind))
     for each in (VariableType.BOOL, VariableType.INT, VariableType.DOUBLE):

@@ -78,7 +78,7 @@ TEXT_FORMS: dict[str, tuple[type, Callable[[Any], str], Callable[[str], Any]]] =
     "uuid": (UUID, str, UUID),
     "path": (pathlib.PurePath, str, pathlib.Path),
 }
-CONTAINERS: dict[str, type] = {cls.__name__: cls for cls in (list, tuple, set, frozenset, dict)}
+CONTAINERS: dict[str, Any] = {cls.__name__: cls for cls in (list, tuple, set, frozenset, dict)}
 
 
 class _TooLarge(Exception):

@@ -11,7 +11,7 @@ from littlehorse.connection.admin.admin_pb2 import ExceptionDetails, ReportExten
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, TASK_FRAMES, new_failure
 from littlehorse.exceptions import LHTaskException
 from littlehorse.utils import sendable
-from littlehorse.worker.calling.exception_data import classes_of, exception_data, text_of
+from littlehorse.worker.calling.exception_data import MISSING, classes_of, exception_data, text_of
 from littlehorse.worker.reports import truncate_text
 
 _DETAILS_BYTES_MAX = 31 * 1024
@@ -45,6 +45,21 @@ def fields_of(
     sent |= {"content"} if isinstance(error, LHTaskException) else set()
     data = exception_data(error, sent, _DETAILS_BYTES_MAX - used_bytes - len(json.dumps(fields)), has_causes)
     return fields | {EXCEPTION_DATA: data} if data else fields
+
+
+def without_native_values(described: bytes) -> bytes:
+    """Removes bytes and times from a description, because the server cannot recognise masked inputs in these forms."""
+
+    def cleared(part: Any) -> Any:
+        if isinstance(part, list):
+            return MISSING if part[:1] in (["bytes"], ["datetime"]) else list(map(cleared, part))
+        return {name: cleared(each) for name, each in part.items()} if isinstance(part, dict) else part
+
+    extension = ReportExtension.FromString(described)
+    fields = json.loads(extension.exception.fields or "{}")
+    if EXCEPTION_DATA in fields:
+        extension.exception.fields = json.dumps(fields | {EXCEPTION_DATA: cleared(fields[EXCEPTION_DATA])})
+    return extension.SerializeToString()
 
 
 def _frames(error: BaseException) -> str:
