@@ -36,13 +36,14 @@ from littlehorse.worker.task_definition import input_name
 
 ENTRYPOINT, START = "entrypoint", ENTRY
 
-_HAND_BACKS_MAX = 20
+_HAND_BACKS_MAX = 50
 """Number of retries of an activation after which the next one gets a NodeRun of its own."""
 
 _DRAWN_EDGES_MAX = 4_000
 """Number of edges of a diagram, of which the shortest are kept. Consecutive conditions need quadratically many."""
 
-_HAND_BACK_DELAY = Backoff(initial=0.05, multiplier=2, maximum=30)
+_HAND_BACK_DELAY = Backoff(initial=0.05, multiplier=1.2, maximum=10)
+"""It grows slowly, because an activation must pass all waiting polls of the workers that cannot execute it."""
 _MARKS = {
     CHILD: [],
     HANDLE: [names.AWAITED, names.REPEATED],

@@ -378,7 +378,10 @@ impl Leader {
         let class = admission_class(&pending.command);
         let is_overloaded = class == AdmissionClass::Run
             && (core.exceeds_memory_by(limits::OVERSIZE_REFUSE_DIVISOR) || !self.admits_new_run(core));
-        let level = self.load.admission_level(pending.bytes, core.run_memory_limit(), is_overloaded);
+        // A tree that arrives from another shard may be larger than the queue, and stays frozen until it is admitted.
+        let bytes =
+            if class == AdmissionClass::Removal { pending.bytes.min(limits::BATCH_BYTES) } else { pending.bytes };
+        let level = self.load.admission_level(bytes, core.run_memory_limit(), is_overloaded);
         if let Some(error) = check_admission(&pending.command, class, level, core.parts.disk_space.get())
             && let Some(reply) = pending.reply.take()
         {
