@@ -13,8 +13,9 @@ import pytest
 from littlehorse.cli.main import main
 from littlehorse.client import Client, Run
 from littlehorse.durable import receive, task, workflow
-from littlehorse.model import VariableType
+from littlehorse.model import TypeDefinition, VariableType
 from littlehorse.testing import Server
+from littlehorse.values.readers.variables import read_value
 from tests.durable.background_workers import served
 
 MIDNIGHT = datetime(2026, 1, 1, tzinfo=UTC)
@@ -106,3 +107,10 @@ def test_a_correction_gets_the_class_of_the_present_value(client: Client) -> Non
     run.send_event("go")
     expected = 5, "7", date(2027, 3, 4), Size.LARGE, line, Decimal("2.25"), True, 0.5, False, True
     assert run.result(timeout=60) == repr(expected)
+
+
+@pytest.mark.parametrize(
+    ("text", "field"), [("5", "int"), ("0.5", "double"), ("true", "bool"), ("[1]", "json_arr"), ("five", "str")]
+)
+def test_text_for_a_local_without_a_value_gets_the_type_that_it_fits(text: str, field: str) -> None:
+    assert read_value(text, TypeDefinition()).HasField(field)
