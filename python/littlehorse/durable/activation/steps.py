@@ -36,7 +36,7 @@ OPERATIONS_MAX = 100_000
 WAITS_MAX = 30_000
 """Maximum number of them that are neither, since each has a thread from its start. 10,000 branches can have three."""
 
-_ARGUMENTS_BYTES_MAX = 1 << 20
+_ARGUMENTS_BYTES_MAX = 16 << 20
 """Size of the arguments of one activation from which further tasks and child runs begin later."""
 
 _NEW_THREADS_MAX = 20
@@ -140,7 +140,7 @@ class Steps:
                 queued.append(operation)
                 continue
             begun[operation.kind] += 1
-            size += len(operation.arguments)
+            size += len(operation.arguments) if operation.kind in limits else 0  # their end starts the next ones
             self._enter(operation)
         if begun.total() - begun[TASK] - begun[CHILD] > WAITS_MAX:
             raise Fault(f"A run can wait for {WAITS_MAX:,} timers and events at a time: use each()")

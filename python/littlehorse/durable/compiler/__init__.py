@@ -8,7 +8,7 @@
 | `flow.py` | finds which of them can follow which, for the diagram |
 | `derivation.py`, `derived_calls.py`, `library_effects.py` | find which values derive from which, for masks |
 | `lowering/` | rewrites coroutines and generators into blocks |
-| `graph.py`, `interfaces.py`, `source_map.py` | build the WfSpec, its variables, events and forms, and its source |
+| `graph.py`, `interfaces.py`, `source_map.py` | build the WfSpec with its interfaces and source |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
 | `guessed_types.py` | gives the variables their declared types |
 | `bundling.py` | writes the frozen code |

@@ -32,7 +32,9 @@ def unset_fields_refusal(functions: Iterable[Any], annotations: Iterable[Any]) -
         classes += [part for part in list(parts) if part not in classes]
     models = [each for each in classes if is_pydantic_model(each)]
     own = (vars(base) for model in models for base in model.__mro__ if not base.__module__.startswith("pydantic"))
-    asking = _ASKING | {name for members in own for name, it in members.items() if _ASKING.intersection(_names(it))}
+    asking = _ASKING | {
+        name for members in own for name, it in list(members.items()) if _ASKING.intersection(_names(it))
+    }
     for function in functions if models else ():
         if asking.intersection(_names(function)):
             return (
