@@ -184,10 +184,10 @@ def _types(freezer: Freezer, annotations: dict[str, Any]) -> dict[str, Any]:
 
 def _lower(freezer: Freezer, places: Places, main: Unit | None) -> dict[tuple[Blocks, int], Place]:
     """Lowers the user's code, and returns the places of its awaits."""
-    sites = {}
+    sites: dict[tuple[Blocks, int], Place] = {}
     for unit in (each for each in freezer.units if each.tree is not None and not each.is_library):
         refuse = partial(lambda unit, reason, node: freezer.refuse(reason, unit, node.lineno), unit)
-        lowering = Lowering(refuse, main and main.tree, False)
+        lowering = Lowering(refuse, main.tree if main else None, False)
         lowering.visit(unit.tree)
         for function in lowering.functions:
             sites |= {(function, pc): places.add_site(unit, function, site) for pc, site in function.sites.items()}

@@ -187,8 +187,8 @@ class Freezer:
 
     def _make_live(self, unit: Unit) -> Unit:
         value, variable = unit.value, unit.variable
-        if isinstance(value, type) and globals_of(value.__module__).get(value.__qualname__) is value:
-            variable = Global(globals_of(value.__module__), value.__qualname__)
+        if isinstance(value, type) and (own := Global(globals_of(value.__module__), value.__qualname__)).value is value:
+            variable = own
         if variable is None:
             module, name = getattr(value, "__module__", ""), getattr(value, "__qualname__", type(value).__name__)
         else:

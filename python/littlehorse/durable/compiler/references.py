@@ -190,7 +190,7 @@ class References(Scoped):
             return node
         variables = [it for it in node.found_ if it.name not in vars(self.scopes[-1][0])["imports_"]]
         read = ast.copy_location(ast.Name("", ast.Load()), node)
-        assignments = [
+        assignments: list[ast.stmt] = [
             ast.Assign([ast.Name(it.name, ast.Store())], self._bind(read, it._replace(name=f"{it.name}__imported")))
             for it in variables
         ]

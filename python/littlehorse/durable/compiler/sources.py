@@ -197,7 +197,8 @@ class Project:
     def family(self, cls: type) -> Iterator[type]:
         """Yields a class, and the project's classes that derive from it."""
         yield cls
-        for each in filter(self.has_class, type.__subclasses__(cls)):
+        subclasses: list[type] = type.__subclasses__(cls)
+        for each in filter(self.has_class, subclasses):
             yield from self.family(each)
 
 
