@@ -1,6 +1,7 @@
 """Written programs do what they do in CPython, however a worker comes by their state."""
 
 import asyncio
+import contextlib
 import hashlib
 import logging
 from collections.abc import AsyncIterator
@@ -75,8 +76,15 @@ async def leased(name: str) -> AsyncIterator[int]:
         await release(name)
 
 
+async def stubborn() -> AsyncIterator[int]:
+    while True:
+        with contextlib.suppress(GeneratorExit):
+            yield 1
+
+
 @workflow
 async def leaves_things_behind() -> int:
+    await anext(stubborn())
     async for _ in leased("abandoned"):
         break
     async for _ in leased("exhausted"):
@@ -94,4 +102,7 @@ def test_the_end_of_a_run_closes_generators_and_logs_exceptions_that_nothing_has
     with caplog.at_level(logging.ERROR, "asyncio"):
         assert simulate(leaves_things_behind, mode=mode) == len("negative -2")
     assert RELEASED == ["exhausted", "abandoned"]
-    assert [str(each.exc_info[1]) for each in caplog.records if each.exc_info] == ["negative -1"]
+    assert [str(each.exc_info[1]) for each in caplog.records if each.exc_info] == [
+        "negative -1",
+        "async generator ignored GeneratorExit",
+    ]

@@ -11,7 +11,7 @@ from tests.durable.language.cpython_tests import Adapted
 EXCLUDED_SOURCES = {
     "it reads private attributes": r"\b(?!self\b)\w+\._(?!_)[a-z]",
     "it compares the repr of a lock, queue or timeout": r"\brepr\b|\bstr\(q\)|_test_repr_or_str",
-    "it needs a real event loop": r"without_task|new_event_loop|asyncio\.run\(|slow_callback|run_coroutine",
+    "it needs a real event loop": r"without_task|new_event_loop|asyncio\.run\(|slow_callback|run_(coro|until)",
     "it depends on the garbage collector": r"\bgc\.|gc_collect|weakref",
     "docstrings are not deployed": r"__doc__",
     "it counts the frames of the library in a traceback": r"traceback\.extract_tb",
@@ -40,6 +40,7 @@ def exclusion(test: Adapted) -> str | None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize("file", cpython_tests.FILES)
 def test_the_tests_of_cpython_pass(file: str) -> None:

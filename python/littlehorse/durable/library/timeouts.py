@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from asyncio import CancelledError
 from typing import Any
 
@@ -56,8 +57,23 @@ class Timeout:
             self._when, self._state = when, "finished"
             return
         self._state = "expired"
-        if self._task.uncancel() <= self._cancels and isinstance(error, CancelledError):
+        if self._task.uncancel() > self._cancels or error is None:
+            return
+        if isinstance(error, CancelledError):
             raise TimeoutError from error
+        if sys.version_info >= (3, 13):
+            for each in (error, *(error.exceptions if isinstance(error, ExceptionGroup) else ())):
+                _name_timeout(each)
+
+
+def _name_timeout(error: Any) -> None:
+    """Puts a TimeoutError before the cancellation during which an exception was raised."""
+    while error.__context__ is not None and not isinstance(error.__context__, CancelledError):
+        error = error.__context__
+    if error.__context__ is not None:
+        reason = TimeoutError()
+        reason.__context__ = reason.__cause__ = error.__context__
+        error.__context__ = reason
 
 
 def timeout(delay: float | None, *, _place_: int | None = None) -> Timeout:

@@ -62,7 +62,7 @@ class Advance(Resumable):
                 raise
             kind, out = "return", None
         finally:
-            scope.loop.set_neglected(generator, bool(generator.blocks))
+            scope.loop.set_neglected(generator, bool(generator.blocks) and not self.is_closing)
         if kind == "await":
             return kind, out
         if self.is_closing and kind == "yield":

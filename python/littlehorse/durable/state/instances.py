@@ -48,7 +48,7 @@ _DERIVED_MEMBERS = frozenset((
 
 
 def _by_class(function: Callable[[type], T]) -> Callable[[type], T]:
-    return functools.lru_cache(maxsize=4096)(function)  # type: ignore[return-value]
+    return functools.lru_cache(maxsize=4096)(function)
 
 
 def _is_written_in_python(cls: type) -> bool:
@@ -137,7 +137,7 @@ def _fill_container(value: Any, parts: list[Any]) -> None:
 def _native_new(cls: type, *arguments: Any) -> Any:
     if any(type(each) is not _native_base(cls) for each in arguments):
         raise ValueError(f"a {cls.__name__} cannot have this content")
-    return _native_base(cls).__new__(cls, *arguments)  # type: ignore[call-overload]
+    return _native_base(cls).__new__(cls, *arguments)
 
 
 def _immutable_parts(value: Any) -> list[Any]:
