@@ -30,7 +30,7 @@ from littlehorse.model import (
 from littlehorse.testing import Server
 from littlehorse.testing.plugin import set_environment
 from littlehorse.worker import Workers
-from littlehorse.worker.former_children import FormerChildren
+from littlehorse.worker.serving.former_children import FormerChildren
 from tests.support.driver import DEADLINE_SECONDS
 
 pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]

@@ -143,7 +143,7 @@ def test_lh_deploy_shows_the_refused_line(
     assert main(["deploy", str(refused)]) == 1
     first, second = capsys.readouterr().err.splitlines()
     assert first.startswith(f"lh: {refused}:10: ")
-    assert (first.endswith("write `await` before the call"), second) == (True, "    greet(name)")
+    assert (first.endswith("put `await` before it"), second) == (True, "    greet(name)")
     config = LHConfig()
     assert not config.stub().SearchTaskDef(SearchTaskDefRequest()).results
     config.close()

@@ -12,9 +12,14 @@ from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout, heartbeat_timeout_of
 from littlehorse.worker.calling.hooks import Hook, check_hooks
 from littlehorse.worker.calling.processes import ProcessPool
-from littlehorse.worker.former_children import FormerChildren
 from littlehorse.worker.health import LHTaskWorkerHealth, TaskWorkerHealthReason
-from littlehorse.worker.retrying_workers import ActivationWorker, EarlierStepsWorker, FormerChildWorker, RetryingWorker
+from littlehorse.worker.serving.former_children import FormerChildren
+from littlehorse.worker.serving.retrying_workers import (
+    ActivationWorker,
+    EarlierStepsWorker,
+    FormerChildWorker,
+    RetryingWorker,
+)
 from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
 from littlehorse.worker.task_definition import implementation_of, task_methods
 from littlehorse.worker.task_worker import LHTaskWorker

@@ -62,7 +62,7 @@ class RunState:
         self.whole_bytes = self.chain_bytes = 0
         self.must_write_whole = False
         self.is_program_changed = False
-        """Whether the run has changed a constant, so that the program must be loaded anew."""
+        """Whether the run has changed a constant, so that the program must be loaded again."""
 
     @classmethod
     def load(cls, program: Program, changes: Sequence[StateChange]) -> RunState:
@@ -76,7 +76,7 @@ class RunState:
         return state
 
     def catch_up(self, changes: Sequence[StateChange]) -> bool:
-        """Applies the changes of other workers. Returns False if the run must be loaded anew instead."""
+        """Applies the changes of other workers. Returns False if the run must be loaded again instead."""
         for change in changes:
             header, rows, size = _decoded(change)
             try:

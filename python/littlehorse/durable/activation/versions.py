@@ -43,7 +43,7 @@ class Versions:
             raise CannotExecute(f"This worker cannot execute {version}: {error}") from error
 
     def forget(self, program: Program) -> None:
-        """Drops a program, so that the next activation loads it anew."""
+        """Drops a program, so that the next activation loads it again."""
         with self._changing:
             self._programs = OrderedDict(it for it in self._programs.items() if it[1] is not program)
 

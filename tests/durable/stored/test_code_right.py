@@ -17,7 +17,10 @@ from littlehorse.model import ListTaskRunsRequest, RunWfRequest, ServerACLs, WfS
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_definition import put_task_def_request
 from tests.security.callers import ADMIN, Callers
+from tests.security.conftest import no_client_settings, provider, server
 from tests.support.driver import ServerProcess
+
+__all__ = ["no_client_settings", "provider", "server"]
 
 RIGHTS = {
     "author": "workflow:all",

@@ -16,6 +16,7 @@ import pytest
 
 from littlehorse.client import AsyncClient, AsyncRun
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.admin_pb2 import GetWfSpecSourceRequest, ReadChangesRequest
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.workflow_activation_pb2 import StateChange
 from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
@@ -24,7 +25,16 @@ from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.trust import KEY_FILE, Trust
 from littlehorse.durable.stored_code import put_with_code
-from littlehorse.model import DeleteWfSpecRequest, ListTaskRunsRequest, TaskRun, TaskStatus, WfRunId, WfSpecId
+from littlehorse.model import (
+    DeleteWfSpecRequest,
+    ListNodeRunsRequest,
+    ListTaskRunsRequest,
+    PutTenantRequest,
+    TaskRun,
+    TaskStatus,
+    WfRunId,
+    WfSpecId,
+)
 from littlehorse.worker import Workers
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
@@ -274,6 +284,30 @@ async def test_a_run_waits_for_a_worker_that_has_its_live_objects(load: Load) ->
         async with Workers([load().bill]):
             assert "has no billing.SEEN" in await refusal(run := await client.start("bill"))
         assert await finish(run, load(edits)) == 100
+
+
+async def test_only_workers_see_rows_and_code(load: Load, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1120, E-1124"""
+    hidden: list[bytes] = []
+    monkeypatch.setattr(Trust, "sign_rows", lambda _, __, change: hidden.extend((change.id, change.rows[:40])))
+    with LHConfig() as config:
+        stub, channel = config.stub(), config.channel()
+        stub.PutTenant(PutTenantRequest(id="default", output_topic_config={}))
+        async with AsyncClient() as client:
+            run = await waiting_run(client, program := load())
+            await finish(run, program)
+        id = WfRunId(id=run.id)
+        shown = [
+            rpc_on(channel, "ReadChanges")(ReadChangesRequest()),
+            rpc_on(channel, "GetWfRunHistory")(id),
+            rpc_on(channel, "GetWfSpecSource")(GetWfSpecSourceRequest(wf_spec_id=FIRST)),
+            stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=id)),
+            stub.ListNodeRuns(ListNodeRunsRequest(wf_run_id=id)),
+        ]
+        stub.PutTenant(PutTenantRequest(id="default"))
+    assert (b"bill-python-step" in shown[0].SerializeToString(), len(hidden)) == (True, 4)
+    hidden.append(stored_code().bundle[:40])
+    assert not [part for part in hidden for message in shown if part in message.SerializeToString()]
 
 
 def test_a_dropped_program_leaves_no_modules(load: Load) -> None:

@@ -17,7 +17,7 @@ from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool, check_for_process
 from littlehorse.worker.connection import describe
-from littlehorse.worker.former_children import STAND_IN
+from littlehorse.worker.serving.former_children import STAND_IN
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_definition import put_task_def_request, request_with_defaults, require_name
 from littlehorse.worker.task_registration import differences
