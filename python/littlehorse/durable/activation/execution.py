@@ -160,6 +160,7 @@ class _Activation:
         tasks = self._loop.tasks
         return (
             len(tasks) > _INSPECTED_MAX
+            or bool(self._loop.neglected)
             or any(frame.blocks for task in tasks.values() for frame in frames_of(task))
             or any(task.callbacks for task in tasks.values())
         )
