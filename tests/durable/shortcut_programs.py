@@ -8,7 +8,7 @@ from typing import Any, Literal
 
 import pydantic
 
-from littlehorse.durable import each, external_task, receive, task, workflow
+from littlehorse.durable import UserTaskCancelled, ask, each, emit, external_task, receive, task, workflow
 
 REGIONS = ("north", "south")
 SECRET = os.environ.get("SHORTCUTS_SECRET", "open-") + "sesame"
@@ -264,6 +264,22 @@ async def waiting(number: int) -> int:
     except asyncio.CancelledError:
         await echo(number + 100)
         raise
+
+
+@dataclass
+class Verdict:
+    amount: float
+    reason: str = "none"
+
+
+@workflow
+async def asking(user: str) -> str:
+    try:
+        verdict = await ask(Verdict, user=user, notes=f"for {user}")
+    except UserTaskCancelled as error:
+        return str(error)
+    await emit("decided", verdict.amount)
+    return f"{verdict.amount} {verdict.reason}"
 
 
 @workflow

@@ -137,6 +137,28 @@ def test_an_event_continues_the_run(client: Client, content: int, expected: str)
     assert nodes_of(run).count("@activation") == (content < 0)
 
 
+@pytest.mark.parametrize(
+    ("answers", "expected", "activations"),
+    [
+        ({"amount": 2, "reason": "late"}, "2.0 late", 0),
+        ({"amount": 2}, "2.0 none", 1),
+        (None, "The user task verdict was cancelled", 1),
+    ],
+)
+def test_forms_and_emitted_events_need_no_worker(
+    client: Client, answers: dict[str, Any] | None, expected: str, activations: int
+) -> None:
+    run = client.start(programs.asking, "ada")
+    [task] = client.user_tasks(user="ada")
+    assert task.notes == "for ada"
+    if answers is None:
+        task.cancel()
+    else:
+        task.complete("ada", answers)
+        assert run.event("decided", timeout=60) == 2.0
+    assert (outcome_of(run), nodes_of(run).count("@activation")) == (expected, activations)
+
+
 def test_a_cancellation_reaches_the_handler_around_the_place_of_the_shortcuts(client: Client) -> None:
     run = client.start(programs.waiting, 1)
     eventually(lambda: any("more" in each for each in nodes_of(run)) or None, "the wait for the event")

@@ -25,7 +25,17 @@ from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.machine.cursors import Cursor, iterate
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Task
-from littlehorse.durable.machine.operations import RECEIVE, SLEEP, TASK, Call, Converted, Definition, Operation
+from littlehorse.durable.machine.operations import (
+    ASK,
+    EMIT,
+    RECEIVE,
+    SLEEP,
+    TASK,
+    Call,
+    Converted,
+    Definition,
+    Operation,
+)
 from littlehorse.durable.machine.scope import Fault, Request, scope
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.durable.values.differences import differences
@@ -129,6 +139,10 @@ class Shortcuts:
             return (call := Call(definition.kind, definition, ())), call
         if node.get("kind") == RECEIVE:
             return (call := Call(RECEIVE, node["target"], (outcome.key or None,))), Converted(call, annotation)
+        if node.get("kind") == ASK:
+            return (call := Call(ASK, annotation, ())), Converted(call, annotation)
+        if node.get("kind") == EMIT:
+            return (call := Call(EMIT, node["target"], ())), call
         if annotation is not None:
             call = Call(TASK, Definition(TASK, ("gather", "gather"), ((), annotation), True), ())
             return call, Converted(call, annotation)

@@ -104,7 +104,7 @@ class Call(Resumable):
 
 
 class Converted(Awaiting):
-    """Awaits the call at which a shortcut has left a function: an event of a type, or the results of a `gather`."""
+    """Awaits the call at which a shortcut has left a function: an event, a form, or the results of a `gather`."""
 
     __slots__ = ("annotation",)
 
@@ -115,9 +115,10 @@ class Converted(Awaiting):
     def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
         """As `Frame.resume`."""
         kind, out = super().resume(value, error)
-        if kind != "return" or self.inner.kind != RECEIVE:
+        if kind != "return" or self.inner.kind == TASK:
             return kind, out and list(out) if kind == "return" else out
-        return kind, self.annotation and scope.host.read_content(out, self.annotation, f"The event {self.inner.target}")
+        what = f"The form {self.annotation.__name__}" if self.inner.kind == ASK else f"The event {self.inner.target}"
+        return kind, self.annotation and scope.host.read_content(out, self.annotation, what)
 
 
 def placed(call: Any, place: int) -> Any:

@@ -38,7 +38,7 @@ from littlehorse.durable.compiler.shortcuts.fan_outs import FanOut
 from littlehorse.durable.compiler.shortcuts.paths import Cursor, Kept, Locals, Loop, Path, Point
 from littlehorse.durable.compiler.shortcuts.terms import Unsupported
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.machine.operations import RECEIVE, TASK
+from littlehorse.durable.machine.operations import ASK, RECEIVE, TASK
 
 IS_ENABLED = True
 """Tests turn shortcuts off, to compare results."""
@@ -182,7 +182,7 @@ class Shortcuts:
                 )
         if isinstance(step := plan.steps.get(point.pc), FanOut):
             annotations[f"_@output{point.pc}"] = step.annotation
-        elif step is not None and step.place.kind == RECEIVE and calls.result_of(step) is not NoneType:
+        elif step is not None and step.place.kind in (RECEIVE, ASK) and calls.result_of(step) is not NoneType:
             annotations[f"_@output{point.pc}"] = calls.result_of(step)
         elif step is not None:
             data["entry"] = next((entry for entry, it in self._freezer.definitions.items() if it is step.target), None)

@@ -18,11 +18,12 @@ from littlehorse.durable.compiler.shortcuts import terms
 from littlehorse.durable.compiler.shortcuts.expressions import Value
 from littlehorse.durable.compiler.shortcuts.paths import Locals, Path, Point
 from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, leaves, message, term, variable
-from littlehorse.durable.machine.operations import CHILD, RECEIVE, SLEEP, TASK
+from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 from littlehorse.worker.task_definition import input_name
 
 _SLEEP_SECONDS_MAX = 1e10
+_FIELDS_OF_ASK = {"user": "user_id", "group": "user_group", "notes": "notes"}
 
 Operand = Callable[[Path], Term]
 
@@ -30,19 +31,26 @@ Operand = Callable[[Path], Term]
 def is_plain(step: Step) -> bool:
     """Returns whether awaiting a call does nothing but execute its node."""
     call, kind = step.place.call, step.place.kind
-    if call is None or kind not in (SLEEP, RECEIVE):
+    if call is None or kind not in (SLEEP, RECEIVE, ASK, EMIT):
         is_call = call is not None and kind in (TASK, CHILD) and static_value(call.func) is step.target
         return is_call and not step.target.overrides
-    if kind == SLEEP:
-        return len(call.args) == 1 and not call.keywords and not isinstance(call.args[0], ast.Starred)
-    return all(each.arg == "key" for each in call.keywords) and result_of(step) in terms.SCALARS
+    keywords = {each.arg for each in call.keywords}
+    if any(isinstance(each, ast.Starred) for each in call.args):
+        return False
+    if kind == ASK:
+        return len(call.args) == 1 and bool(keywords & {"user", "group"}) and keywords <= _FIELDS_OF_ASK.keys()
+    if kind in (SLEEP, EMIT):
+        return len(call.args) in (1, 2 if kind == EMIT else 1) and not keywords
+    return keywords <= {"key"} and result_of(step) in terms.SCALARS
 
 
 def result_of(step: Step) -> Any:
     """Returns the annotation of what awaiting a step gives."""
     if step.place.kind in (TASK, CHILD):
         return NoneType if step.target.signature.return_annotation in (None, NoneType) else step.target.result_type
-    given = step.place.call.args[1:] if step.place.call else []
+    if step.place.kind == ASK:
+        return step.target
+    given = step.place.call.args[1:] if step.place.call and step.place.kind == RECEIVE else []
     return evaluated(given[0], step.place.unit) if given and step.place.unit else NoneType
 
 
@@ -145,7 +153,17 @@ class Arrival:
             if type(seconds) not in (int, float) or not 0 < seconds < _SLEEP_SECONDS_MAX:
                 raise Unsupported
             node.sleep.timestamp.CopyFrom(message(term("add", variable(NOW), math.ceil(seconds * 1000))))
+        elif kind == EMIT:
+            content = self.operand(partial(passed, [*call.args, ast.Constant(None)][1], Any))
+            node.throw_event.content.CopyFrom(message(content))
+        elif kind == ASK:
+            node.user_task.ClearField("user_id")
+            for each in call.keywords:
+                getattr(node.user_task, _FIELDS_OF_ASK[str(each.arg)]).CopyFrom(message(self._text(each.value)))
         elif node.external_event.HasField("correlation_key"):
-            key = partial(passed, call.keywords[0].value, str)
-            self.path.require(term("not", term("is_none", key(self.path))))
-            node.external_event.correlation_key.CopyFrom(message(self.operand(key)))
+            node.external_event.correlation_key.CopyFrom(message(self._text(call.keywords[0].value)))
+
+    def _text(self, node: ast.expr) -> Term:
+        text = partial(passed, node, str)
+        self.path.require(term("not", term("is_none", text(self.path))))
+        return self.operand(text)
