@@ -57,8 +57,12 @@ async def sharing() -> int:
 @workflow
 async def grouped() -> str:
     """Fails because the child run of a branch has."""
+
+    async def settle() -> str:
+        return await payment(500)
+
     async with asyncio.TaskGroup() as group:
-        paid = group.create_task(payment(500))
+        paid = group.create_task(settle())
     return paid.result()
 
 
@@ -134,6 +138,7 @@ def test_a_rescue_finds_the_child_behind_a_group(client: Client, monkeypatch: py
     """03/E-1140: the exception of the run is another one than that of its origin."""
     run = client.start(grouped)
     assert run.wait(DEADLINE_SECONDS) == "ERROR"
+    assert [(it.title, it.shown_status) for it in run.story().threads] == [("grouped", "ERROR"), ("settle", "ERROR")]
     monkeypatch.setitem(shop.BANK, "is_down", False)
     run.rescue()
     assert run.result(timeout=DEADLINE_SECONDS) == "receipt 500"

@@ -3,7 +3,7 @@
 import asyncio
 from contextlib import suppress
 
-from littlehorse.durable import each, task, workflow
+from littlehorse.durable import each, external_task, task, workflow
 from littlehorse.workflow import SpawnedThreads, WorkflowThread
 from tests.dashboard.diagram.workflows import notify, pack, release, reserve
 
@@ -74,6 +74,17 @@ async def in_groups() -> None:
     """Fails through two groups."""
     async with asyncio.TaskGroup() as group:
         group.create_task(grouping())
+
+
+@external_task(name="last")
+async def far_last() -> None:
+    """The same task, in the form with which a workflow needs no worker."""
+
+
+@workflow
+async def without_a_worker(items: list[int]) -> None:
+    """Fails in a thread that a shortcut has started."""
+    await asyncio.gather(*[far_last() for _ in items])
 
 
 @workflow

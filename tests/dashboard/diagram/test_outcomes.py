@@ -10,6 +10,7 @@ import pytest
 from littlehorse import create_workflow_spec
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
+from littlehorse.durable import deploy
 from littlehorse.testing import Server
 from littlehorse.web.in_process import Dashboard, serve
 from littlehorse.workflow import Workflow
@@ -79,6 +80,15 @@ def test_only_the_cause_of_a_failed_run_is_red(client: Client, served: Dashboard
     for frame in boxes(diagram, "early × 5"):
         assert frame["isHandled"]
         assert [it["status"] for it in frame["counts"] if it["isHandled"]] == ["ERROR"]
+
+
+def test_the_threads_of_a_shortcut_are_drawn_as_branches(client: Client, served: Dashboard) -> None:
+    """They fail by the rules of the contract, and another node waits for them."""
+    deploy(outcomes.without_a_worker)
+    run = client.start(outcomes.without_a_worker, [1])
+    run.wait(DEADLINE_SECONDS)
+    diagram = diagram_of(served, run.id)
+    assert (red_steps(diagram), statuses(diagram, "gather")) == (["last"], ["ERROR"])
 
 
 def test_failures_that_a_built_workflow_handles_are_not_red(client: Client, served: Dashboard) -> None:

@@ -145,7 +145,7 @@ def _thread(
         steps=tuple(steps),
         origin=origin,
         is_stopped=details.stops.is_stopped(thread),
-        title=branch_title(steps, raising_function(thread.output))
+        title=branch_title(steps, raising_function(thread.output), program)
         if is_branch(thread)
         else thread_title(program, thread.thread_spec_name),
         raised=raised,

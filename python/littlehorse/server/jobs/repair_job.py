@@ -25,7 +25,6 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_branch
 from littlehorse.server.definitions import StoredDefinition
 from littlehorse.server.jobs.failures import (
     FailurePoint,
@@ -258,11 +257,9 @@ def result_of(
         return "same" if now is not None and now.cause == before.cause else "other", text
     if wf_run.status == COMPLETED or repair.does == RESUME:
         return "good", status
-    # A resumable WfSpec is rescued in thread 0, whichever branch has failed, and an activation may fail it again.
-    threads = {before.thread, *(it.number for it in wf_run.thread_runs if is_branch(it))}
-    is_unchanged = any(
-        it.node_name in (before.node, ACTIVATION_NODE) and it.id.thread_run_number in threads for it in nodes
-    )
+    # An activation may fail the run again.
+    waiting = (before.node, ACTIVATION_NODE)
+    is_unchanged = any(it.node_name in waiting and it.id.thread_run_number == before.thread for it in nodes)
     return None if is_unchanged or (not repair.skips and is_retrying(wf_run.id)) else ("good", status)
 
 

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, NodeRun, NodeRunId, ThreadRun, WfRunId
+from littlehorse.runs.story.generated_names import is_branch
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord
 from littlehorse.server.jobs.failures import DEPTH_MAX
@@ -50,7 +52,8 @@ class RetriedSteps:
             return any(it.number in awaited and it.status == ERROR for it in run.wf_run.thread_runs)
 
         threads = (it for it in run.wf_run.thread_runs if it.status not in (COMPLETED, ERROR, EXCEPTION))
-        return any(_is_open(_since_rescue(latest_first(it)), has_open_child) for it in threads)
+        steps = ((_since_failure if is_branch(it) else _since_rescue)(latest_first(it)) for it in threads)
+        return any(_is_open(it, has_open_child) for it in steps)
 
     def _spilled(self, id: NodeRunId) -> NodeRun:
         """Returns a NodeRun that has a record of its own; an empty one if there is none."""
@@ -71,6 +74,16 @@ def _since_rescue(latest_first: Iterable[NodeRun]) -> list[NodeRun]:
         if node.status == ERROR and node.failures and not node.failures[-1].was_properly_handled:
             return steps[::-1]
         steps.append(node)
+    return []
+
+
+def _since_failure(latest_first: Iterable[NodeRun]) -> list[NodeRun]:
+    """Does the same for a branch of a resumable WfSpec, which enters the node of its failed operation again."""
+    steps: list[NodeRun] = []
+    for node in latest_first:
+        if node.status == ERROR and steps and steps[-1].node_name == node.node_name:
+            return steps[::-1]
+        steps += [] if node.node_name == ACTIVATION_NODE else [node]
     return []
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from littlehorse.runs.story.model import Step, Thread, ThreadOrigin
+from littlehorse.runs.story.program import Program
 
 
 def without_repeated_waits(steps: Sequence[Step]) -> list[Step]:
@@ -19,14 +20,20 @@ def without_repeated_waits(steps: Sequence[Step]) -> list[Step]:
     return shown
 
 
-def branch_title(steps: Sequence[Step], function: str) -> str:
+def branch_title(steps: Sequence[Step], function: str, program: Program | None) -> str:
     """Returns the function that a branch executes, or its one operation. `function` has raised its exception."""
     first = next((it for it in steps if it.role != "activation" and it.kind not in ("entrypoint", "exit")), None)
     if first is None:
         return function or "branch"
     if first.role == "handler":
         return f"on {first.name}"
-    return first.frames[0].function if first.is_in_call and first.frames else first.name
+    if not (first.is_in_call and first.frames):
+        return first.name
+    # A frame names the outermost function around its line.
+    outer = first.frames[0]
+    blocks = program.blocks_around(outer) if program is not None and program.has_frame(outer) else ()
+    heads = (it.removeprefix("async def ") for it in blocks if it.startswith("async def "))
+    return next(heads, outer.function).partition("(")[0]
 
 
 def arranged(threads: Sequence[Thread]) -> Iterator[Thread]:

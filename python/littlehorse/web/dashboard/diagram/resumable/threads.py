@@ -11,6 +11,7 @@ from copy import copy
 from dataclasses import dataclass, field
 from itertools import groupby
 
+from littlehorse.connection.admin.admin_pb2 import ThreadPlace
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, END_NODE, RAISE
 from littlehorse.model import (
     COMPLETED,
@@ -68,13 +69,18 @@ class BranchProgress(Progress):
         recorded = self._recorded()
         self._last = recorded[0][-1]
         self._is_partial = len(recorded[0]) <= self._last.id.position
-        self._origin = context_of(self._last).origin if context_of(self._last).HasField("origin") else None
+        self._origin = _origin_of(self._last, recorded)
         main = _Call(0, outline.branches[0], [], 0)
         self._calls, self._by_branch = {0: main}, defaultdict(list, {main.branch: [main]})
         self._uses = Counter[tuple[int, Branch]]()
         main.steps += self._translated(main.branch, recorded.pop(0))
+        self._waits = {it.thread_run_number: step for step in main.steps for it in step.wait_for_threads.threads}
         for number, steps in sorted(recorded.items()):
             self._add_thread(number, steps)
+        # A shortcut may also execute a loop as threads.
+        main.steps = [
+            it for it in main.steps if not it.HasField("wait_for_threads") or it.node_name in outline.originals
+        ]
         self._cause = next((it for it in self._calls.values() if any(map(self._is_origin, it.steps))), None)
 
     def _recorded(self) -> dict[int, list[NodeRun]]:
@@ -147,6 +153,9 @@ class BranchProgress(Progress):
             return
         parent, branch = place
         self._uses[parent.number, branch] += 1
+        # A shortcut waits for the threads of a `gather` at a node of its own.
+        if branch.joins and (wait := self._waits.get(number)) is not None:
+            wait.node_name = branch.joins[0]
         parts = _split(self._translated(branch, steps), branch)
         for at, part in enumerate(parts):
             call = _Call(number + at * _NUMBERS, branch, part, began, part is parts[-1], parent)
@@ -223,7 +232,7 @@ class BranchProgress(Progress):
         if origin is None or not origin.failures or not self._last.failures:
             return False
         message = self._last.failures[-1].message
-        return message == origin.failures[-1].message or OF_TASK_GROUP in message or message.endswith("*****")
+        return origin.failures[-1].message in message or OF_TASK_GROUP in message or message.endswith("*****")
 
     def is_partial(self, thread: ThreadRun, steps: Sequence[NodeRun]) -> bool:
         """Returns whether some steps of a thread are missing."""
@@ -285,6 +294,16 @@ class BranchProgress(Progress):
         program, raises = self._client.program(self.run.wf_spec_id), self._outline.branches[0].raises
         entries = traceback_entries(fetch_exception_fields(self._client.call, self.run.id)) if raises else ()
         return raises.get(program.frame_at(entries[-1])) if program and entries else None
+
+
+def _origin_of(last: NodeRun, recorded: dict[int, list[NodeRun]]) -> ThreadPlace | None:
+    """Returns the step whose failure has led to that of the last step of a run."""
+    awaited = (recorded.get(it.thread_run_number) for it in last.wait_for_threads.threads if last.failures)
+    failed = [steps[-1] for steps in awaited if steps and steps[-1].status in (ERROR, EXCEPTION)]
+    if first := min(failed, key=lambda it: it.end_time.ToNanoseconds(), default=None):
+        return ThreadPlace(thread_run_number=first.id.thread_run_number, position=first.id.position)
+    context = context_of(last)
+    return context.origin if context.HasField("origin") else None
 
 
 def _exception_step(thread: ThreadRun, last: NodeRun, is_end: bool) -> list[NodeRun]:
