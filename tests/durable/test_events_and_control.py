@@ -1,4 +1,4 @@
-"""Compiled workflows get events and answers, and can be stopped, cancelled, rescued, limited and masked."""
+"""Python workflows get events and answers, and can be stopped, cancelled, rescued, limited and masked."""
 
 import asyncio
 from collections.abc import Iterator
@@ -102,6 +102,8 @@ async def approval(seconds: float) -> str:
 
 async def hold(name: str) -> None:
     try:
+        if name == "child":
+            await note("child sleeps")
         await asyncio.sleep(3600)
     finally:
         await note(f"{name} cleans up")
@@ -210,7 +212,7 @@ def test_handlers_run_in_the_order_of_their_events(site: Site, is_stopped: bool)
     assert run.result(timeout=60) == asyncio.run(directly()) == "open 12.5 a b 2.5 c"
     assert run.event("closed") == ["open", "12.5", "a", "b", "2.5", "c"]
     threads = site.config.stub().GetWfRun(run.wf_run_id).thread_runs
-    assert [each.error_message for each in threads if each.error_message] == ["ZeroDivisionError: division by zero"]
+    assert sum("ZeroDivisionError" in each.output.json_obj for each in threads) == 1
 
 
 def test_events_are_checked_and_correlated(site: Site) -> None:
@@ -253,6 +255,8 @@ def test_a_user_task_ends_by_a_cancellation_or_a_timeout(site: Site) -> None:
 def test_a_cancellation_runs_every_finally_also_after_a_restart(site: Site) -> None:
     """03/E-1008."""
     run = site.client.start(holding)
+    eventually(lambda: "child sleeps" in NOTES)
+    NOTES.clear()
     site.server.kill()
     site.server.start()
     with pytest.raises(TimeoutError):

@@ -17,9 +17,12 @@ from typing import Any
 
 import pytest
 
+from littlehorse import create_workflow_spec
 from littlehorse.client import Client, Conflict, Run
+from littlehorse.config import LHConfig
 from littlehorse.runs.story.model import Task
 from littlehorse.testing import Server
+from littlehorse.workflow import Workflow
 from tests.source.conftest import Lh
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 
@@ -256,6 +259,18 @@ def test_a_migrated_run_can_be_rerun_from_later_steps_only(version: Version, cli
     assert finish(run.rerun("reserve", variables={"text": "b"}), events=0) == ["b"]
     with pytest.raises(Conflict, match="It has moved to another version"):
         run.rerun("charge")
+
+
+def test_a_run_of_a_graph_cannot_move_to_a_python_workflow(version: Version, client: Client) -> None:
+    """03/E-1155. The WfSpecs that earlier releases have compiled are such graphs."""
+    name = version(WAIT).name
+    with LHConfig() as config:
+        create_workflow_spec(Workflow(name, lambda thread: thread.wait_for_event("go") and None), config)
+    run = client.start(name)
+    version(WAIT, call("a"))
+    with pytest.raises(Conflict, match="no run can move between them. They finish on their own version"):
+        run.migrate()
+    assert finish(run) == []
 
 
 def statement(kind: int, tag: str) -> str:

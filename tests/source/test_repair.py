@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import Iterator
 from typing import Any
 
@@ -19,6 +20,7 @@ from tests.source.conftest import Lh
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 
 CALLS: list[str] = []
+_log = logging.getLogger(__name__)
 
 
 @task
@@ -48,7 +50,7 @@ async def with_child() -> None:
     try:
         await part()
     finally:
-        await note("cleanup")
+        _log.debug("The cleanup begins no operation")
 
 
 @workflow
@@ -57,7 +59,7 @@ async def with_branch() -> None:
     try:
         await asyncio.gather(helper(), note("other"))
     except ConnectionError:
-        await note("cleanup")
+        _log.debug("The cleanup begins no operation")
         raise
 
 
@@ -67,7 +69,7 @@ async def with_child_of_branch() -> None:
     try:
         await asyncio.gather(part(), note("other"))
     finally:
-        await note("cleanup")
+        _log.debug("The cleanup begins no operation")
 
 
 @workflow
@@ -78,8 +80,7 @@ async def with_grandchild() -> None:
     try:
         await with_child()
     finally:
-        with contextlib.suppress(ValueError):
-            await hopeless()
+        _log.debug("The cleanup begins no operation")
 
 
 @workflow
@@ -94,13 +95,22 @@ async def with_cleanup() -> None:
     try:
         await helper()
     finally:
-        await note("cleanup")
+        _log.debug("The cleanup begins no operation")
 
 
 @workflow
 async def with_items() -> None:
     """Fails for an item."""
     await each((helper() for _ in range(1)), at_once=2)
+
+
+@workflow
+async def with_compensation() -> None:
+    """Executes a task because its child run has failed."""
+    try:
+        await part()
+    finally:
+        await note("cleanup")
 
 
 FAILED_STEPS = {
@@ -117,7 +127,7 @@ WORKFLOWS = tuple(FAILED_STEPS)
 @pytest.fixture(scope="module")
 def client(server: Server) -> Iterator[Client]:
     """A client of the server, while the workers of these workflows run."""
-    loop, workers = EventLoopThread(), server.workers(*WORKFLOWS)
+    loop, workers = EventLoopThread(), server.workers(*WORKFLOWS, with_compensation)
     loop.run(workers.__aenter__())
     with Client() as connected:
         yield connected
@@ -148,3 +158,12 @@ def test_a_repair_repeats_or_skips_only_the_failed_task(flow: Any, skips: bool, 
         assert (CALLS.count("flaky"), CALLS.count("behind")) == (1 if skips else 2, 1)
     finally:
         run.delete()
+
+
+def test_a_repair_does_not_rescue_a_run_after_its_compensation(client: Client, lh: Lh) -> None:
+    """03/E-1152: nor the child run, whose result its parent would never get."""
+    CALLS.clear()
+    run = client.start(with_compensation)
+    assert run.wait(DEADLINE_SECONDS) == "ERROR"
+    assert "has begun or cancelled note, which a rescue cannot undo" in lh("repair rescue with-compensation").out
+    assert (run.status(), CALLS) == ("ERROR", ["flaky", "cleanup"])

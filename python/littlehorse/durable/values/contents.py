@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from datetime import UTC
 from typing import Any
 
-from littlehorse.durable.values.annotations import type_of
+from littlehorse.durable.values.annotations import class_of, known_fields, type_of
 from littlehorse.durable.values.passing import passed
+from littlehorse.durable.values.types import NUMBERS, Kind, Type
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.text.keys import Key, id_of_key, key_text
@@ -33,9 +35,24 @@ def read_data(data: Any, annotation: Any, what: str) -> Any:
         raise SerdeException(f"{what} is empty, but must be {expected}")
     try:
         value = None if data is None else codec_for(annotation).from_json(data)
+        _require_type(value, expected, "it")
         return passed(value)  # the sender may have called the constructor, too
     except ValueError as error:
         raise SerdeException(f"{what} is not a valid {expected}: {error}") from error
+
+
+def _require_type(value: Any, expected: Type, place: str) -> None:
+    """Raises ValueError for a part of another class than its annotation, which the converter does not check."""
+    kind, parts = expected.kind, expected.args
+    allowed = (bool, int, float)[: NUMBERS.index(kind) + 1] if kind in NUMBERS else class_of(expected)
+    if value is None or allowed is None:
+        return
+    if not isinstance(value, allowed):
+        raise ValueError(f"{place} is of the class {type(value).__qualname__}, but must be {expected}")
+    for name, field in known_fields(expected.cls).items() if dataclasses.is_dataclass(value) else ():
+        _require_type(getattr(value, name), field, f"{expected.cls.__qualname__}.{name}")
+    for at, item in enumerate(value.values() if kind is Kind.DICT else value) if parts else ():
+        _require_type(item, parts[min(at, len(parts) - 1) if kind is Kind.ROW else -1], f"an item of {place}")
 
 
 def recipient(run_id: str | None, run_key: Key | None, key: Key | None) -> tuple[str | None, str | None]:
