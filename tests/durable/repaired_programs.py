@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import hashlib
 
-from littlehorse.durable import Limit, each, on, receive, task, until, workflow
+from littlehorse.durable import Limit, each, external_task, on, receive, task, until, workflow
 from littlehorse.testing import async_until
 
 DONE: list[str] = []
@@ -29,6 +29,14 @@ async def do(what: str, after: str = "") -> str:
 @task
 async def share(total: int, parts: int) -> int:
     return total // parts
+
+
+@external_task(name="do")
+async def do_far(what: str, after: str = "") -> str: ...
+
+
+@external_task(name="share")
+async def share_far(total: int, parts: int) -> int: ...
 
 
 async def both(name: str, after: str = "") -> str:
@@ -202,8 +210,8 @@ async def by_shortcuts(names: list[str], parts: int) -> int:
     """Needs no activation."""
     total = 0
     for name in names:
-        await do(name)
-        total += await share(12, parts)
-    await asyncio.gather(do("left"), do("right"))
+        await do_far(name)
+        total += await share_far(12, parts)
+    await asyncio.gather(do_far("left"), do_far("x"))
     await asyncio.sleep(0.01)
     return total

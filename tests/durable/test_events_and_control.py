@@ -23,6 +23,7 @@ from littlehorse.durable import (
     workflow,
 )
 from littlehorse.exceptions import SerdeException
+from littlehorse.model import ListNodeRunsRequest, SearchWfRunRequest
 from littlehorse.testing import until as eventually
 from tests.durable.waiting_programs import NOTES, RUNNING, Page, count_running, note
 from tests.durable.waiting_server import Site, site_with
@@ -102,8 +103,6 @@ async def approval(seconds: float) -> str:
 
 async def hold(name: str) -> None:
     try:
-        if name == "child":
-            await note("child sleeps")
         await asyncio.sleep(3600)
     finally:
         await note(f"{name} cleans up")
@@ -255,8 +254,11 @@ def test_a_user_task_ends_by_a_cancellation_or_a_timeout(site: Site) -> None:
 def test_a_cancellation_runs_every_finally_also_after_a_restart(site: Site) -> None:
     """03/E-1008."""
     run = site.client.start(holding)
-    eventually(lambda: "child sleeps" in NOTES)
-    NOTES.clear()
+    stub, search = site.config.stub(), SearchWfRunRequest(wf_spec_name=holding_child.name)
+    [child] = eventually(lambda: stub.SearchWfRun(search).results)
+    eventually(
+        lambda: any(it.HasField("sleep") for it in stub.ListNodeRuns(ListNodeRunsRequest(wf_run_id=child)).results)
+    )
     site.server.kill()
     site.server.start()
     with pytest.raises(TimeoutError):
@@ -265,8 +267,10 @@ def test_a_cancellation_runs_every_finally_also_after_a_restart(site: Site) -> N
     with pytest.raises(RunFailed) as raised:
         run.result(timeout=60)
     assert raised.value.name == "cancelled"
-    assert sorted(NOTES[:-1]) == ["branch cleans up", "child cleans up", "member cleans up"]
-    assert NOTES[-1] == "parent cleans up"
+    order = [each.split()[0] for each in NOTES]
+    assert sorted(order) == ["branch", "child", "member", "parent"]
+    # As in asyncio, a cancelled gather raises after its first branch, and a TaskGroup after all.
+    assert order.index("parent") > max(order.index("member"), min(order.index("branch"), order.index("child")))
 
 
 @pytest.mark.parametrize("at_once", [0, 2])

@@ -8,6 +8,7 @@ import pytest
 
 from littlehorse.client import Conflict, Run
 from littlehorse.durable import WorkflowDefinition
+from littlehorse.durable.deployment import Deployment
 from littlehorse.model import RescueThreadRunRequest, SearchWfRunRequest
 from littlehorse.testing import until as eventually
 from tests.durable import repaired_programs as programs
@@ -32,7 +33,9 @@ EFFECTS: dict[WorkflowDefinition[[], None], str] = {
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     workflows = [each for each in vars(programs).values() if isinstance(each, WorkflowDefinition)]
+    workflows.remove(programs.by_shortcuts)
     with site_with(workflows, tmp_path_factory.mktemp("repairs")) as found:
+        Deployment([programs.by_shortcuts]).register(found.config)
         yield found
 
 
@@ -176,7 +179,7 @@ def test_a_stopped_run_takes_hundreds_of_events_at_once(site: Site) -> None:
 
 
 @pytest.mark.parametrize(
-    ("step", "effects", "result"), [("share", "left right", 18), ("gather", "left right", 12), ("sleep", "", 12)]
+    ("step", "effects", "result"), [("share", "left x", 18), ("gather", "left x", 12), ("sleep", "", 12)]
 )
 def test_a_rerun_continues_after_shortcuts(site: Site, step: str, effects: str, result: int) -> None:
     """03/E-1153"""

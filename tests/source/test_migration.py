@@ -268,7 +268,7 @@ def test_a_run_of_a_graph_cannot_move_to_a_python_workflow(version: Version, cli
         create_workflow_spec(Workflow(name, lambda thread: thread.wait_for_event("go") and None), config)
     run = client.start(name)
     version(WAIT, call("a"))
-    with pytest.raises(Conflict, match="no run can move between them. They finish on their own version"):
+    with pytest.raises(Conflict, match=r"no run can move between them\. They finish on their own version"):
         run.migrate()
     assert finish(run) == []
 

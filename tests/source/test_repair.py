@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.client import Client
+from littlehorse.client import Client, Conflict
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest
 from littlehorse.connection.admin.client import rpc_on
@@ -165,5 +165,7 @@ def test_a_repair_does_not_rescue_a_run_after_its_compensation(client: Client, l
     CALLS.clear()
     run = client.start(with_compensation)
     assert run.wait(DEADLINE_SECONDS) == "ERROR"
-    assert "has begun or cancelled note, which a rescue cannot undo" in lh("repair rescue with-compensation").out
+    assert "was handled by its parent" in lh("repair rescue with-compensation").out
+    with pytest.raises(Conflict, match="has begun or cancelled note, which a rescue cannot undo"):
+        run.rescue()
     assert (run.status(), CALLS) == ("ERROR", ["flaky", "cleanup"])
