@@ -20,7 +20,11 @@ from tests.durable.simulated.runs import Failed, SimulatedRun, compiled, simulat
 from tests.durable.simulated.workers import Mode
 
 
-@pytest.mark.parametrize("name", PROJECTS)
+def marks_of(text: str) -> list[Any]:
+    return [pytest.mark.locked] if "import attrs" in text or "import pydantic_settings" in text else []
+
+
+@pytest.mark.parametrize("name", [pytest.param(name, marks=marks_of(text)) for name, text in PROJECTS.items()])
 def test_a_version_does_what_its_source_did(name: str, tmp_path: Path) -> None:
     for folder, version in (("direct", 1), ("first", 1), ("second", 2)):
         write(PROJECTS[name], tmp_path / folder, version)
@@ -50,6 +54,7 @@ def digests(folder: Path) -> dict[str, str]:
     return found
 
 
+@pytest.mark.locked
 def test_every_process_has_the_same_digest(tmp_path: Path) -> None:
     """The other process has another folder, hash seed and secret."""
     for name, text in PROJECTS.items():
