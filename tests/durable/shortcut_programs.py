@@ -275,7 +275,7 @@ class Verdict:
 @workflow
 async def asking(user: str) -> str:
     try:
-        verdict = await ask(Verdict, user=user, notes=f"for {user}")
+        verdict = await ask(Verdict, user=user, group="office", notes=f"for {user}", reassign_after=3600)
     except UserTaskCancelled as error:
         return str(error)
     await emit("decided", verdict.amount)

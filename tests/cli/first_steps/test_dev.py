@@ -36,11 +36,9 @@ async def greet() -> str:
     return await shout("{word}")
 """
 WITHOUT_TASKS = """
-from littlehorse.durable import workflow
+from littlehorse.workflow import Workflow
 
-@workflow
-async def idle() -> int:
-    return 1
+idle = Workflow("idle", lambda thread: thread.complete(1))
 """
 ENDINGS = {
     "sys.exit('no key')": r"shop.py called sys.exit\('no key'\) \(.*rates.py, line 2",

@@ -136,6 +136,20 @@ def _text(value: Any, what: str) -> VariableValue:
     return VariableValue(str=str.__str__(value))
 
 
+def user_task_node(texts: dict[str, Any], delay: Any) -> Node:
+    """Returns the node for the options of `ask`: its texts as assignments, and `reassign_after`. Raises ValueError."""
+    group, successor = texts.get("group"), texts.get("reassign_to")
+    task = Node(user_task={"user_id": texts.get("user"), "user_group": group, "notes": texts.get("notes")})
+    if delay is None and successor is None:
+        return task
+    if not isinstance(delay, int) or (successor is None and group is None):
+        raise ValueError("reassign_after is a number of seconds, and needs a new owner: pass reassign_to, or a group")
+    hook = UTActionTrigger.UTHook.ON_TASK_ASSIGNED if successor is None else UTActionTrigger.UTHook.ON_ARRIVAL
+    owner = {"user_id": successor, "user_group": group}
+    task.user_task.actions.add(delay_seconds=literal(VariableValue(int=delay)), hook=hook, reassign=owner)
+    return task
+
+
 def _addressed(address: VariableValue, content: VariableValue) -> Node:
     return Node(throw_event={"content": server_call("to", literal(address), literal(content))})
 
@@ -238,19 +252,7 @@ class Borders:
             for name, value in given.items()
             if value is not None
         }
-        task = Node(
-            user_task={"user_id": texts.get("user"), "user_group": texts.get("group"), "notes": texts.get("notes")}
-        )
-        if delay is None and successor is None:
-            return task
-        if not isinstance(delay, int) or (successor is None and group is None):
-            raise ValueError(
-                "reassign_after is a number of seconds, and needs a new owner: pass reassign_to, or a group"
-            )
-        hook = UTActionTrigger.UTHook.ON_TASK_ASSIGNED if successor is None else UTActionTrigger.UTHook.ON_ARRIVAL
-        owner = {"user_id": texts.get("reassign_to"), "user_group": texts.get("group")}
-        task.user_task.actions.add(delay_seconds=literal(VariableValue(int=delay)), hook=hook, reassign=owner)
-        return task
+        return user_task_node(texts, delay)
 
     def read_content(self, content: Any, annotation: Any, what: str) -> Any:
         """Returns the JSON data of an event or a form as a value of a type. Raises SerdeException."""

@@ -11,6 +11,7 @@ from types import NoneType
 from typing import Any, get_origin
 
 from littlehorse.definitions.spec_extensions import NOW
+from littlehorse.durable.activation.borders import user_task_node
 from littlehorse.durable.compiler.graph import Graph, Step
 from littlehorse.durable.compiler.interfaces import evaluated
 from littlehorse.durable.compiler.names import static_value
@@ -23,7 +24,7 @@ from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 from littlehorse.worker.task_definition import input_name
 
 _SLEEP_SECONDS_MAX = 1e10
-_FIELDS_OF_ASK = {"user": "user_id", "group": "user_group", "notes": "notes"}
+_OPTIONS_OF_ASK = {"user", "group", "notes", "reassign_after", "reassign_to"}
 
 Operand = Callable[[Path], Term]
 
@@ -38,7 +39,7 @@ def is_plain(step: Step) -> bool:
     if any(isinstance(each, ast.Starred) for each in call.args):
         return False
     if kind == ASK:
-        return len(call.args) == 1 and bool(keywords & {"user", "group"}) and keywords <= _FIELDS_OF_ASK.keys()
+        return len(call.args) == 1 and bool(keywords & {"user", "group"}) and keywords <= _OPTIONS_OF_ASK
     if kind in (SLEEP, EMIT):
         return len(call.args) in (1, 2 if kind == EMIT else 1) and not keywords
     return keywords <= {"key"} and result_of(step) in terms.SCALARS
@@ -157,9 +158,14 @@ class Arrival:
             content = self.operand(partial(passed, [*call.args, ast.Constant(None)][1], Any))
             node.throw_event.content.CopyFrom(message(content))
         elif kind == ASK:
+            given = {str(each.arg): each.value for each in call.keywords}
+            delay = self.path.known(given.pop("reassign_after", ast.Constant(None)))
+            try:
+                form = user_task_node({name: message(self._text(it)) for name, it in given.items()}, delay)
+            except ValueError as error:
+                raise Unsupported from error
             node.user_task.ClearField("user_id")
-            for each in call.keywords:
-                getattr(node.user_task, _FIELDS_OF_ASK[str(each.arg)]).CopyFrom(message(self._text(each.value)))
+            node.user_task.MergeFrom(form.user_task)
         elif node.external_event.HasField("correlation_key"):
             node.external_event.correlation_key.CopyFrom(message(self._text(call.keywords[0].value)))
 
