@@ -3,12 +3,13 @@
 import asyncio
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import pytest
 
 from littlehorse.client import Conflict, InvalidRequest, MaskedValue, NotFound, RequestFailed, Run, RunFailed, TimedOut
 from littlehorse.durable import CompileError, DirectRun, current_run, workflow
-from littlehorse.model import ListNodeRunsRequest, ListTaskRunsRequest, NodeRun
+from littlehorse.model import CompleteUserTaskRunRequest, ListNodeRunsRequest, ListTaskRunsRequest, NodeRun
 from littlehorse.testing import until as eventually
 from tests.durable import related_programs as programs
 from tests.durable.related_programs import Item, SoldOutError, Stock
@@ -209,11 +210,21 @@ def test_a_rerun_does_not_get_the_events_of_an_earlier_generation(site: Site) ->
     assert again.result(timeout=SECONDS)[0] == [0, 1, 2]
 
 
-def test_a_form_of_an_earlier_generation_answers_nothing(site: Site) -> None:
+def test_a_form_of_an_earlier_generation_answers_nothing(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     run = site.client.start(programs.approvals, 2)
     (first,) = eventually(lambda: list(site.client.user_tasks(user="ada")))
+    call = first._connection.call
+
+    def slow_call(rpc: Any, request: Any, *arguments: Any, **options: Any) -> Any:
+        """Lets the run delete the form before the client reads it again."""
+        response = call(rpc, request, *arguments, **options)
+        if isinstance(request, CompleteUserTaskRunRequest):
+            eventually(lambda: run.variable("left") == 1 and run.waits_for("approval"))
+        return response
+
+    monkeypatch.setattr(first._connection, "call", slow_call)
     first.complete("ada", {"is_granted": True})
-    eventually(lambda: run.variable("left") == 1 and run.waits_for("approval"))
+    assert first.status == "DONE"
     with pytest.raises(NotFound):
         first.complete("ada", {"is_granted": True})
     run.cancel()

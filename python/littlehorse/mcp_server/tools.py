@@ -18,6 +18,7 @@ from littlehorse.client import (
     ClientError,
     Conflict,
     InvalidRequest,
+    NotFound,
     Status,
     TimedOut,
     Unreachable,
@@ -170,7 +171,10 @@ class Tools:
         request = CompleteUserTaskRunRequest(user_task_run_id=user_task_id_of(task.id), results=results)
         await self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
         # The server returns OK even if it drops answers that arrive too late (06/U-29).
-        await task.refresh()
+        try:
+            await task.refresh()
+        except NotFound:  # the run has gone on and deleted the task, as `continue_as_new` does
+            task.status, task.answers = "DONE", {name: read(value) for name, value in results.items()}
         if task.status != "DONE" or any(task.answers.get(name) != read(value) for name, value in results.items()):
             raise Conflict(f"User task {task.id} has already been completed or cancelled: these answers were dropped")
 

@@ -10,7 +10,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, cast
 
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import Conflict
+from littlehorse.client.errors import Conflict, NotFound
 from littlehorse.client.forms import OPEN, Field, UserTaskStatus, answers_for, field_of
 from littlehorse.client.values import moment, read
 from littlehorse.model import (
@@ -123,7 +123,12 @@ class UserTask:
         request = CompleteUserTaskRunRequest(user_task_run_id=self._id, user_id=user, results=results)
         self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
         # CompleteUserTaskRun returns OK even if the server drops answers that arrive too late (06/U-29).
-        current = self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id)
+        try:
+            current = self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id)
+        except NotFound:  # the run has gone on and deleted the task, as `continue_as_new` does
+            self.status, self.user = "DONE", user
+            self.answers = {name: read(value) for name, value in results.items()}
+            return
         self._update(current)
         if self.status == "CANCELLED":
             raise Conflict(f"User task {self.id} was cancelled: the server did not accept the answers")
