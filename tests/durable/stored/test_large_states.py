@@ -124,7 +124,7 @@ async def test_large_results_are_staged_up_to_a_limit(monkeypatch: pytest.Monkey
 
 @pytest.mark.slow
 async def test_a_large_state_survives_a_move_and_a_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """03/E-1122, E-1123: its tree moves in several pieces."""
+    """03/E-1122, E-1123: its tree moves in pieces, each larger than a segment of the log."""
     with cluster(tmp_path) as servers:
         servers.start_first()
         for name, value in (settings_of(servers.servers[0]) | {"LHC_CODE_KEY": "k" * 16}).items():
@@ -133,7 +133,7 @@ async def test_a_large_state_survives_a_move_and_a_restart(tmp_path: Path, monke
         deploy(hoard)
         monkeypatch.setattr(RunState, "_is_whole_due", lambda *_: True)
         async with AsyncClient() as client:
-            run = await client.start(hoard, 100, 100_000, key="moving")
+            run = await client.start(hoard, 320, 100_000, key="moving")
             await run.send_event("more", 1)
             await serve(run, hoard.task_functions(), 3, pause=2)
         servers.command(servers.servers[1], "split", 0)

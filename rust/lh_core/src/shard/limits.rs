@@ -116,6 +116,10 @@ pub const BATCH_WEIGHT: f64 = 0.125;
 /// While other commands are active, one log entry contains at most this much of a large command.
 pub const CHUNK_BYTES: usize = 64 << 10;
 
+/// The same when no other commands are active. Every request of a client is smaller, but a tree that arrives from another
+/// shard may be larger than a segment of the log.
+pub const IDLE_CHUNK_BYTES: usize = 5 << 20;
+
 /// Size of the large commands in one batch, in chunks, when no other commands are active. The last one may exceed it.
 pub const CHUNKS_PER_BATCH_MAX: usize = 4;
 

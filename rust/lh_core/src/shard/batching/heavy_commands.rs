@@ -120,7 +120,9 @@ impl HeavyCommands {
 
     /// Takes a command that must be split. The caller passes it to [`HeavyCommands::split`].
     pub fn take_to_split(&mut self, now_ns: u64) -> Option<PendingCommand> {
-        let may_go = self.split.is_none() && !self.is_otherwise_idle(now_ns) && now_ns >= self.large.next_ns;
+        let is_due =
+            if self.is_otherwise_idle(now_ns) { self.large.must_split() } else { now_ns >= self.large.next_ns };
+        let may_go = self.split.is_none() && is_due;
         if may_go { self.large.pending.pop_front() } else { None }
     }
 
@@ -147,7 +149,7 @@ impl HeavyCommands {
         }
         let split = self.split.as_mut().filter(|_| is_idle || now_ns >= self.large.next_ns)?;
         let remaining = &split.bytes[split.proposed_bytes..];
-        let data = if is_idle { remaining } else { &remaining[..remaining.len().min(self.chunk_bytes)] };
+        let data = &remaining[..remaining.len().min(if is_idle { limits::IDLE_CHUNK_BYTES } else { self.chunk_bytes })];
         let chunk = CommandChunk { data: data.to_vec(), is_last: data.len() == remaining.len(), is_void: false };
         split.proposed_bytes += data.len();
         self.large.is_in_flight = true;
@@ -208,10 +210,16 @@ impl HeavyQueue {
         Self { pending: VecDeque::new(), rest_factor, next_ns: 0, is_in_flight: false }
     }
 
+    /// Returns whether the next command is too large for one log entry.
+    fn must_split(&self) -> bool {
+        self.pending.front().is_some_and(|pending| pending.bytes > limits::IDLE_CHUNK_BYTES)
+    }
+
     fn take(&mut self, now_ns: u64, is_idle: bool, bytes: usize) -> Vec<PendingCommand> {
         let mut taken = Vec::new();
         let mut capacity = if is_idle || now_ns >= self.next_ns { bytes } else { 0 };
         while capacity > 0
+            && !self.must_split()
             && let Some(pending) = self.pending.pop_front()
         {
             capacity = capacity.saturating_sub(pending.bytes);
