@@ -14,6 +14,7 @@ EXCLUDED_SOURCES = {
     "it needs a real event loop": r"without_task|new_event_loop|asyncio\.run\(|slow_callback|run_(coro|until)",
     "it depends on the garbage collector": r"\bgc\.|gc_collect|weakref",
     "docstrings are not deployed": r"__doc__",
+    "it reads the state of a native frame": r"\.ag_suspended",
     "it counts the frames of the library in a traceback": r"traceback\.extract_tb",
     "a run cannot store a ContextVar that is not global": r"contextvars\.ContextVar\(",
 }
