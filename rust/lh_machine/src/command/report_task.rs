@@ -63,7 +63,7 @@ impl CommandBehavior for pb::ReportTaskRun {
         record_result(&mut run, at, self, result, &context);
         task_run_ref::clear_deadlines(&mut run, at);
         task::end_attempt(&mut run, at, &mut context);
-        let run = advance::advance(run, &mut context);
+        let run = advance::advance_after_task(run, at, &mut context);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
         Ok(Reply::Done)

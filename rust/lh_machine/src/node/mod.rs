@@ -56,9 +56,7 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
     let spec = run.spec_of(node_ref.thread).clone();
     let is_abandoned = abandonment::on_arrival(run, node_ref, context);
     let chosen = activation::arguments::chosen_node(run, node_ref);
-    let Some(node_run) = run.nodes.get_mut(&node_ref).and_then(|record| record.node_run.as_mut()) else {
-        return Ok(());
-    };
+    let Some(node_run) = run.node_run_mut(node_ref) else { return Ok(()) };
     let node = spec.node(&node_run.thread_spec_name, &node_run.node_name).and_then(|node| node.node.as_ref());
     match chosen.as_ref().or(node) {
         // The contract reports a NOP as `entrypoint` (03 section 5).

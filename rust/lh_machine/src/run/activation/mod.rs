@@ -186,6 +186,18 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     true
 }
 
+/// Returns whether the end of a task changes nothing but its own thread and the inbox.
+pub(super) fn only_fills_inbox(run: &Run, at: TaskRunRef) -> bool {
+    let activation = run.history.activations.as_deref().and_then(|activations| activations.current).map(node_ref_of);
+    let is_running = |thread: &pb::ThreadRun| thread.status() == LhStatus::Running;
+    activation.is_some_and(|activation| activation != at.node_run)
+        && at.reminder.is_none()
+        && run.history.renewal.is_none()
+        && run.thread(0).is_some_and(is_running)
+        && run.thread(at.node_run.thread).is_some_and(|it| is_running(it) && NodeRunRef::current(it) == at.node_run)
+        && is_awaited(run, at.node_run)
+}
+
 /// Returns whether a task gets no further attempt: nothing waits for it, or it is an activation that never ends.
 pub fn gives_up(run: &Run, at: TaskRunRef) -> bool {
     let Some(record) = run.nodes.get(&at.node_run).filter(|_| run.spec.is_resumable && at.reminder.is_none()) else {
