@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import asyncio
 import inspect
 from datetime import date, timedelta
 from typing import Any, get_args, get_origin
@@ -68,6 +69,14 @@ def _result(function: Any) -> Any:
     return named.get(annotation) if isinstance(annotation, str) else annotation and members_of(annotation)[0]
 
 
+def _parts(node: Any) -> list[ast.expr]:
+    """Returns the expressions that give the items of a tuple or of a `gather`."""
+    match node:
+        case ast.Await(ast.Call(callee, parts, [])) if static_value(callee) is asyncio.gather:
+            return parts
+    return node.elts if isinstance(node, ast.Tuple) else []
+
+
 def guessed_types(function: Any, annotations: dict[str, Any]) -> dict[str, Any]:
     """Returns the types of the variables of a function that is not yet lowered. It starts from `annotations`."""
     known = {name: members_of(each)[0] for name, each in annotations.items()}
@@ -76,8 +85,8 @@ def guessed_types(function: Any, annotations: dict[str, Any]) -> dict[str, Any]:
             if isinstance(node, (ast.For, ast.AsyncFor)):
                 items = _guess(node.iter, known)
                 pairs = [(target, get_args(items)[0] if get_origin(items) is dict else _item(items))]
-            elif isinstance(target, ast.Tuple) and isinstance(value := getattr(node, "value", None), ast.Tuple):
-                pairs = [(name, _guess(each, known)) for name, each in zip(target.elts, value.elts, strict=False)]
+            elif isinstance(target, ast.Tuple) and (parts := _parts(getattr(node, "value", None))):
+                pairs = [(name, _guess(each, known)) for name, each in zip(target.elts, parts, strict=False)]
             else:
                 source = node if isinstance(node, ast.AugAssign) else getattr(node, "value", None)
                 pairs = [(target, _guess(source, known) if target else None)]
