@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 
+import grpc
+
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show_user_task
 from littlehorse.cli.display.output import CommandResult
@@ -111,7 +113,15 @@ def complete(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     previous: UserTaskRun = connection.call("GetUserTaskRun", user_task_run_id)
     request = CompleteUserTaskRunRequest(user_task_run_id=user_task_run_id, results=results, user_id=arguments.user)
     connection.call("CompleteUserTaskRun", request)
-    current: UserTaskRun = connection.call("GetUserTaskRun", user_task_run_id)
+    try:
+        current: UserTaskRun = connection.call("GetUserTaskRun", user_task_run_id)
+    except grpc.RpcError as error:
+        if error.code() is not grpc.StatusCode.NOT_FOUND:
+            raise
+        # The run has gone on and deleted the task, as `continue_as_new` does.
+        current = UserTaskRun.FromString(previous.SerializeToString())
+        if previous.status not in (DONE, CANCELLED):
+            current.MergeFrom(UserTaskRun(status=DONE, user_id=arguments.user, results=results))
     if current.status == CANCELLED:
         name = "/".join(arguments.id)
         raise CliError(f"User task {name} was cancelled, so the server did not accept this answer.")
