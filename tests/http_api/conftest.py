@@ -13,7 +13,7 @@ from littlehorse.durable.deployment import Deployment
 from littlehorse.web.dashboard import ServerTarget
 from littlehorse.web.in_process import serve_with
 from littlehorse.web_settings.process import WebSettings
-from tests.http_api.workflows import deploy_all, holiday, invoice, parcel
+from tests.http_api.workflows import anything, checkout, deploy_all, holiday, invoice, parcel, pay, times
 from tests.security.conftest import no_client_settings as no_client_settings
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
 
@@ -62,7 +62,8 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
     try:
         with Client(server.address, loop, "api") as client:
             deploy_all(client.config)
-            for name, function in Deployment([invoice, parcel, holiday]).task_functions().items():
+            served: list[Any] = [anything, checkout, holiday, invoice, parcel, pay, times]
+            for name, function in Deployment(served).task_functions().items():
                 client.serve(name, function)
             yield server
     finally:

@@ -14,6 +14,8 @@ import pytest
 from littlehorse.cli.commands.runs import newest
 from littlehorse.cli.input import json_file
 from tests.cli.conftest import Result
+from tests.sdk.worker.test_work_command import lh_work
+from tests.support.driver import eventually
 
 Lh = Callable[[str], Result]
 
@@ -44,6 +46,14 @@ def shop(real_lh: Lh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Lh:
     Path("parcels.py").write_text(SOURCE)
     assert real_lh("deploy parcels.py").exit_code == 0
     return real_lh
+
+
+def start_parcels(lh: Lh, **grams: int) -> None:
+    """Starts runs by their ids. A worker raises the exception of run `b`, but none takes the task."""
+    for id, each in grams.items():
+        lh(f"runs start parcel --id {id} --var item=tea --var grams={each} --var tags=[]")
+    with lh_work(Path.cwd(), "parcels.py", "--only", "parcel-python-step"):
+        eventually(lambda: "ERROR" in lh("get wf-run b").out, "the end")
 
 
 def variables(lh: Lh, run: str) -> dict[str, str]:
@@ -114,7 +124,8 @@ def test_inputs_are_the_parameters_and_branches_have_steps(shop: Lh) -> None:
     assert shop("deploy branches.py").exit_code == 0
     assert "has no input 'first'; it has: note, sizes." in shop("runs start outer --input in.json --var first=1").err
     assert shop("run outer --input in.json --var first=1").exit_code == 0
-    assert shop("runs start outer --id a --input in.json --wait").exit_code == 0
+    with lh_work(Path.cwd(), "branches.py"):
+        assert shop("runs start outer --id a --input in.json --wait").exit_code == 0
     assert [row.split()[2] for row in shop("steps list a").out.splitlines()].count("inner") == 2
 
 
@@ -151,8 +162,7 @@ def test_a_wf_spec_is_deployed_from_json(shop: Lh) -> None:
 def test_runs_are_listed_newest_first(shop: Lh, monkeypatch: pytest.MonkeyPatch) -> None:
     """With title, error and wait, in the table and in JSON, at once after their start, and over several pages."""
     monkeypatch.setattr(newest, "_PAGE_RUNS", 1)
-    for id, grams in (("a", 1), ("b", -1), ("c", 500)):
-        shop(f"runs start parcel --id {id} --var item=tea --var grams={grams} --var tags=[]")
+    start_parcels(shop, a=1, b=-1, c=500)
     listed = json.loads(shop("runs list -o json").out)
     assert [(run["id"], run["status"]) for run in listed["runs"]] == [
         ("c", "RUNNING"),
@@ -184,8 +194,7 @@ def test_the_list_names_a_limit_as_the_reason(shop: Lh, limited: str) -> None:
 
 def test_the_spelling_chooses_words_and_order(shop: Lh) -> None:
     """Scripts that parse an earlier spelling get the contract's words, the oldest first, and only ids in JSON."""
-    for id, grams in (("a", 500), ("b", -1), ("c", 600)):
-        shop(f"runs start parcel --id {id} --var item=tea --var grams={grams} --var tags=[]")
+    start_parcels(shop, a=500, b=-1, c=600)
     assert shop("runs stop a").out.split()[:7] == ["Run", "a", "Workflow", "parcel", "0.0", "Status", "stopped"]
     assert shop("get wf-run a").out.split()[:7] == ["WfRun", "a", "WfSpec", "parcel", "0.0", "Status", "HALTED"]
     assert not re.search("WfRun|WfSpec|ERROR|EXCEPTION|COMPLETED", shop("runs describe b").out)

@@ -94,7 +94,7 @@ def test_json_output_has_nothing_that_the_code_prints(office: Lh) -> None:
 def test_the_greeting_names_tasks_and_workflows(office: Lh, tmp_path: Path) -> None:
     """The queue that all Python workflows share is not listed as a third kind of work."""
     with lh_work(tmp_path, "claims.py") as work:
-        assert "Working on pay and the workflow book for the server" in work.log.read_text()
+        assert "Working on pay and the workflows book, claim, payout for the server" in work.log.read_text()
 
 
 def test_inputs_are_checked_against_their_annotations(office: Lh) -> None:
