@@ -3,8 +3,9 @@
 import asyncio
 import contextlib
 import hashlib
+from dataclasses import dataclass
 
-from littlehorse.durable import Limit, each, external_task, on, receive, task, until, workflow
+from littlehorse.durable import Limit, ask, each, external_task, on, receive, task, until, workflow
 from littlehorse.testing import async_until
 
 DONE: list[str] = []
@@ -32,11 +33,13 @@ async def share(total: int, parts: int) -> int:
 
 
 @external_task(name="do")
-async def do_far(what: str, after: str = "") -> str: ...
+async def do_far(what: str, after: str = "") -> str:
+    raise NotImplementedError
 
 
 @external_task(name="share")
-async def share_far(total: int, parts: int) -> int: ...
+async def share_far(total: int, parts: int) -> int:
+    raise NotImplementedError
 
 
 async def both(name: str, after: str = "") -> str:
@@ -107,15 +110,15 @@ async def fallback() -> None:
 
 @workflow
 async def listening() -> None:
-    is_told = False
+    has_event = False
 
     @on("go")
-    def tell() -> None:
-        nonlocal is_told
-        is_told = True
+    def notice() -> None:
+        nonlocal has_event
+        has_event = True
 
     await do("x")
-    await until(lambda: is_told)
+    await until(lambda: has_event)
 
 
 @workflow
@@ -151,6 +154,17 @@ async def compensated() -> None:
         await share(1, 1)
 
 
+@dataclass
+class Approval:
+    approved: bool
+
+
+@workflow
+async def asking() -> bool:
+    answer, _ = await asyncio.gather(ask(Approval, group="office"), do("x"))
+    return answer.approved
+
+
 @workflow
 async def impatient() -> str:
     await do("a")
@@ -178,9 +192,9 @@ async def unstorable(keeps: bool) -> bool:
 
 
 @workflow
-async def long_one(word: str) -> list[str]:
+async def long_one(word: str) -> list[str | None]:
     await do("a")
-    found = [await do(word)]
+    found: list[str | None] = [await do(word)]
     prefix = "p"
     found += await asyncio.gather(both(prefix), child("x"))
     try:

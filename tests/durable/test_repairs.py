@@ -78,15 +78,24 @@ def test_a_rescue_restarts_a_task_that_the_failure_has_cancelled(site: Site) -> 
     assert (sorted(DONE), BEGUN.count("a1")) == (["a1", "a2", "b", "x"], 2)
 
 
+def test_a_user_task_beside_the_failure_stays_open(site: Site) -> None:
+    """03/E-1150"""
+    run = failed(site, programs.asking)
+    [user_task] = run.user_tasks()
+    run.rescue()
+    user_task.complete("clerk", {"approved": True})
+    assert run.result(timeout=SECONDS) is True
+
+
 def test_failed_children_are_rescued_in_any_order(site: Site) -> None:
     """03/E-1152"""
     DOWN.update("xyz")
     run, stub = site.client.start(programs.parent_of_three), site.config.stub()
     search = SearchWfRunRequest(wf_spec_name="child", parent_wf_run_id=run.wf_run_id, status="ERROR")
-    children = eventually(lambda: len(found := stub.SearchWfRun(search).results) == 3 and found)
+    eventually(lambda: len(stub.SearchWfRun(search).results) == 3)
     assert run.wait(SECONDS) == "ERROR"
     DOWN.clear()
-    for child in reversed(children):
+    for child in reversed(stub.SearchWfRun(search).results):
         stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=child))
     eventually(lambda: run.status() == "COMPLETED")
     assert sorted(DONE) == ["x", "y", "z"]
@@ -125,7 +134,7 @@ def test_a_value_that_cannot_be_stored_is_cured_by_a_correction(site: Site) -> N
 
 
 @pytest.fixture(scope="module")
-def finished(site: Site) -> Run[list[str]]:
+def finished(site: Site) -> Run[Any]:
     run = site.client.start(programs.long_one, "w")
     eventually(lambda: "go" in [it.subject for it in run.waits_for()])
     run.send_event("go", "went")
@@ -145,7 +154,7 @@ def finished(site: Site) -> Run[list[str]]:
     ],
 )
 def test_a_rerun_executes_only_its_step_and_later_ones(
-    finished: Run[list[str]], name: str, variables: dict[str, str], effects: str, result: str
+    finished: Run[Any], name: str, variables: dict[str, str], effects: str, result: str
 ) -> None:
     """03/E-1153"""
     lines = enumerate(inspect.getsource(programs).splitlines(), 1)

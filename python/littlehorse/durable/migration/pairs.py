@@ -66,7 +66,8 @@ class Version:
     """The functions and awaits in a bundle."""
 
     def __init__(self, bundle: Bundle) -> None:
-        self.bundle, self.units, self.nodes = bundle, dict[str, Any](), bundle.code["nodes"]
+        self.bundle, self.units = bundle, dict[str, Any]()
+        self.nodes: dict[str, Any] = bundle.code["nodes"]
         self.functions: dict[int, Function] = {}
         self._nodes_at = defaultdict(list)
         for name, node in sorted(self.nodes.items()):
@@ -108,7 +109,8 @@ class Version:
     def reached(self, site: Site, seen: set[Site]) -> Iterator[Site | str]:
         """Yields an await with its nodes, and those in the functions that it names."""
         seen.add(site)
-        yield from (site, *site.nodes)
+        yield site
+        yield from site.nodes
         names = set() if site.is_operation else set(re.findall(r"\w+", site.text))
         for function in (it for it in self.functions.values() if it.sites and it.name in names):
             for inner in (it for it in function.sites if it not in seen and it.facts["place"] is not None):
@@ -140,7 +142,8 @@ class Pairs:
         self.old, self.new = versions = Version(old), Version(new)
         self.plan = {a: b for a, b in plan.items() if a in self.old.nodes and b in self.new.nodes}
         self.units = _paired(
-            *(list(it.units) for it in versions),  # type: ignore[call-arg]
+            list(self.old.units),
+            list(self.new.units),
             lambda is_new, entry: entry == versions[is_new].bundle.code["main"] or (is_new, entry),
             lambda is_new, entry: versions[is_new].unit_key(entry, True),
             lambda is_new, entry: versions[is_new].unit_key(entry, False),

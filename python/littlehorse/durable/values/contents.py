@@ -44,10 +44,10 @@ def read_data(data: Any, annotation: Any, what: str) -> Any:
 def _require_type(value: Any, expected: Type, place: str) -> None:
     """Raises ValueError for a part of another class than its annotation, which the converter does not check."""
     kind, parts = expected.kind, expected.args
-    allowed = (bool, int, float)[: NUMBERS.index(kind) + 1] if kind in NUMBERS else class_of(expected)
+    allowed: Any = (bool, int, float)[: NUMBERS.index(kind) + 1] if kind in NUMBERS else class_of(expected)
     if value is None or allowed is None:
         return
-    if not isinstance(value, allowed):
+    if not issubclass(type(value), allowed):
         raise ValueError(f"{place} is of the class {type(value).__qualname__}, but must be {expected}")
     for name, field in known_fields(expected.cls).items() if dataclasses.is_dataclass(value) else ():
         _require_type(getattr(value, name), field, f"{expected.cls.__qualname__}.{name}")

@@ -77,9 +77,8 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
             if is_abandoned { Ok(()) } else { sleep::arrive(run, node_ref, sleep, context) }
         }
         Some(Node::StartThread(start)) => {
-            let thread_spec_name = start.thread_spec_name.clone();
-            node_run.node_type =
-                Some(NodeType::StartThread(pb::StartThreadRun { thread_spec_name, ..Default::default() }));
+            let started = pb::StartThreadRun { thread_spec_name: start.thread_spec_name.clone(), ..Default::default() };
+            node_run.node_type = Some(NodeType::StartThread(started));
             start_thread::arrive(run, node_ref, start, context)
         }
         Some(Node::StartMultipleThreads(start)) => {

@@ -13,6 +13,7 @@ use prost::Message;
 use std::borrow::Cow;
 
 use super::NodeProgress;
+use crate::run::activation::rescue;
 use crate::{
     internal::UserTaskState,
     pb::{self, LhStatus, UserTaskRunStatus, node::Node, node_run::NodeType, user_task_event::Event},
@@ -184,6 +185,10 @@ pub fn cancel(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, at_ms: 
 /// ends with a resume: their results can no longer be used (06/U-69).
 pub fn cancel_orphaned(run: &mut Run, context: &Context<'_>) {
     if !run.spec.uses_user_tasks && run.migration.is_none() {
+        return;
+    }
+    // The branches of such a run only pause (03/E-1150).
+    if rescue::applies(run) && rescue::check(run).is_ok() {
         return;
     }
     let is_halted_for_good = |thread: &pb::ThreadRun| {
