@@ -147,7 +147,8 @@ def main() -> None:
     if options.one:
         with Server() as server:
             os.environ.update(server.settings)
-            return print(asyncio.run(seconds_of(server, *CASES[options.one])))
+            print(asyncio.run(seconds_of(server, *CASES[options.one])))
+        return
     for case in options.cases:
         if case in CASES:
             rates = [measure(options.against, case) / measure(sys.executable, case) for _ in range(options.pairs)]

@@ -96,7 +96,7 @@ def test_a_step_fails_if_its_function_may_be_one_of_two() -> None:
     ("name", "data", "text"),
     [("Tariff", {"percent": 2}, "Tariff(percent=2)"), ("Tariff#2", {"zone": "a"}, "Tariff(zone='a')")],
 )
-def test_classes_of_one_name_are_told_apart_by_their_fields(name: str, data: Any, text: str) -> None:
+def test_classes_of_one_name_are_distinguished_by_their_fields(name: str, data: Any, text: str) -> None:
     assert output_of(with_records, ["builtin", "str"], ["record", name], data, STR) == {"value": text}
 
 

@@ -17,8 +17,8 @@ class Location(NamedTuple):
 class CompileError(ValueError):
     """A workflow that cannot run as it does in Python. The message gives the file, line and a fix.
 
-    `callers` are the lines through which the workflow reaches a helper function, outermost first. `others` are the further
-    places that were refused, which the message lists too.
+    `callers` are the lines through which the workflow reaches a helper function, outermost first. `others` are
+    the further places that were refused, which the message lists too.
     """
 
     def __init__(

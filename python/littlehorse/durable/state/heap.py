@@ -85,7 +85,7 @@ def _common_length(old: Iterable[Any], new: Iterable[Any], limit: int) -> int:
 
 
 def _is_same(old: Any, new: Any) -> bool:
-    """Returns whether two parts have the same stored form. Some are computed anew each time."""
+    """Returns whether two parts have the same stored form. Some are computed again each time."""
     cls = type(old)
     if old is new or cls is not type(new):
         return old is new

@@ -32,7 +32,7 @@ class NotStorable(Exception):
 class Shape(NamedTuple):
     """A stored form. `make` creates an object from the first `head` parts (None: all), and `fill` sets all of them.
 
-    An object without `fill` never changes, or is replaced by loading the run anew.
+    An object without `fill` never changes, or is replaced by loading the run again.
     """
 
     tag: str

@@ -32,7 +32,7 @@ class Site:
     """The places of the operations that the operand calls."""
     is_operation: bool
     again: int | None = None
-    """The block that evaluates the statement anew."""
+    """The block that evaluates the statement again."""
     after: int | None = None
     """The block after the statement, if that only assigns the result or ignores it."""
     live: frozenset[str] = frozenset()
