@@ -175,7 +175,7 @@ control-seeds: $(STAMPS)/requirements ## apply random operations to random runs,
 	@CONTROL_SEED=$(SEED) CONTROL_FIRST=$(FIRST) CONTROL_SEEDS=$(or $(SEEDS),10000) \
 		cargo test --locked --profile sim --quiet -p lh_machine --test machine control:: -- --nocapture
 
-durable-seeds: build ## run generated Python workflows on a server, and compare them with CPython (SEEDS=10000 FIRST=0, or SEED=7)
+durable-seeds: build ## compare generated Python workflows with CPython (SEEDS=10000 FIRST=0, or SEED=7)
 	$(PY) -m tests.durable.generated $(if $(SEED),--first $(SEED) --seeds 1,--first $(or $(FIRST),0) --seeds $(or $(SEEDS),10000))
 
 ##@ Other
