@@ -19,20 +19,21 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import Borders, json_value, result_argument
+from littlehorse.durable.activation.live import MissingVariable
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.outcomes import Delivery
-from littlehorse.durable.activation.program import MissingVariable
 from littlehorse.durable.activation.repairs import Repairs
 from littlehorse.durable.activation.run_state import RESULT_BYTES_MAX, RunState
 from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, frames_of
-from littlehorse.durable.activation.unstorable import require_storable
+from littlehorse.durable.activation.unstorable import require_no_shared_effect, require_present, require_storable
 from littlehorse.durable.activation.variables import Variables
 from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import (
     TASK,
 )
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.statements import leave_contexts
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.values.assignments import argument
 from littlehorse.model import VariableValue
@@ -85,13 +86,21 @@ class _Activation:
     def run(self) -> ActivationResult:
         self._enter()
         try:
+            result = self._attempt()
+            if result.HasField("change"):
+                scope.entered.clear()
+            return result
+        finally:
+            leave_contexts()
+
+    def _attempt(self) -> ActivationResult:
+        try:
+            require_present(self._state)
             self._bind_variables()
             self._delivery.deliver_all(self._shortcuts.outcomes(self._delivery.start))
-            if self._program.has_changed_constants():
+            if name := self._program.changed_constant():
                 self._state.is_program_changed = True
-                raise Fault(
-                    "The workflow has changed a global list, dict or object, which all runs share: change a copy"
-                )
+                raise Fault(f"The workflow has changed an object of {name}, which all runs share: change a copy")
             return self._result()
         except MissingVariable as missing:
             raise CannotExecute(str(missing)) from None
@@ -126,6 +135,8 @@ class _Activation:
         elif main is not None and not (loop.operations or loop.conditions):
             self._report_deadlock(main)
         postponed, rows = self._repairs.still_postponed(), self._state.write()
+        if not is_over:
+            require_no_shared_effect(self._state)
         if self._state.heap.lost and not is_over:
             require_storable(self._state)
         is_resting = len(loop.operations) < _INSPECTED_MAX and all(

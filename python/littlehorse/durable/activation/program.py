@@ -9,10 +9,8 @@ import contextlib
 import decimal
 import functools
 import gc
-import importlib
 import itertools
 import json
-import logging
 import operator
 import sys
 import weakref
@@ -22,11 +20,13 @@ from dataclasses import dataclass, field
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
-from littlehorse.definitions.spec_extensions import FROZEN_MODULE, class_name, stable_module_name
+from littlehorse.definitions.spec_extensions import FROZEN_MODULE, class_name
 from littlehorse.durable.activation.bundle import FUNCTION_LINE, Bundle, tree_of
+from littlehorse.durable.activation.live import PLACE, LiveVariables, module_named
 from littlehorse.durable.machine import runtime
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault
+from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state import loading
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.table import Table
@@ -51,14 +51,6 @@ class OwnCode:
     decimal_context: decimal.Context = field(default_factory=lambda: decimal.getcontext().copy())
 
 
-def _module(name: str) -> ModuleType:
-    """Returns a module by its stable name, which it may not have in this process."""
-    stem = name.rpartition(".")[2]
-    similar = (key for key in list(sys.modules) if key.rpartition(".")[2] in (stem, "__main__", "__mp_main__"))
-    found = name if name in sys.modules else next((key for key in similar if stable_module_name(key) == name), name)
-    return importlib.import_module(found)
-
-
 def _strings(data: Any) -> Iterator[str]:
     pending = [data]
     while pending:
@@ -68,54 +60,14 @@ def _strings(data: Any) -> Iterator[str]:
             pending += item.values() if isinstance(item, dict) else item
 
 
-class MissingVariable(Fault):
-    """The code of another version needs a live object that this worker lacks. Another worker may have it."""
+def _live_places(units: list[dict[str, Any]], own: OwnCode) -> dict[str, tuple[Any, str]]:
+    """Returns the variables that another version has in common with the worker's."""
 
+    def entries(listed: list[dict[str, Any]]) -> dict[tuple[str, str], str]:
+        return {(it["module"], it["name"]): f"u:{at}" for at, it in enumerate(listed) if it["kind"] == "live"}
 
-class _LiveVariables:
-    """The variables of the worker's own program that frozen code uses, as `_live_[entry]`."""
-
-    def __init__(self, units: list[dict[str, Any]], own: OwnCode, is_own: bool) -> None:
-        current = own.bundle.code["units"]
-        by_name = {
-            (it["module"], it["name"]): own.variables[f"u:{at}"]
-            for at, it in enumerate(current)
-            if it["kind"] == "live"
-        }
-        self._units = {f"u:{at}": unit for at, unit in enumerate(units) if unit["kind"] == "live"}
-        known = {entry: by_name.get((unit["module"], unit["name"])) for entry, unit in self._units.items()}
-        self.places = dict(own.variables) if is_own else {entry: it for entry, it in known.items() if it is not None}
-
-    def _place(self, entry: str) -> tuple[Any, str]:
-        if entry not in self.places:
-            module, name = self._units[entry]["module"], self._units[entry]["name"]
-            with contextlib.suppress(ImportError, ValueError):
-                if name in (namespace := vars(_module(module))):
-                    self.places[entry] = namespace, name
-            if self._units[entry].get("is_logger"):
-                self.places.setdefault(entry, ({name: logging.getLogger(module)}, name))
-            if entry not in self.places:
-                advice = "Keep it until the runs that use it have ended"
-                raise MissingVariable(f"The worker's code has no {module}.{name}. {advice}")
-        return self.places[entry]
-
-    def __getitem__(self, entry: str) -> Any:
-        namespace, name = self._place(entry)
-        try:
-            return namespace[name]
-        except KeyError:
-            raise NameError(f"name {name!r} is not defined", name=name) from None
-
-    def __setitem__(self, entry: str, value: Any) -> None:
-        namespace, name = self._place(entry)
-        namespace[name] = value
-
-    def entry_of(self, value: Any) -> str | None:
-        """Returns the entry of the variable that has this object."""
-        for entry, (namespace, name) in list(self.places.items()):
-            if namespace.get(name) is value:
-                return entry
-        return None
+    current = entries(own.bundle.code["units"])
+    return {entry: own.variables[current[key]] for key, entry in entries(units).items() if key in current}
 
 
 class Program(Table):
@@ -129,13 +81,16 @@ class Program(Table):
         is_own = bundle.code_digest == own.bundle.code_digest
         # Anybody may have stored the computed constants of a version with this worker's code.
         self._trusted = [bundle.code, own.bundle.data if is_own else bundle.data]
-        self._live = _LiveVariables(self.facts["units"], own, is_own)
+        units = self.facts["units"]
+        self._live = LiveVariables(units, own.variables if is_own else _live_places(units, own))
         self._entries: dict[str, Any] = dict(own.classes) if is_own and shares_classes else {}
         self._names: dict[int, str] = {}
         self._codes: dict[int, tuple[CodeType, dict[str, Any]]] = {}
         self._loading: set[str] = set()
         self._constants: list[Any] = []
         """The containers that all runs share."""
+        self._originals: list[tuple[str, list[Any]]] = []
+        """The name and the content of each of them."""
         self._class_attributes: list[tuple[type, str]] = []
         number = next(_programs)
         self._modules = [
@@ -179,6 +134,8 @@ class Program(Table):
             if "watched" in unit and self._entries[f"u:{at}"] is not shared.get(f"u:{at}"):
                 self._watch(f"u:{at}", unit["watched"])
         self._names |= {id(value): entry for entry, value in self._entries.items() if not isinstance(value, _ATOMS)}
+        self._live.classes = {id(it) for entry, it in self._entries.items() if self._is_own_class(entry, it)}
+        self._live.caches = [self._entries[f"u:{at}"] for at, it in enumerate(units) if it["kind"] == "decorated"]
         self.main: Any = self.entry(self.facts["main"])
         self.signature: Definition = self._value(self.facts["signature"], "signature")
         self.types = {name: self._value(rows, f"type.{name}") for name, rows in self.facts["types"].items()}
@@ -187,6 +144,9 @@ class Program(Table):
                 defaults = (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
                 self._share({f"{entry}.{at}": it for at, it in enumerate(defaults) if isinstance(it, _CONTAINERS)})
         self._unchanged = self._shared_parts()
+        self._originals = [
+            (it[0], gc.get_referents(now)) for it, now in zip(self._originals, self._constants, strict=True)
+        ]
 
     def _watch(self, entry: str, names: list[str]) -> None:
         cls = self._entries[entry]
@@ -202,14 +162,27 @@ class Program(Table):
                 self._constants.append(value)
             elif hasattr(value, "__dict__") and not (callable(value) or _caches(value)):
                 self._constants.append(vars(value))
+            else:
+                continue
+            self._originals.append((name, []))
 
     def _shared_parts(self) -> list[Any]:
         return gc.get_referents(*self._constants) + [vars(cls).get(name) for cls, name in self._class_attributes]
 
-    def has_changed_constants(self) -> bool:
-        """Returns whether a run has changed an object that all runs share."""
-        now = self._shared_parts()
-        return len(now) != len(self._unchanged) or not all(map(operator.is_, now, self._unchanged))
+    def changed_constant(self) -> str | None:
+        """Returns the name of an object that all runs share, if a run has changed one."""
+        if _are_same(now := self._shared_parts(), self._unchanged):
+            return None
+        for (entry, before), value in zip(self._originals, self._constants, strict=True):
+            if not _are_same(gc.get_referents(value), before):
+                places = self._bindings.get(root := entry.partition(".")[0])
+                return (
+                    places[0][1].replace("__", ".")
+                    if places
+                    else getattr(self._entries.get(root), "__name__", "a global")
+                )
+        attributes = zip(reversed(self._class_attributes), reversed(now), reversed(self._unchanged), strict=False)
+        return next((f"{cls.__name__}.{name}" for (cls, name), new, old in attributes if new is not old), "a global")
 
     def _define(self, entry: str, value: Any) -> Any:
         for namespace, name in self._bindings.get(entry, ()):
@@ -223,13 +196,15 @@ class Program(Table):
         return value
 
     def _is_own_class(self, entry: str, value: Any) -> bool:
-        is_class = isinstance(value, type) and entry.startswith("u:")
+        is_class = isinstance(value, type) and entry.startswith("u:") and entry[2:].isdigit()
         return is_class and self.facts["units"][int(entry[2:])]["kind"] != "import"
 
     def own_entry(self, name: str) -> Any:
         """Returns an entry of the version's table, and loads it first if necessary. Raises LookupError."""
         if name in self._entries:
             return self._entries[name]
+        if name.startswith(PLACE):
+            return self._live.at(name)
         if name.startswith("error:"):
             return self._error_class(name)
         if not (name.startswith("u:") and name[2:].isdigit()) or name in self._loading:
@@ -251,7 +226,7 @@ class Program(Table):
                 origin, arguments = self._value(unit["rows"], entry)
                 return origin[arguments]
             case "import":
-                return functools.reduce(getattr, filter(None, unit["path"].split(".")), _module(unit["module"]))
+                return functools.reduce(getattr, filter(None, unit["path"].split(".")), module_named(unit["module"]))
             case "live":
                 return self._live[entry]
             case "member":
@@ -260,6 +235,9 @@ class Program(Table):
                 return self._value(unit.get("rows") or self.bundle.data[entry], entry)
             case "decorated":
                 decorator = self._callable(unit["decorator"])
+                if "rows" in unit:
+                    function, args, kwargs = self._value(unit["rows"], entry)
+                    decorator = decorator(function)(*args, **kwargs)
                 return (decorator(**unit["options"]) if unit["options"] else decorator)(self.entry(unit["function"]))
         return self._executed(entry, unit)
 
@@ -319,11 +297,13 @@ class Program(Table):
     def _renamed(self, code: CodeType, namespace: dict[str, Any], outer: CodeType | None = None) -> CodeType:
         """Returns code in which steps are named after their functions, and lists the functions."""
         named = outer if code.co_name == "_step_" and outer is not None else code
+        name = outer.co_name if outer is not None and code.co_name.startswith("_comprehension") else named.co_name
+        code = code.replace(co_name=name)
         constants = tuple(
             self._renamed(it, namespace, code) if isinstance(it, CodeType) else it for it in code.co_consts
         )
         qualname = named.co_qualname.replace("._step_.<locals>", "")
-        code = code.replace(co_consts=constants, co_name=named.co_name, co_qualname=qualname)
+        code = code.replace(co_consts=constants, co_qualname=qualname)
         if (
             code.co_firstlineno >= FUNCTION_LINE
             and code.co_name not in ("__annotate__", "<module>")
@@ -335,7 +315,14 @@ class Program(Table):
     def own_name(self, value: Any) -> str | None:
         """Returns the name of an entry of the version's table."""
         name = self._names.get(id(value))
-        return name if name is not None or isinstance(value, _ATOMS) else self._live.entry_of(value)
+        is_frozen = type(value) is FunctionType and self.code_number(value.__code__) is not None
+        if name is not None or is_frozen or issubclass(type(value), (*_ATOMS, Tracked)):
+            return name
+        return self._live.name_of(value)
+
+    def original_of(self, value: Any) -> str | None:
+        """Returns the place of an instance that belongs to the worker's program. Raises NotStorable."""
+        return None if isinstance(value, Tracked) else self._live.original_of(value)
 
     def mentions(self, name: str) -> bool:
         """Returns whether the code contains a name or a text."""
@@ -396,6 +383,10 @@ class Program(Table):
         """The classes that the code names, by their names in failures."""
         named = (it for entry, it in self._entries.items() if not entry.startswith("error:"))
         return {class_name(it): it for it in named if isinstance(it, type)}
+
+
+def _are_same(first: list[Any], second: list[Any]) -> bool:
+    return len(first) == len(second) and all(map(operator.is_, first, second))
 
 
 def _caches(value: Any) -> bool:

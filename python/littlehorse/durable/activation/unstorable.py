@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from littlehorse.durable.activation.live import MissingVariable
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.statements import affects_process
+from littlehorse.durable.state.heap import Absent
+from littlehorse.durable.state.instances import described
 
 
 class _Holder(NamedTuple):
@@ -18,14 +23,34 @@ class _Holder(NamedTuple):
 
 def require_storable(state: RunState) -> None:
     """Raises Fault, with the variable and the line, if the workflow may read an object that was just lost."""
-    heap, seen = state.heap, {id(state.loop)}
-    pending: list[tuple[Any, _Holder]] = [(state.loop, _Holder())]
+    for value, holder in _readable(state):
+        if id(value) in state.heap.lost:
+            raise _fault(state.heap.lost[id(value)], holder)
+
+
+def require_present(state: RunState) -> None:
+    """Raises MissingVariable if the workflow may read an object of another worker's program that this one lacks."""
+    for value, _ in _readable(state) if state.heap.has_absent else ():
+        if type(value) is Absent:
+            advice = "Create it when the module is imported, or get it again after each await"
+            raise MissingVariable(f"The run holds {value.description}, which this worker does not have. {advice}")
+    state.heap.has_absent = False
+
+
+def require_no_shared_effect(state: RunState) -> None:
+    """Raises Fault if the workflow waits inside a `with` statement that affects all runs of the worker."""
+    for method in scope.entered.values():
+        manager = getattr(method, "__self__", None)
+        if affects_process(cls := type(manager)) and id(manager) not in state.heap.lost:  # that error has the line
+            raise Fault(f"The workflow waits inside {described(cls)}, which affects the whole worker: leave it before")
+
+
+def _readable(state: RunState) -> Iterator[tuple[Any, _Holder]]:
+    seen, pending = {id(state.loop)}, [(state.loop, _Holder())]
     while pending:
-        value, holder = pending.pop()
-        if id(value) in heap.lost:
-            raise _fault(heap.lost[id(value)], holder)
-        for part, owner in _readable_parts(state, value, holder):
-            if id(part) in heap.by_id and id(part) not in seen:
+        yield (found := pending.pop())
+        for part, owner in _readable_parts(state, *found) if id(found[0]) in state.heap.by_id else ():
+            if id(part) not in seen:
                 seen.add(id(part))
                 pending.append((part, owner))
 

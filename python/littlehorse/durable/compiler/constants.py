@@ -180,8 +180,9 @@ class ConstantTable(Table):
         if cls not in BY_CLASS and cls is not Definition and shape is INSTANCE:
             is_data = is_record_class(cls) or cls.__module__.startswith(("pydantic.", "ipaddress"))
             self.name_of(cls)
-            if not (is_data or self._freezer.has_methods(cls)):
+            is_decorator = type(self._unit.value) is cls and "__wrapped__" in getattr(self._unit.value, "__dict__", ())
+            if not (is_data or is_decorator or self._freezer.has_methods(cls)):
                 raise NotStorable(cls.__name__)
-        if cls.__name__ in ("Random", "Context"):
+        if cls.__name__ in ("Random", "Context", "Logger", "RootLogger", "LoggerAdapter", "KeyWrapper"):
             raise NotStorable(cls.__name__)
         return shape

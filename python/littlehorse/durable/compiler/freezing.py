@@ -37,6 +37,7 @@ _CONTEXT_MANAGERS: dict[Any, Any] = {
     each(iter).__code__: each  # type: ignore[arg-type]
     for each in (contextlib.contextmanager, contextlib.asynccontextmanager)
 }
+_ASYNC_CONTEXT_DECORATOR = contextlib.AsyncContextDecorator()(iter).__code__
 
 
 @dataclass(eq=False)
@@ -161,6 +162,7 @@ class Freezer:
         new.callers = (*user.callers, Location(user.file, line)) if user and line and not user.is_library else ()
         if variable is not None and self._is_rebound(variable, user):
             unit = self.live(variable, value)
+            unit.stored["is_rebound"] = True
         else:
             unit = self._known.get(id(value)) or self._code_unit(new) or self._value_unit(new)
         unit.is_needed |= is_needed
@@ -225,7 +227,8 @@ class Freezer:
             return self._function_unit(unit)
         wrapped = inspect.getattr_static(value, "__wrapped__", None) if callable(value) else None
         if isinstance(wrapped, FunctionType) and project.has_function(inspect.unwrap(wrapped)):
-            return self._wrapper_unit(unit, wrapped)
+            is_own = project.has_class(type(value)) and classes.is_async_function(inspect.unwrap(wrapped))
+            return None if is_own else self._wrapper_unit(unit, wrapped)
         is_code = isinstance(value, type) or inspect.isroutine(value)
         if (place := next(self._import_places(unit), None)) is not None:
             key = None if is_code else ("import", *place)
@@ -256,6 +259,13 @@ class Freezer:
         if hasattr(unit.value, "cache_parameters"):
             decorator, options = functools.lru_cache, unit.value.cache_parameters()
         self._add(unit, kind="decorated", options=options)
+        if getattr(unit.value, "__code__", None) is _ASYNC_CONTEXT_DECORATOR:
+            context = Cells("", unit.value)["self"]
+            if type(context) is contextlib._AsyncGeneratorContextManager:
+                unit.stored["rows"] = ConstantTable(self, unit).rows(
+                    [vars(context)[it] for it in ("func", "args", "kwds")]
+                )
+                decorator = unit.stored["rows"] and contextlib.asynccontextmanager
         if decorator is None:
             return self._make_live(unit)
         unit.stored["function"] = self.entry_of(wrapped, None, unit)
@@ -405,6 +415,9 @@ class Freezer:
                 self.findings |= changed & {self.origins.defining(unit.variable).key}
             elif isinstance(unit.value, type) and not unit.is_library and unit.stored["kind"] != "import":
                 self._review_class(unit, id(unit.value) in reach.classes or id(unit.value) in changed)
+        for cls in sorted(reach.classes.values(), key=lambda it: (stable_module_name(it.__module__), it.__qualname__)):
+            if id(cls) not in self._known:  # a run may get instances from live code
+                self.live(None, cls)
         packages = {name.partition(".")[0] for name in (*modules, *reach.modules) if not project.has_module(name)}
         self.packages = packages - sys.stdlib_module_names - {"littlehorse"}
 

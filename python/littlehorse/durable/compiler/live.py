@@ -31,10 +31,10 @@ def changed_by(namespaces: Iterable[Namespace], project: Project, origins: Origi
 
 
 class Reach:
-    """What some live variables lead to: the ids of the project's `classes`, and the names of other `modules`."""
+    """What some live variables lead to: the project's `classes` by their ids, and the names of other `modules`."""
 
     def __init__(self, roots: Iterable[Global], project: Project, origins: Origins) -> None:
-        self.classes: set[int] = set()
+        self.classes: dict[int, type] = {}
         self.modules: set[str] = set()
         self._project, self._origins = project, origins
         pending: list[Any] = list(roots)
@@ -68,7 +68,7 @@ class Reach:
             if project.has_function(code) and (function := project.function_tree(code)):
                 yield from _mentions([function[1]], code.__globals__)
         elif project.has_class(code):
-            self.classes.add(id(code))
+            self.classes[id(code)] = code
             yield from (*code.__bases__, *(project.family(code) if "__init_subclass__" in vars(code) else ()))
             if found := project.class_tree(code):
                 yield from _mentions([found[1]], globals_of(code.__module__))

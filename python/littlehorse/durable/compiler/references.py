@@ -20,6 +20,7 @@ from littlehorse.durable.compiler.origins import Global, Origin, is_record_class
 from littlehorse.durable.compiler.sources import changed_path, path_of
 from littlehorse.durable.definitions import TaskMethod
 from littlehorse.durable.library.substitutes import substitute
+from littlehorse.durable.machine.statements import affects_process
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler.freezing import Freezer, Unit
@@ -261,6 +262,10 @@ class References(Scoped):
         """Refuses what a coroutine cannot do in a run: changing a global, and awaiting code that is not frozen."""
         if isinstance(node, ast.Call) and not self._unit.is_library:
             self._note_call(node)
+        for item in node.items if isinstance(node, ast.With) and self._coroutine and _awaits(node) else ():
+            value = self._static(maker := getattr(item.context_expr, "func", item.context_expr))
+            if affects_process(type(value) if maker is item.context_expr else value):
+                self._refuse(f"{ast.unparse(maker)} affects the whole worker: leave it before the `await`", node)
         for item in node.items if isinstance(node, ast.AsyncWith) else ():
             self._check_awaited(item.context_expr, is_context=True)
         if isinstance(node, (ast.Await, ast.AsyncFor)) and not self._unit.is_library:
@@ -287,6 +292,10 @@ class References(Scoped):
         callee = operand.func if isinstance(operand, ast.Call) else operand
         value, project = substitute(self._static(callee)), self._freezer.project
         self._methods.awaited.add(getattr(callee, "attr", ""))
+        if self._coroutine and isinstance(callee, ast.Call) and self._static(callee.func) is getattr and callee.args:
+            module = self._static(callee.args[0])
+            if type(module) is ModuleType and project.has_module(module.__name__):
+                self._refuse("getattr() hides which functions to deploy: choose from a dict that names them", operand)
         function = getattr(value, "__func__", value)
         if is_context and not is_async_function(function) and value is not UNKNOWN:
             function = inspect.getattr_static(value, "__aenter__", None)
@@ -399,6 +408,10 @@ class References(Scoped):
         replaced = ast.copy_location(ast.Name(self._freezer.bind(self._unit, name, entry), ast.Load()), node)
         vars(replaced)["static_"] = value
         return replaced
+
+
+def _awaits(statement: ast.With) -> bool:
+    return any(isinstance(it, (ast.Await, ast.AsyncFor, ast.AsyncWith)) for it in own_nodes(*statement.body))
 
 
 def _needs_event_loop(value: Any) -> bool:

@@ -8,6 +8,8 @@ import functools
 import sys
 from typing import Any
 
+from littlehorse.durable.machine.runtime import entered, leaving
+
 
 class _GeneratorContext:
     def __init__(self, function: Any, args: Any, kwargs: Any) -> None:
@@ -170,7 +172,7 @@ class _Stack:
                 f"'{type(cm).__module__}.{type(cm).__qualname__}' object does not support the context manager protocol"
             )
         result = cm.__enter__()
-        self._exits.append((False, cm.__exit__))
+        self._exits.append((False, entered(cm.__exit__)))
         return result
 
     def callback(self, callback: Any, /, *args: Any, **kwds: Any) -> Any:
@@ -213,7 +215,7 @@ class ExitStack(_Stack):
         current, outer = error, sys.exception()
         while self._exits:
             try:
-                current = None if self._exits.pop()[1](*_details(current)) else current
+                current = None if leaving(self._exits.pop()[1])(*_details(current)) else current
             except BaseException as raised:
                 current = _chained(raised, current, outer)
         return _finish(error, current)
@@ -250,7 +252,7 @@ class AsyncExitStack(_Stack):
         while self._exits:
             is_async, exit = self._exits.pop()
             try:
-                answer = exit(*_details(current))
+                answer = leaving(exit)(*_details(current))
                 current = None if (await answer if is_async else answer) else current
             except BaseException as raised:
                 current = _chained(raised, current, outer)

@@ -15,7 +15,7 @@ from littlehorse.durable.machine.futures import Future, Task, Waiting
 from littlehorse.durable.machine.loop import Handle, Loop, Yield, cancel_for_deadline, due_time, pause
 from littlehorse.durable.machine.operations import Call, Converted, Definition, Operation, Renewing, placed
 from littlehorse.durable.machine.scope import Fault, returning, scope
-from littlehorse.durable.machine.statements import Star, exit_method, is_caught
+from littlehorse.durable.machine.statements import Star, entered, exit_method, is_caught, leaving
 from littlehorse.durable.machine.tracking import holder, inspected, receiver, touch, view
 
 VERSION = 1
@@ -52,6 +52,7 @@ __all__ = [
     "awaitable",
     "cancel_for_deadline",
     "due_time",
+    "entered",
     "exc_info",
     "exception",
     "exit_method",
@@ -60,6 +61,7 @@ __all__ = [
     "inspected",
     "is_caught",
     "iterate",
+    "leaving",
     "next",
     "now",
     "pause",

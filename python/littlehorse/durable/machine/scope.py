@@ -91,6 +91,10 @@ class Scope(threading.local):
         """Ids of containers that may have grown, with the keys that were set; for a set, with its new items."""
         self.generators: set[int] = set()
         """Ids of the generators that were created."""
+        self.entered: dict[int, Any] = {}
+        """The exit methods of the context managers that are not frozen, and were entered but not left, by their ids."""
+        self.paths: dict[Any, Any] = {}
+        """What the live variables of each version lead to."""
         self.now = 0.0
         """The server's time at the start of the activation, in seconds since the epoch."""
         self.began = 0.0

@@ -2,8 +2,47 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 from typing import Any, NoReturn
+
+from littlehorse.durable.machine.scope import Fault, scope
+
+_PROCESS_WIDE = {
+    "contextlib": ("redirect_stdout", "redirect_stderr", "chdir"),
+    "warnings": ("catch_warnings",),
+    "_py_warnings": ("catch_warnings",),
+    "unittest.mock": ("patch", "_patch", "_patch_dict", "_patch_object", "_patch_multiple"),
+    "_thread": ("lock", "RLock"),
+    "threading": ("Condition", "Semaphore", "BoundedSemaphore"),
+}
+
+
+def affects_process(maker: Any) -> bool:
+    """Returns whether a class or a function makes context managers whose effect other runs would notice."""
+    return getattr(maker, "__name__", "") in _PROCESS_WIDE.get(getattr(maker, "__module__", ""), ())
+
+
+def entered(method: Any) -> Any:
+    """Notes the `__exit__` of a context manager that was just entered, and returns it."""
+    if "_rt_" not in getattr(method, "__globals__", ()):
+        scope.entered[id(method)] = method
+    return method
+
+
+def leaving(method: Any) -> Any:
+    """Reverses `entered`."""
+    scope.entered.pop(id(method), None)
+    return method
+
+
+def leave_contexts() -> None:
+    """Undoes what the `with` statements of a discarded activation have done to the worker."""
+    while scope.entered:
+        try:
+            scope.entered.popitem()[1](Fault, Fault("The run cannot continue"), None)
+        except (Exception, Fault):
+            logging.getLogger("littlehorse.workflow").exception("A context manager of a failed run could not be left")
 
 
 def exit_method(manager: Any, prefix: str) -> Any:

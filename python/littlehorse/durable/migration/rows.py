@@ -89,6 +89,12 @@ class _Translation(Table):
             return None
         return name
 
+    def original_of(self, value: Any) -> str | None:
+        place = self._old.original_of(value) or ""
+        entry = ENTRY.search(place)
+        new = self._pairs.units.get(entry[0]) if entry else None
+        return new and ENTRY.sub(new, place, 1)
+
     def code_number(self, code: Any) -> int | None:
         return self._old.code_number(code)
 

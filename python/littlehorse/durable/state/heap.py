@@ -46,6 +46,13 @@ class Lost:
     __bool__ = __call__ = __iter__ = __next__ = __getitem__ = __str__ = __len__ = __getattr__
 
 
+class Absent:
+    """Stands for an object of another worker's program. A run that may read it does not continue here."""
+
+    def __init__(self, name: str, description: str) -> None:
+        self.name, self.description = name, description
+
+
 class Entry:
     """An object with its row, and its parts as they were last stored."""
 
@@ -105,6 +112,8 @@ class Heap:
         """The highest row number so far. The root has number 1."""
         self.lost: dict[int, str] = {}
         """The ids and descriptions of the objects that the latest write could not store."""
+        self.has_absent = False
+        """Whether an Absent was loaded."""
         self._new: list[Entry] = []
 
     def add(self, entry: Entry) -> None:
@@ -217,7 +226,7 @@ class Heap:
             return [LOST, value.description]
         if isinstance(value, type):
             self.table.name_of(value)  # raises for a class that rows cannot name
-        entry.shape = shape = self.table.shape_of(type(value))
+        entry.shape = shape = self.table.shape_for(value)
         entry.parts = shape.parts(value)
         if entry.parts and entry.parts[0] is type(value):
             self.table.name_of(type(value))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import abc
 import builtins
+import decimal
 import enum
 import functools
 import json
@@ -142,6 +143,8 @@ def _native_new(cls: type, *arguments: Any) -> Any:
 
 def _immutable_parts(value: Any) -> list[Any]:
     base: Any = _native_base(type(value))
+    if base is decimal.Decimal:
+        return [type(value), base(value), *_attributes(value)]
     plain = base(base.__iter__(value)) if base in (tuple, frozenset) else base.__getnewargs__(value)[0]
     return [type(value), plain, *_attributes(value)]
 
@@ -275,13 +278,19 @@ def shape_of_class(cls: type) -> Shape:
             return shape
     if base is object:
         return INSTANCE
-    if base is not cls and base in (tuple, frozenset, str, bytes, int, float):
+    if base is not cls and base in (tuple, frozenset, str, bytes, int, float, decimal.Decimal):
         return IMMUTABLE
     if base is not cls and base in BY_CLASS and BY_CLASS[base].fill:
         return CONTAINER
     raise NotStorable(described(cls))
 
 
+def is_plain_instance(value: Any) -> bool:
+    """Returns whether an object has nothing but its attributes."""
+    return _native_base(type(value)) is object
+
+
 def described(cls: type) -> str:
     """Returns "a module.Class"."""
-    return f"a {cls.__qualname__}" if cls.__module__ == "builtins" else f"a {cls.__module__}.{cls.__qualname__}"
+    module = getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__)
+    return f"a {cls.__qualname__}" if module == "builtins" else f"a {module}.{cls.__qualname__}"

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from littlehorse.durable.state.heap import LOST, LOST_SHAPE, PATCH, Entry, Heap, Rows
+from littlehorse.durable.state.heap import LOST, LOST_SHAPE, PATCH, Absent, Entry, Heap, Rows
 
 _ITERATORS = ("dict-iterator", "iterator")
 
@@ -54,6 +54,8 @@ def update(heap: Heap, change: Rows) -> bool:
         return False
     for entry, row in changed:
         if row[0] != PATCH or entry.shape.fill is None or row[1] < (entry.shape.head or 0):
+            return False
+        if entry.shape.tag == "shared":  # it may be the worker's own object
             return False
     loader = _Loader(heap, {number: row for number, row in change.items() if row[0] != PATCH})
     patches = [loader.run(row[3:]) for _, row in changed]
@@ -131,7 +133,9 @@ class _Loader:
         if type(first) is int:
             return self._made(first).value
         if first == "@":
-            return self._heap.table.entry(part[1])
+            found = self._heap.table.entry(part[1])
+            self._heap.has_absent |= type(found) is Absent
+            return found
         shape = self._heap.table.shape_with(first)
         if shape.fill is not None:
             raise TypeError(f"a {first} needs a row")

@@ -11,6 +11,7 @@ import functools
 import gc
 import io
 import itertools
+import logging
 import operator
 import pathlib
 import random
@@ -147,6 +148,10 @@ def _fill_dict(value: Any, parts: list[Any]) -> None:
     dict.update(value, pairs(parts))
 
 
+def _fill_attributes(value: Any, parts: list[Any]) -> None:
+    _fill_dict(vars(value), parts)
+
+
 def _fill_ordered(value: Any, parts: list[Any]) -> None:
     collections.OrderedDict.clear(value)
     for key, item in pairs(parts):
@@ -216,7 +221,7 @@ _mutable(collections.deque, "deque", lambda it: [it.maxlen, *collections.deque._
 _mutable(bytearray, "bytearray", lambda it: [it.hex()], lambda it, parts: it.__init__(bytes.fromhex(parts[0])))
 _mutable(types.CellType, "cell", gc.get_referents, _fill_cell)
 _mutable(object, "object", lambda _: [], lambda *_: None)
-_mutable(types.SimpleNamespace, "namespace", lambda it: flat(vars(it)), lambda it, parts: _fill_dict(vars(it), parts))
+_mutable(types.SimpleNamespace, "namespace", lambda it: flat(vars(it)), _fill_attributes)
 _mutable(random.Random, "random", _random_parts, _fill_random)
 _mutable(decimal.Context, "decimal-context", _decimal_context_parts, _fill_decimal_context)
 _add(array.array, Shape("array", lambda it: [it.typecode, *it], lambda code, *items: array.array(code, items)))
@@ -328,6 +333,28 @@ _add(classmethod, Shape("classmethod", _attributes("__func__"), classmethod))
 _add(staticmethod, Shape("staticmethod", _attributes("__func__"), staticmethod))
 _add(operator.itemgetter, Shape("itemgetter", _arguments, operator.itemgetter))
 _add(operator.attrgetter, Shape("attrgetter", _arguments, operator.attrgetter))
+
+
+def _logger_parts(logger: logging.Logger) -> list[Any]:
+    if logging.getLogger(logger.name) is not logger:
+        raise NotStorable("a Logger that is not from getLogger")
+    return [logger.name]
+
+
+def _key_parts(key: Any) -> list[Any]:
+    return [each for each in gc.get_referents(key) if each is not type(key)]
+
+
+def _key(compare: Any, *item: Any) -> Any:
+    return functools.cmp_to_key(compare)(*item) if item else functools.cmp_to_key(compare)
+
+
+_add([logging.Logger, logging.RootLogger], Shape("logger", _logger_parts, logging.getLogger))
+_add(
+    logging.LoggerAdapter,
+    Shape("log-adapter", lambda it: flat(vars(it)), lambda: object.__new__(logging.LoggerAdapter), _fill_attributes, 0),
+)
+_add(type(_key(max)), Shape("sort-key", _key_parts, _key))
 
 
 def _partial(function: Any, arguments: tuple[Any, ...], *keywords: Any) -> functools.partial[Any]:

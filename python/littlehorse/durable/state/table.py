@@ -4,6 +4,7 @@
 |---|---|
 | `rt:Task` | an object of `machine/runtime.py` |
 | `class:module:Name` | a data class or an exception, of the standard library or of a package that is used |
+| `live:[...]` | a place in the worker's own program (`activation/live.py`) |
 | any other | an entry of the version's own table, which was fixed at its deployment |
 """
 
@@ -22,13 +23,13 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 from littlehorse.durable.machine import runtime
-from littlehorse.durable.state.instances import described, is_local_class, shape_of_class
+from littlehorse.durable.state.instances import INSTANCE, described, is_local_class, shape_of_class
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
 
 _DATA_MODULES = frozenset((
     "collections", "dataclasses", "datetime", "decimal", "enum", "fractions", "http", "ipaddress", "numbers", "pathlib",
     "statistics", "string", "textwrap", "typing", "urllib.parse", "uuid", "zoneinfo", "collections.abc",
-    "annotated_types",
+    "annotated_types", "graphlib",
 ))  # fmt: skip
 _DATA_PACKAGES = ("pydantic", "pydantic_core")
 _BUILT_IN = (
@@ -84,7 +85,8 @@ class Table:
             if shape.tag in ("method", "attrgetter"):
                 parts, make = functools.partial(self._named_parts, shape), functools.partial(self._named, shape)
                 self._shapes[cls] = shape._replace(parts=parts, make=make)
-        self._tags = BY_TAG | {shape.tag: shape for shape in self._shapes.values()}
+        self._shared = Shape("shared", self._shared_instance_parts, self._shared_instance, self._fill_shared, 2)
+        self._tags = BY_TAG | {shape.tag: shape for shape in (*self._shapes.values(), self._shared)}
 
     def own_name(self, value: Any) -> str | None:
         """Returns the name of an entry of the version's table."""
@@ -93,6 +95,10 @@ class Table:
     def own_entry(self, name: str) -> Any:
         """Returns an entry of the version's table. Raises LookupError."""
         raise LookupError(name)
+
+    def original_of(self, value: Any) -> str | None:
+        """Returns the place of an instance that belongs to the worker's program. Raises NotStorable."""
+        return None
 
     def mentions(self, name: str) -> bool:
         """Returns whether the code contains a name or a text."""
@@ -145,6 +151,24 @@ class Table:
             if not is_local_class(cls):  # each run has its own
                 self._shapes[cls] = shape
         return shape
+
+    def shape_for(self, value: Any) -> Shape:
+        """Returns the stored form of an object. Raises NotStorable."""
+        shape = self.shape_of(type(value))
+        return self._shared if shape is INSTANCE and self.original_of(value) else shape
+
+    def _shared_instance_parts(self, value: Any) -> list[Any]:
+        cls, *attributes = INSTANCE.parts(value)
+        return [cls, self.original_of(value), *attributes]
+
+    def _shared_instance(self, cls: type, place: str | None) -> Any:
+        """Returns the worker's own instance if it has it, and otherwise an empty one for a copy."""
+        return found if place and type(found := self.entry(place)) is cls else INSTANCE.make(cls)
+
+    def _fill_shared(self, value: Any, parts: list[Any]) -> None:
+        is_empty = len(INSTANCE.parts(value)) == 1
+        if INSTANCE.fill and is_empty and not (parts[1] and self.entry(parts[1]) is value):
+            INSTANCE.fill(value, parts[1:])
 
     def shape_with(self, tag: str) -> Shape:
         """Returns the stored form with a tag. Raises LookupError."""

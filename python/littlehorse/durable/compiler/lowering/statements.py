@@ -18,15 +18,16 @@ MANAGER = E
 EXIT = _rt_.exit_method(MANAGER, {a!r})
 VALUE = {wait} MANAGER.__{a}enter__()
 MANAGER = True
+{entered}
 try:
     BODY
 except _rt_.BaseException:
     MANAGER = False
-    if not {wait} EXIT(*_rt_.exc_info()):
+    if not {wait} {exit}(*_rt_.exc_info()):
         raise
 finally:
     if MANAGER:
-        {wait} EXIT(None, None, None)
+        {wait} {exit}(None, None, None)
 """
 _STAR = """\
 if GROUP.match(C):
@@ -188,7 +189,8 @@ class Statements(Expressions):
         names = {key: self.temporary() for key in ("MANAGER", "EXIT", "VALUE")}
         if item.optional_vars:
             body = statements("T = VALUE", node, T=item.optional_vars, **names) + body
-        self.lower(_WITH.format(a=a, wait=wait), E=item.context_expr, BODY=body, **names)
+        entered, method = ("", "EXIT") if a else ("_rt_.entered(EXIT)", "_rt_.leaving(EXIT)")
+        self.lower(_WITH.format(a=a, wait=wait, entered=entered, exit=method), E=item.context_expr, BODY=body, **names)
 
     def _match(self, node: ast.Match) -> None:
         subject = self.keep(self.value(node.subject))

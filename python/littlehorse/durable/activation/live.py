@@ -1,0 +1,205 @@
+"""Gives frozen code the variables of the worker's own program, and finds the objects that a run shares with them.
+
+| A run holds | It is stored |
+|---|---|
+| a container, or a record of the project | by value |
+| a plain instance of the project, unless it is a fixed variable itself | by value, with the place of its original |
+| anything else, such as a client | as its place and the name of its class |
+
+A place is `live:` and a JSON list: the class, a digest or null, the entry of the variable, and the steps from there.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+import functools
+import gc
+import hashlib
+import importlib
+import itertools
+import json
+import logging
+import sys
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Iterable, Mapping
+from types import MappingProxyType, ModuleType, SimpleNamespace
+from typing import Any
+
+from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module_name
+from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.state.heap import Absent
+from littlehorse.durable.state.instances import described, is_plain_instance
+from littlehorse.durable.state.shapes import BY_CLASS, NotStorable
+
+PLACE = "live:"
+
+_MAPPINGS = (dict, defaultdict, OrderedDict, Counter, MappingProxyType)
+_SEQUENCES = (list, tuple, deque)
+_DATA = frozenset((*_MAPPINGS, *_SEQUENCES, set, frozenset, bytearray, SimpleNamespace))
+_SCALARS = (type(None), bool, int, float, str, bytes)
+_CACHE = type(functools.cache(len))
+_MEMBERS_MAX = 1_000
+"""Number of the members of one variable, and of the results of one cache, that an activation looks at."""
+
+
+class MissingVariable(Fault):
+    """A run needs a live object that this worker lacks. Another worker may have it."""
+
+
+def module_named(name: str) -> ModuleType:
+    """Returns a module by its stable name, which it may not have in this process."""
+    stem = name.rpartition(".")[2]
+    similar = (key for key in list(sys.modules) if key.rpartition(".")[2] in (stem, "__main__", "__mp_main__"))
+    found = name if name in sys.modules else next((key for key in similar if stable_module_name(key) == name), name)
+    return importlib.import_module(found)
+
+
+def _first(items: Iterable[Any]) -> list[Any]:
+    return list(itertools.islice(items, _MEMBERS_MAX))
+
+
+def _digest(value: Any) -> str:
+    """Tells apart the instances that a variable or a position in a list may have."""
+    simple = sorted(it for it in _first(getattr(value, "__dict__", {}).items()) if type(it[1]) in _SCALARS)
+    return hashlib.sha256(ascii(simple).encode()).hexdigest()[:16]
+
+
+class LiveVariables:
+    """The variables of the worker's own program that frozen code uses, as `_live_[entry]`."""
+
+    def __init__(self, units: list[dict[str, Any]], places: Mapping[str, tuple[Any, str]]) -> None:
+        self._units = {f"u:{at}": unit for at, unit in enumerate(units) if unit["kind"] == "live"}
+        self._places, self._is_complete = dict(places), False
+        self._data = set(_DATA)
+        self.classes: set[int] = set()
+        """The ids of the frozen classes."""
+        self.caches: list[Any] = []
+        """The frozen functions under decorators, some of which keep their results."""
+
+    def _find(self, entry: str) -> tuple[Any, str] | None:
+        if entry not in self._places:
+            module, name = self._units[entry]["module"], self._units[entry]["name"]
+            with contextlib.suppress(ImportError, ValueError):
+                if name in (namespace := vars(module_named(module))):
+                    self._places[entry] = namespace, name
+            if self._units[entry].get("is_logger"):
+                self._places.setdefault(entry, ({name: logging.getLogger(module)}, name))
+        return self._places.get(entry)
+
+    def _place(self, entry: str) -> tuple[Any, str]:
+        if (place := self._find(entry)) is None:
+            advice = "Keep it until the runs that use it have ended"
+            raise MissingVariable(f"The worker's code has no {self._label(entry)}. {advice}")
+        return place
+
+    def _label(self, entry: str) -> str:
+        return "{module}.{name}".format_map(self._units[entry])
+
+    def __getitem__(self, entry: str) -> Any:
+        namespace, name = self._place(entry)
+        try:
+            return namespace[name]
+        except KeyError:
+            raise NameError(f"name {name!r} is not defined", name=name) from None
+
+    def __setitem__(self, entry: str, value: Any) -> None:
+        namespace, name = self._place(entry)
+        namespace[name] = value
+
+    def _values(self) -> list[tuple[str, Any]]:
+        if not self._is_complete:
+            for entry in self._units:
+                self._find(entry)
+            self._is_complete = True
+        places = list(self._places.items())
+        return [(entry, namespace[name]) for entry, (namespace, name) in places if name in namespace]
+
+    def _entry_of(self, value: Any) -> str | None:
+        """Returns the entry of a variable that has this object, and that no function assigns."""
+        return next((at for at, it in self._values() if it is value and "is_rebound" not in self._units[at]), None)
+
+    def _is_own(self, cls: type) -> bool:
+        return id(cls) in self.classes or self._entry_of(cls) is not None
+
+    def _is_data(self, cls: type) -> bool:
+        if cls in self._data:
+            return True
+        marks = ("_fields", "__dataclass_fields__", "__attrs_attrs__", "__pydantic_fields__")
+        is_record = cls.__eq__ is not object.__eq__ and any(hasattr(cls, mark) for mark in marks)  # type: ignore[comparison-overlap]
+        is_settings = is_record and any(base.__name__ == "BaseSettings" for base in cls.__mro__)
+        if is_record and not is_settings and self._is_own(cls):
+            self._data.add(cls)
+        return cls in self._data
+
+    def _members(self, owner: Any) -> dict[str, Any]:
+        """Returns what data and the project's objects contain, by steps. A place can lead nowhere else."""
+        cls = type(owner)
+        if cls in _MAPPINGS:
+            keys = (*_SCALARS, enum.Enum)
+            return {f"[{key!r}]": it for key, it in _first(owner.items()) if issubclass(type(key), keys)}
+        if cls in _SEQUENCES:
+            return {f"#{index}": it for index, it in enumerate(_first(owner))}
+        if cls is SimpleNamespace or self._is_own(owner if issubclass(cls, type) else cls):
+            return {f".{name}": it for name, it in _first(getattr(owner, "__dict__", {}).items()) if name[:2] != "__"}
+        return {}
+
+    def _paths(self) -> dict[int, tuple[Any, tuple[str, ...]]]:
+        """Returns the objects that the variables lead to, by their ids, as they are at the end of this activation."""
+        if self not in scope.paths:
+            values = sorted(self._values(), key=lambda each: "is_rebound" in self._units[each[0]])
+            found = scope.paths[self] = {id(it): (it, (entry,)) for entry, it in reversed(values)}
+            for root in values:
+                pending = [found[id(root[1])]]
+                for owner, path in itertools.islice(pending, _MEMBERS_MAX):
+                    for step, member in self._members(owner).items():
+                        if type(member) not in _SCALARS and id(member) not in found:
+                            pending.append(found.setdefault(id(member), (member, (*path, step))))
+            for cache in (it for it in (*self.caches, *(it for _, it in values)) if type(it) is _CACHE):
+                parts = gc.get_referents(cache)
+                results = [
+                    it for part in _first(parts) for it in (_first(part.values()) if type(part) is dict else [part])
+                ]
+                for each in results:
+                    found.setdefault(id(each), (each, ("", cache.__name__)))
+        paths: dict[int, tuple[Any, tuple[str, ...]]] = scope.paths[self]
+        return paths
+
+    def name_of(self, value: Any) -> str | None:
+        """Returns the entry or the place of an object that is not stored by value."""
+        cls = type(value)
+        if cls is Absent:
+            return str(value.name)
+        if issubclass(cls, type):
+            return self._entry_of(value)
+        if hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE) or self._is_data(cls):
+            return None
+        if (entry := self._entry_of(value)) is not None:
+            return PLACE + json.dumps([cls.__name__, None, entry])
+        has_form = (cls in BY_CLASS and cls is not object) or issubclass(cls, BaseException)
+        if has_form or (is_plain_instance(value) and self._is_own(cls)):
+            return None
+        path = self._paths().get(id(value), (None, ("",)))[1]
+        return PLACE + json.dumps([cls.__name__, None, *path]) if path[0] else None
+
+    def original_of(self, value: Any) -> str | None:
+        """Returns the place of an instance that is stored by value. Raises NotStorable for a result in a cache."""
+        cls = type(value)
+        if cls.__eq__ is not object.__eq__ or (found := self._paths().get(id(value))) is None:  # type: ignore[comparison-overlap]
+            return None
+        entry, *steps = found[1]
+        if not entry:
+            raise NotStorable(f"{described(cls)} that the cache of {steps[0]}() has, and that equals only itself")
+        is_fixed = "is_rebound" not in self._units[entry] and not any(step[0] == "#" for step in steps)
+        return PLACE + json.dumps([cls.__name__, None if is_fixed else _digest(value), entry, *steps])
+
+    def at(self, place: str) -> Any:
+        """Returns the object at a place; an Absent if this worker has another kind there. Raises LookupError."""
+        kind, digest, entry, *steps = json.loads(place.removeprefix(PLACE))
+        namespace, name = self._find(entry) or ({}, "")
+        value = namespace[name] if name in namespace else None  # noqa: SIM401  # a closure has only `[]`
+        for step in steps:
+            value = self._members(value).get(step)
+        if type(value).__name__ == kind and digest in (None, digest and _digest(value)):
+            return value
+        return Absent(place, f"the {kind} from {self._label(entry)}{''.join(steps)}")
