@@ -1,11 +1,10 @@
 //! Tells the activations of a run that it was cancelled, or that a variable was corrected (03/E-1110, E-1111).
 
-use super::{MAIN_BRANCH, activations_mut, branch, has_mark, is_parked, node_ref_of, node_type, outcomes, steps};
+use super::{MAIN_BRANCH, activations_mut, branch, has_mark, is_last, is_parked, node_ref_of, outcomes, steps};
 use crate::{
     admin::{OperationOutcome, operation_outcome::Kind},
     extensions::GUARDED,
     internal::PendingOutcome,
-    pb::node_run::NodeType,
     run::Run,
     state::Context,
 };
@@ -32,10 +31,9 @@ pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
     let outcome = OperationOutcome { kind: Kind::RunCancelled as i32, branch: MAIN_BRANCH, ..Default::default() };
     activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
     discard_result(run);
-    let is_ending = matches!(node_type(run, main), Some(NodeType::Exit(_)));
     if branch(run, 0).is_some_and(|it| it.step.is_some() || it.follows_shortcuts && !it.is_idle)
         && !is_parked(run, main)
-        && !is_ending
+        && !is_last(run, main)
         && run.nodes.get(&main).is_some_and(|record| record.activation.is_none())
     {
         steps::cancel(run, main, context);

@@ -137,6 +137,12 @@ pub(super) fn step(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_
     is_activation.then(|| commit::progress(run, node_ref, context))
 }
 
+/// Returns whether a NodeRun follows the end of its branch's code. No state is stored for the end of the workflow
+/// function, so no activation may follow.
+fn is_last(run: &Run, node_ref: NodeRunRef) -> bool {
+    matches!(node_type(run, node_ref), Some(NodeType::Exit(_))) || has_mark(run, node_ref, extensions::RENEWING)
+}
+
 /// Returns whether a NodeRun only shows where its branch waits for other branches.
 fn is_parked(run: &Run, node_ref: NodeRunRef) -> bool {
     matches!(node_type(run, node_ref), Some(NodeType::WaitForCondition(_)))
@@ -152,8 +158,7 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
         return commit::fail_run(run, context);
     }
     // After a rescue, thread 0 is idle at the node at which it had failed.
-    let is_ending =
-        matches!(node_type(run, main), Some(NodeType::Exit(_))) && branch(run, 0).is_some_and(|it| !it.is_idle);
+    let is_ending = is_last(run, main) && branch(run, 0).is_some_and(|it| !it.is_idle);
     if activations.current.is_some() || is_ending {
         return false;
     }

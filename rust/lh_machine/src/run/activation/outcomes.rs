@@ -3,7 +3,7 @@
 use super::{activations_mut, arguments, branch, branch_mut, has_mark, node_type, operation_mut};
 use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, operation_outcome::Kind},
-    extensions::{GUARDED, REPEATED},
+    extensions::{GUARDED, RENEWING, REPEATED},
     internal::PendingOutcome,
     pb::{self, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
     run::{
@@ -103,6 +103,10 @@ pub(in crate::run) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &p
     if branch(run, node_ref.thread).is_none()
         || matches!(node_type, Some(NodeType::Exit(_) | NodeType::WaitForThreads(_)))
     {
+        return false;
+    }
+    if has_mark(run, node_ref, RENEWING) {
+        activations_mut(run).failure = run.history.cancellation.is_none().then(ActivationFailure::default);
         return false;
     }
     if record.activation.is_some() {

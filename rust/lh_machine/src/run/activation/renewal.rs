@@ -38,7 +38,12 @@ pub fn begin(
     if run.history.cancellation.is_some() {
         return Err(abandonment::cancelled());
     }
-    let start = Some(run_child_wf::command(run, node_ref, node, run.id(), context)?);
+    let explained = |failure: pb::Failure| {
+        let reason = failure.message.trim_end_matches('.');
+        let advice = "Deploy a version that takes its inputs, and rescue it";
+        pb::Failure { message: format!("The run cannot continue as new: {reason}. {advice}."), ..failure }
+    };
+    let start = Some(run_child_wf::command(run, node_ref, node, run.id(), context).map_err(explained)?);
     let step = run.nodes.get(&node_ref).and_then(|record| record.step.as_deref());
     let unread = step.into_iter().flat_map(|step| step.unread.iter().cloned()).chain(undelivered(run)).collect();
     run.history.renewal = Some(Box::new(Renewal { start, unread }));

@@ -3,10 +3,10 @@
 //! The *savepoint* has that state and everything that was delivered since. It is given up when an operation begins,
 //! because the workflow would start that again.
 
-use super::{activations_mut, branch, branch_mut, node_type, outcomes, rerun, retries, steps};
+use super::{activations_mut, branch, branch_mut, has_mark, node_type, outcomes, rerun, retries, steps};
 use crate::{
     admin::{ActivationResult, ActivationVariable, BranchStep, OperationOutcome, operation_outcome::Kind},
-    extensions::title_of,
+    extensions::{RENEWING, title_of},
     internal::{Activations, PendingOutcome, Savepoint},
     pb::{LhStatus, node_run::NodeType},
     run::{
@@ -185,6 +185,11 @@ pub fn check_children(run: &Run) -> Result<(), String> {
 pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     let (main, arrivals) = (run.current_node_ref(0).unwrap_or_default(), run.history.arrivals);
     let failure = activations_mut(run).failure.take().unwrap_or_default();
+    // The workflow function has ended, so only the renewal remains (03/E-1167).
+    if has_mark(run, main, RENEWING) {
+        let step = outcomes::retry_step(run, main);
+        return steps::enter(run, step, false, context);
+    }
     let is_from_worker = matches!(node_type(run, main), Some(NodeType::Exit(_)));
     let savepoint = activations_mut(run).savepoint.take().filter(|_| is_from_worker);
     // Otherwise the code that has failed may not be executed again.

@@ -152,7 +152,8 @@ mod tests {
     use super::*;
 
     /// Fields whose values are not in records of runs, or do not become large.
-    const LEFT_OUT: [&str; 9] = [
+    const LEFT_OUT: [&str; 10] = [
+        "lhadmin.BranchStep.unread",
         "lhinternal.Decision.left",
         "lhinternal.QueuedThread.thread",
         "lhinternal.RerunStart.steps",
