@@ -128,6 +128,21 @@ def test_a_step_that_has_moved_past_the_run_is_not_repeated(version: Version, cl
     assert finish(run) == ["a", "b"]
 
 
+def test_a_run_does_not_move_past_a_new_handler(version: Version, client: Client) -> None:
+    """It would accept the events and never handle them."""
+    handler = '@on("note")\ndef note() -> None: ...'
+    run = advance(client.start(version(WAIT, call("a"))))
+    version("listen()", WAIT, call("a"), definitions=f"def listen() -> None:\n{textwrap.indent(handler, '    ')}")
+    with pytest.raises(Conflict, match="it would lack the handler of note"):
+        run.migrate()
+    version(handler, WAIT, call("a"))
+    with pytest.raises(Conflict, match="it would lack the handler of note"):
+        run.migrate()
+    version(WAIT, handler, call("b"))
+    run.migrate()
+    assert finish(run) == ["b"]
+
+
 def loop(items: str, *body: str) -> str:
     """Returns a loop over letters."""
     return f"for item in {list(items)}:\n" + textwrap.indent("\n".join(body), "    ")

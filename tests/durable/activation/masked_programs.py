@@ -11,7 +11,7 @@ import json
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, replace
 
-from littlehorse.durable import emit, on, task, until, workflow
+from littlehorse.durable import emit, on, receive, task, until, workflow
 
 SECRET = "sesame9"
 """Shorter than the texts that a run recognises anywhere."""
@@ -267,6 +267,20 @@ async def logging_handler(secret: str, plain: str) -> str:
 async def announcing(secret: str, plain: str) -> None:
     await emit("first", plain)
     await emit("second", shout(secret) + await token())
+
+
+@workflow(masked=["code", "pin"])
+async def receiving() -> None:
+    pin = ""
+
+    @on("pin")
+    def take(text: str) -> None:
+        nonlocal pin
+        pin = text
+
+    label = await receive("label", str)
+    code = await receive("code", str)
+    await look(label, code + pin)
 
 
 MEMORY: list[str] = []

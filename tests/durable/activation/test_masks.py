@@ -99,3 +99,12 @@ def test_a_deployment_warns_of_a_masked_value_in_an_event(client: Client, caplog
         f"the value of the masked {origin} is shown in the event"
         for origin in ("variable secret", "result of task token")
     ]
+
+
+def test_a_deployment_warns_of_an_event_that_fills_a_masked_variable(
+    client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    """01/MSK-3."""
+    deploy(programs.receiving)
+    found = [it.partition("masked variable ")[2].partition(" of step")[0] for it in caplog.messages]
+    assert sorted(found) == ["code is shown in the event", "pin is shown in the event"]

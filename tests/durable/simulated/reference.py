@@ -16,6 +16,7 @@ from typing import Any
 from unittest import mock
 
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from tests.durable.simulated.deferral import defer_cancellation, deferring_task
 from tests.durable.simulated.runs import completed
 from tests.durable.simulated.schedule import Open, Schedule, Stuck
 
@@ -97,7 +98,7 @@ class _Loop(asyncio.BaseEventLoop):
 
 
 def _outcome(operation: Open) -> tuple[Any, BaseException | None] | None:
-    if operation.is_stopping or operation.execute is None:
+    if (operation.is_stopping and operation.is_interruptible) or operation.execute is None:
         return None
     try:
         return operation.execute(), None
@@ -117,10 +118,8 @@ async def _operation(definition: Any, /, *args: Any, **kwargs: Any) -> Any:
     result = await work
     if work.is_late:
         raise asyncio.CancelledError
-    if work.operation.is_stopping:  # work that was done counts, and the next await is cancelled instead
-        task: Any = asyncio.current_task()
-        task.cancel(work.message)
-        task.uncancel()
+    if work.operation.is_stopping:
+        defer_cancellation(work.message)
     return result
 
 
@@ -135,6 +134,7 @@ def in_cpython(
 ) -> Any:
     """Returns the result of a workflow, or raises its exception or Stuck. The list `left` gets remaining tasks."""
     loop = _Loop(seed)
+    loop.set_task_factory(deferring_task)
     with (
         mock.patch.object(TaskDefinition, "__call__", _operation),
         mock.patch.object(WorkflowDefinition, "__call__", _operation),

@@ -160,7 +160,7 @@ class SimulatedRun:
     def _outcome(self, operation: Open) -> OperationOutcome:
         step = self._entered.pop(operation.number)
         outcome = OperationOutcome(branch=step.branch, operation=step.operation, node_name=step.node_name)
-        if operation.is_stopping:
+        if operation.is_stopping and operation.is_interruptible:
             outcome.kind = OperationOutcome.CANCELLED
         elif operation.execute is not None:
             try:

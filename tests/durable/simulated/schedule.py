@@ -6,7 +6,7 @@ import math
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, ClassVar
 
 START_MS = 1_700_000_000_000
 ACTIVATIONS_MAX = 100_000
@@ -24,6 +24,8 @@ class Open:
     execute: Callable[[], Any] | None = None
     due_ms: float = math.inf
     is_stopping: bool = False
+    is_interruptible: ClassVar[bool] = True
+    """Tests set it to False, so that cancelled work continues to its end."""
 
 
 class Schedule:

@@ -34,7 +34,7 @@ from littlehorse.model import (
 from littlehorse.runs.display.spelling import word
 from littlehorse.runs.story import describe_run, fetch_current_steps
 from littlehorse.runs.story.rescue_target import rescue_target
-from littlehorse.runs.story.run_data import find_run
+from littlehorse.runs.story.run_data import fetch_source, find_run
 from littlehorse.runs.story.stops import cancellation_of
 from littlehorse.runs.story.wait_reasons import tasks_with_workers
 from littlehorse.text.run_ids import run_name
@@ -133,10 +133,13 @@ def cancel(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     request = CancelWfRunRequest(
         wf_run_id=parse_wf_run_id(arguments.wf_run), reason=arguments.reason, force=arguments.force
     )
+    before = if_permitted(lambda: find_run(connection.call, request.wf_run_id), otherwise=None)
     reply: WfRun = connection.call_admin("CancelWfRun", request)
     notes = [f"Next: lh runs describe {arguments.wf_run}"]
     if reply.status != EXCEPTION:
         notes[:0] = ["The run will end after its `finally` blocks. With --force, it ends immediately."]
+    elif before is not None and before.status == ERROR and fetch_source(connection.call, reply.wf_spec_id):
+        notes[:0] = ["The run had failed, so the `finally` blocks of its paused branches were not executed."]
     if arguments.output != "json":
         notes[:0] = if_permitted(lambda: _work_of_children(connection, reply.id), otherwise=list[str]())
     return CommandResult(reply, show.wf_run(reply, obstacle(connection, reply, arguments)), "\n".join(notes))

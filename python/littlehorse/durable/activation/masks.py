@@ -16,7 +16,7 @@ from typing import Any
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.machine.operations import ASK, EMIT, SEND
+from littlehorse.durable.machine.operations import ASK, EMIT, HANDLE, RECEIVE, SEND
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.options import RESULT
 from littlehorse.durable.state import tracebacks
@@ -33,6 +33,7 @@ _EVERYTHING = "*"
 """The source of a masked value whose place is unknown."""
 
 _READ = {EMIT: "the event", SEND: "the event", ASK: "the user task"}
+_ARRIVING = {RECEIVE: "the event", HANDLE: "the event", ASK: "the user task"}
 
 _TEXTS_MAX = 32
 """Number of masked texts that a run recognises. Each takes a pass over each value."""
@@ -172,7 +173,7 @@ class Masks:
 
 
 def shown_values(bundle: Bundle, tasks: Iterable[Any]) -> Iterator[str]:
-    """Describes each place at which a value that is declared as masked goes to what people read (01/MSK-3)."""
+    """Describes each place at which a value that is declared as masked is in what people read (01/MSK-3)."""
     results = {task.name for task in tasks if RESULT in task.options.masked}
     for name, node in bundle.code["nodes"].items():
         calls = bundle.lines["flows"]["arguments"].get(f"#{node['place']}", {}) if node["kind"] in _READ else {}
@@ -181,6 +182,10 @@ def shown_values(bundle: Bundle, tasks: Iterable[Any]) -> Iterator[str]:
             if task in results if is_result else source in bundle.code["masked"]:
                 origin = f"result of task {task}" if is_result else f"variable {source}"
                 yield f"the value of the masked {origin} is shown in {_READ[node['kind']]} of step {name}"
+        for variable in bundle.code["masked"] if node["kind"] in _ARRIVING else ():
+            if f"#{node['place']}" in bundle.lines["flows"]["variables"].get(variable, ()):
+                origin = f"{_ARRIVING[node['kind']]} of step {name}"
+                yield f"the value of the masked variable {variable} is shown in {origin}, from which it comes"
 
 
 def _without_masked_text(record: logging.LogRecord) -> bool:

@@ -225,6 +225,7 @@ class Shortcuts:
             or main.callbacks
             or main.cancels
             or main.must_cancel
+            or main.deferral is not None
             or not isinstance(main.waiter, Operation)
         ):
             return None

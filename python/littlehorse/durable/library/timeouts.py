@@ -103,7 +103,7 @@ class TaskGroup:
         state = "has not been entered" if self._parent is None else "is shutting down" if self._is_aborting else ""
         if state := "is finished" if self._is_exiting and not self._tasks else state:
             coro.close()
-            if self._is_aborting and scope.task and scope.task.must_cancel:  # a task's result has delayed it
+            if self._is_aborting and scope.task and scope.task.deferral is not None:
                 raise CancelledError
             raise RuntimeError(f"TaskGroup {self!r} {state}")
         task = Task(coro, name=name, context=context)
@@ -134,6 +134,8 @@ class TaskGroup:
         cancellation = error if isinstance(error, CancelledError) else None
         if error is not None:
             self._abort()
+        if self._tasks and not self._is_aborting:  # this wait is no cleanup
+            self._parent.end_deferral(handlers=1)
         while self._tasks:
             self._emptied = Future()
             try:
@@ -148,7 +150,8 @@ class TaskGroup:
             if isinstance(fatal, (SystemExit, KeyboardInterrupt)):
                 raise fatal
         if errors:
-            if self._parent.cancelling():  # a cancellation from outside must not be lost
+            # A cancellation from outside must not be lost.
+            if self._parent.cancelling() and self._parent.deferral is None:
                 self._parent.uncancel()
                 self._parent.cancel()
             raise BaseExceptionGroup("unhandled errors in a TaskGroup", errors) from None

@@ -61,6 +61,7 @@ class Frame(Tracked):
         """Ends a handler, and returns the action that it has interrupted."""
         action: Action = self.blocks[-1][1]
         self.blocks = self.blocks[:-1]
+        _count_handlers(-1)
         return action
 
     def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
@@ -117,7 +118,10 @@ class Frame(Tracked):
             if kind == "finally" or (kind == "except" and action[0] == "raise"):
                 self.blocks += (("interrupted", action),)
                 self.pc = label
+                _count_handlers(1)
                 return True
+            if kind == "interrupted":
+                _count_handlers(-1)
         self.pc = action[1] if action[0] == "jump" else None
         return self.pc is not None
 
@@ -131,6 +135,12 @@ class Frame(Tracked):
         )
         local.__context__ = error.__context__
         return local.with_traceback(frames)
+
+
+def _count_handlers(change: int) -> None:
+    """Records in `Task.deferral` that the current task enters or leaves a handler."""
+    if (task := scope.task) is not None and task.deferral is not None:
+        task.deferral = max(0, task.deferral + change)
 
 
 def _without_machine(error: BaseException) -> Any:

@@ -119,10 +119,12 @@ class Waiting(Resumable):
 class Task(Future):
     """A coroutine that runs by itself. It is a branch of the run, and has a thread once it has waited for the server.
 
-    `node` is where it has left its thread; empty if it has none.
+    `node` is where it has left its thread; empty if it has none. `deferral` is set while a cancellation is pending
+    because the cancelled work has succeeded. It counts the handlers and `finally` blocks that the task has entered
+    since then and not left, in which no `await` is cancelled.
     """
 
-    __slots__ = ("branch", "cancels", "context", "coroutine", "must_cancel", "name", "node", "waiter")
+    __slots__ = ("branch", "cancels", "context", "coroutine", "deferral", "must_cancel", "name", "node", "waiter")
 
     def __init__(self, coro: Any, *, loop: Any = None, name: Any = None, context: Any = None) -> None:
         if isinstance(coro, CoroutineType):
@@ -135,6 +137,7 @@ class Task(Future):
         self.name = None if name is None else str(name)
         self.context = context or (contextvars.copy_context() if scope.host.uses_context else None)
         self.waiter: Future | None = None
+        self.deferral: int | None = None
         self.must_cancel, self.cancels, self.node = False, 0, ""
         scope.ready.append((self, ()))
 
@@ -180,8 +183,14 @@ class Task(Future):
         """Takes back one cancellation, and returns the number of the others."""
         if self.cancels:
             touch(self).cancels -= 1
-            self.must_cancel &= self.cancels > 0
+            if not self.cancels:
+                self.must_cancel, self.deferral = False, None
         return self.cancels
+
+    def end_deferral(self, handlers: int = 0) -> None:
+        """Has the next `await` cancelled if a cancellation was deferred, unless the task is in more new handlers."""
+        if self.deferral is not None and self.deferral <= handlers:
+            self.must_cancel, self.deferral = True, None
 
     def __call__(self, _: Any = None) -> None:
         """Runs it until it waits. The task itself is the callback, so that a wait stores no further object."""
@@ -200,12 +209,14 @@ class Task(Future):
             coroutine = touch(self.coroutine)
             waiter = coroutine.send(None) if error is None else coroutine.throw(error)
         except StopIteration as stop:
-            self._end(*((CANCELLED, self.value) if self.must_cancel else (FINISHED, stop.value)), None)
+            is_cancelled = self.must_cancel or self.deferral is not None
+            self._end(*((CANCELLED, self.value) if is_cancelled else (FINISHED, stop.value)), None)
         except Fault:
             raise
         except BaseException as raised:
             self._end(CANCELLED if isinstance(raised, CancelledError) else FINISHED, None, raised)
         else:
+            self.end_deferral()
             self._wait(waiter)
         scope.task = None
 

@@ -181,14 +181,14 @@ class Operation(Future):
     def result_for_task(self, call: Call, error: BaseException | None) -> Any:
         """Returns the result for the current asyncio task, which may have been cancelled with `error` meanwhile.
 
-        Work that was done counts, so that the workflow can undo it, and the next `await` is cancelled instead. Only a
-        timeout discards a result. An event that nothing takes is kept for the next `receive`.
+        Work that was done counts, so that the workflow can undo it, and the next `await` that is no cleanup is
+        cancelled instead. Only a timeout discards a result. An event that nothing takes is kept for the next `receive`.
         """
         if self.cancelled() or self.error is not None:
             return self.result() if error is None or self.kind in (TASK, CHILD) else throw(error)
         if self.kind in (TASK, CHILD) and not self.is_late and (self.is_stopping or isinstance(error, CancelledError)):
             assert scope.task is not None
-            scope.task.must_cancel = True
+            scope.task.deferral = 0
         elif self.is_late or error is not None:
             if self.kind == RECEIVE:
                 scope.loop.put_back(self.target, self.detail, self.value)

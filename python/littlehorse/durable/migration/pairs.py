@@ -106,6 +106,20 @@ class Version:
         texts = (it.text for it in self.functions.values() if is_lambda and it.unit == entry)
         return unit["kind"], module, name, next(texts, "")
 
+    def handled_before(self, site: Site) -> set[str]:
+        """Returns the events for which the lines above an await register handlers, also in functions that they name."""
+        events = {it["place"]: it["target"] for it in self.nodes.values() if it["kind"] == "handle"}
+        nodes: list[Any] = [it for it in ast.walk(site.function.tree) if getattr(it, "lineno", site.line) < site.line]
+        unseen = [it for it in self.functions.values() if it not in (site.function, site.function.parent)]
+        while events:
+            names = {getattr(it, "id", None) or getattr(it, "attr", None) for it in nodes}
+            if not (named := [it for it in unseen if it.name in names]):
+                break
+            unseen = [it for it in unseen if it not in named]
+            nodes += (node for it in named for node in ast.walk(it.tree))
+        places = (getattr(it.value, "value", None) for it in nodes if isinstance(it, ast.keyword) and it.arg == "_place_")
+        return {events[place] for place in places if place in events}
+
     def reached(self, site: Site, seen: set[Site]) -> Iterator[Site | str]:
         """Yields an await with its nodes, and those in the functions that it names."""
         seen.add(site)
@@ -187,6 +201,8 @@ class Pairs:
         handled = [sum(kind == "interrupted" for kind, _ in it.facts["handlers"]) for it in (site, new)]
         if handled[0] != handled[1]:
             return "the try statement around it has changed"
+        if events := self.new.handled_before(new) - self.old.handled_before(site):
+            return f"it would lack the handler of {min(events)}, which is registered on an earlier line"
         before, after = _positions(self.old, site), _positions(self.new, new)
         for each, ours in before.items() if site.facts["place"] is not None else ():
             theirs = after.get(self.plan.get(each) if isinstance(each, str) else self.sites.get(each))

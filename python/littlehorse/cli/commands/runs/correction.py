@@ -27,6 +27,7 @@ from littlehorse.runs.story.copies import open_copies
 from littlehorse.runs.story.corrections import describe_tasks, latest_correction
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.find_step import find_step
+from littlehorse.runs.story.run_data import fetch_source
 from littlehorse.text.run_ids import run_name
 
 # Maximum number of copies of a variable that are named. A run may have thousands of child runs.
@@ -109,6 +110,12 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
         note = f"Next: lh runs resume {arguments.wf_run}"
     tasks = describe_tasks(latest_correction(connection.call, wf_run.id, arguments.name, arguments.thread))
     copies = if_permitted(lambda: _copies(connection, wf_run, arguments.name), otherwise=list[str]())
+    if fetch_source(connection.call, wf_run.wf_spec_id) is not None:
+        copies.append(
+            f"Only code that reads {arguments.name} from now on gets the new value. A function that already has it as "
+            "an argument, a `for` loop over it that has begun, and values computed from it keep the old one."
+        )
+        note = note if wf_run.status in (ERROR, HALTED) else f"Next: lh runs describe {arguments.wf_run}"
     return CommandResult(variable, show.variable(variable), "\n".join([*tasks, *copies, note]))
 
 

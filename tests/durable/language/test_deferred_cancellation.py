@@ -1,0 +1,69 @@
+"""If cancelled work succeeds, the cancellation spares the cleanup that follows, and hits the next other `await`."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+
+import pytest
+
+from littlehorse.durable import workflow
+from tests.durable.language.changes import echo
+from tests.durable.simulated.reference import in_cpython
+from tests.durable.simulated.runs import simulate
+from tests.durable.simulated.schedule import Open
+from tests.durable.simulated.workers import Mode
+
+
+@contextlib.asynccontextmanager
+async def held(log: list[int]) -> AsyncIterator[None]:
+    yield
+    log.append(await echo(2))
+
+
+async def pay(shape: str, log: list[int]) -> None:
+    if shape == "finally":
+        try:
+            log.append(await echo(1))
+        finally:
+            log.append(await echo(2))
+            log.extend(await asyncio.gather(echo(3)))
+    elif shape == "with":
+        async with held(log):
+            log.append(await echo(1))
+    elif shape == "except":
+        try:
+            log.append(await echo(1))
+            raise KeyError
+        except KeyError:
+            log.append(await echo(2))
+    elif shape == "group":
+        async with asyncio.TaskGroup() as group:
+            group.create_task(asyncio.Event().wait())
+            log.append(await echo(1))
+    else:
+        try:
+            pass
+        finally:
+            log.append(await echo(1))
+            log.append(await echo(8))
+    log.append(await echo(9))
+
+
+@workflow
+async def cancels(shape: str) -> list[int]:
+    log: list[int] = []
+    first, paying = asyncio.create_task(echo(0)), asyncio.create_task(pay(shape, log))
+    await first
+    paying.cancel()
+    await asyncio.wait([paying])
+    return log if paying.cancelled() else []
+
+
+EXPECTED = {"finally": [1, 2, 3], "with": [1, 2], "except": [1, 2], "group": [1], "in an earlier finally": [1]}
+
+
+@pytest.mark.parametrize("shape", EXPECTED)
+def test_cleanup_is_spared(shape: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Open, "is_interruptible", False)
+    assert [simulate(cancels, shape, mode=mode) for mode in Mode] == [EXPECTED[shape]] * len(Mode)
+    assert in_cpython(cancels, shape) == EXPECTED[shape]

@@ -1,0 +1,106 @@
+"""Adds a rule to the real asyncio: if cancelled work succeeds, the next `await` that is no cleanup is cancelled.
+
+Unlike the machine, it finds the handlers in which a task is from CPython's frames and their source.
+"""
+
+from __future__ import annotations
+
+import ast
+import asyncio
+import functools
+import gc
+import linecache
+import sys
+import traceback
+from collections.abc import Coroutine, Iterable, Iterator
+from types import AsyncGeneratorType, CodeType, CoroutineType, FrameType, GeneratorType
+from typing import Any
+
+_FRAMES = {CoroutineType: ("cr_frame", "cr_await"), AsyncGeneratorType: ("ag_frame", "ag_await")}
+_FRAMES[GeneratorType] = "gi_frame", "gi_yieldfrom"
+
+
+@functools.cache
+def _handler_lines(source: str) -> list[range]:
+    statements = (it for it in ast.walk(ast.parse(source)) if isinstance(it, (ast.Try, ast.TryStar)))
+    parts: list[Any] = [part for it in statements for part in (it.handlers, it.finalbody) if part]
+    return [range(part[0].lineno, part[-1].end_lineno + 1) for part in parts]
+
+
+def _handlers_in(code: CodeType) -> Iterator[range]:
+    lines = _handler_lines("".join(linecache.getlines(code.co_filename)))
+    return (each for each in lines if each.start > code.co_firstlineno)
+
+
+def _cleanups(frames: Iterable[FrameType]) -> set[Any]:
+    """Returns the handlers, `finally` blocks and calls of `__aexit__` in which these frames are."""
+    found: set[Any] = set()
+    for frame in frames:
+        found |= {(frame, lines) for lines in _handlers_in(frame.f_code) if frame.f_lineno in lines}
+        if frame.f_code.co_name == "__aexit__" and getattr(frame.f_locals.get("self"), "_aborting", True):
+            found.add(frame)
+    return found
+
+
+def _suspended_frames(awaited: Any) -> Iterator[FrameType]:
+    while awaited is not None and not isinstance(awaited, asyncio.Future):
+        if type(awaited) in _FRAMES:
+            frame, awaited = (getattr(awaited, name) for name in _FRAMES[type(awaited)])
+            yield frame
+        else:  # a wrapper, such as the result of `__anext__`
+            awaited = next((it for it in gc.get_referents(awaited) if type(it) in _FRAMES), None)
+
+
+class _Deferring(Coroutine[Any, Any, Any]):
+    """The coroutine of a task. `earlier` has the cleanups in which it was when a cancellation was deferred."""
+
+    def __init__(self, inner: Any) -> None:
+        self.inner, self.message = inner, None
+        self.earlier: set[Any] | None = None
+
+    def __await__(self) -> Any:
+        raise NotImplementedError
+
+    def send(self, value: Any) -> Any:
+        return self._step(self.inner.send, value)
+
+    def throw(self, *error: Any) -> Any:  # type: ignore[override]
+        return self._step(self.inner.throw, *error)
+
+    def close(self) -> None:
+        self.inner.close()
+
+    def _step(self, method: Any, *arguments: Any) -> Any:
+        try:
+            waiter = method(*arguments)
+        except StopIteration:
+            self._cancel_outside(None)
+            raise
+        self._cancel_outside(self.inner)
+        return waiter
+
+    def _cancel_outside(self, suspended: Any) -> None:
+        if self.earlier is None:
+            return
+        task: Any = asyncio.current_task()
+        present = _cleanups(_suspended_frames(suspended))
+        if not task.cancelling():
+            self.earlier = None
+        elif present <= self.earlier:
+            self.earlier = None
+            task.cancel(self.message)
+            task.uncancel()
+        else:
+            self.earlier &= present
+
+
+def deferring_task(loop: Any, coroutine: Any, **options: Any) -> asyncio.Task[Any]:
+    """Creates a task in which `defer_cancellation` works."""
+    return asyncio.Task(_Deferring(coroutine) if asyncio.iscoroutine(coroutine) else coroutine, loop=loop, **options)
+
+
+def defer_cancellation(message: Any) -> None:
+    """Leaves the cancellation of the current task pending."""
+    task: Any = asyncio.current_task()
+    coroutine, frames = task.get_coro(), (frame for frame, _ in traceback.walk_stack(sys._getframe()))
+    coroutine.earlier, coroutine.message = _cleanups(frames), message
