@@ -101,6 +101,17 @@ async def approval(seconds: float) -> str:
     return f"{answer.approved} {answer.amount} {answer.comment}"
 
 
+@workflow
+async def races_a_deadline() -> str:
+    await receive("begin")
+    try:
+        async with asyncio.timeout(3):
+            await receive("answer")
+    except TimeoutError:
+        return "late"
+    return "in time"
+
+
 async def hold(name: str) -> None:
     try:
         await asyncio.sleep(3600)
@@ -173,6 +184,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         limited_batch,
         locked_batch,
         secretive,
+        races_a_deadline,
     ]
     with site_with(workflows, tmp_path_factory.mktemp("events")) as found:
         yield found
@@ -212,6 +224,30 @@ def test_handlers_run_in_the_order_of_their_events(site: Site, is_stopped: bool)
     assert run.event("closed") == ["open", "12.5", "a", "b", "2.5", "c"]
     threads = site.config.stub().GetWfRun(run.wf_run_id).thread_runs
     assert sum("ZeroDivisionError" in each.output.json_obj for each in threads) == 1
+
+
+@pytest.mark.slow
+def test_a_stop_does_not_change_the_winner_of_a_race(site: Site) -> None:
+    """03/E-1175."""
+
+    def timers(run: Run) -> list[bool]:
+        nodes = site.config.stub().ListNodeRuns(ListNodeRunsRequest(wf_run_id=run.wf_run_id)).results
+        return [it.sleep.matured for it in nodes if it.HasField("sleep")]
+
+    def stopped() -> Run:
+        run = site.client.start(races_a_deadline)
+        run.send_event("begin")
+        eventually(lambda: timers(run))
+        run.stop()
+        return run
+
+    (early := stopped()).send_event("answer")
+    late = stopped()
+    eventually(lambda: all(timers(early) + timers(late)))
+    late.send_event("answer")
+    for run in (early, late):
+        run.resume()
+    assert [run.result(timeout=60) for run in (early, late)] == ["in time", "late"]
 
 
 def test_events_are_checked_and_correlated(site: Site) -> None:

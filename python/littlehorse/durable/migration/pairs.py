@@ -117,7 +117,9 @@ class Version:
                 break
             unseen = [it for it in unseen if it not in named]
             nodes += (node for it in named for node in ast.walk(it.tree))
-        places = (getattr(it.value, "value", None) for it in nodes if isinstance(it, ast.keyword) and it.arg == "_place_")
+        places = (
+            getattr(it.value, "value", None) for it in nodes if isinstance(it, ast.keyword) and it.arg == "_place_"
+        )
         return {events[place] for place in places if place in events}
 
     def reached(self, site: Site, seen: set[Site]) -> Iterator[Site | str]:

@@ -111,6 +111,7 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
     changed |= thread_limit::start_queued(run, context);
     changed |= interrupt::start_pending(run, context);
     changed |= handler::start_pending(run, context);
+    changed |= activation::resumption::resume_together(run, context);
     let mut exclusive = exclusive_thread(run, run.wf_run.thread_runs.iter(), context);
     run.cursor = 0;
     while run.cursor < run.wf_run.thread_runs.len() {
@@ -153,7 +154,7 @@ fn exclusive_thread<'a>(
 }
 
 /// Executes one step of a ThreadRun (03/E-302), which activates at most one node.
-fn step(run: &mut Run, thread_index: usize, context: &mut Context<'_>) -> bool {
+pub(super) fn step(run: &mut Run, thread_index: usize, context: &mut Context<'_>) -> bool {
     let thread = &run.wf_run.thread_runs[thread_index];
     let node_ref = NodeRunRef::current(thread);
     match thread.status() {

@@ -7,7 +7,7 @@
 //! `outcomes` fills the inbox · `request` builds the task · `commit` applies its result · `steps` moves threads ·
 //! `arguments` combines a step with its node · `control` cancels and corrects · `rescue` returns to a savepoint ·
 //! `retries` starts operations again · `rerun` restores an earlier moment · `migration` moves to another version ·
-//! `staging` takes large rows before the result ·
+//! `staging` takes large rows before the result · `resumption` orders what has happened during a stop ·
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one.
 
 pub mod arguments;
@@ -20,6 +20,7 @@ pub mod renewal;
 pub mod request;
 pub mod rerun;
 pub mod rescue;
+pub(super) mod resumption;
 mod retries;
 pub mod staging;
 mod steps;

@@ -1,0 +1,57 @@
+//! Orders the outcomes of threads that resume together by the time at which they happened (03/E-1175).
+
+use std::{cmp::Reverse, collections::BinaryHeap};
+
+use super::{branch, is_awaited, node_type};
+use crate::{
+    pb::{LhStatus, node_run::NodeType},
+    run::{NodeRunRef, Run, advance, events, halt, milliseconds},
+    state::Context,
+};
+
+/// Resumes the threads of a resumable WfSpec that nothing halts any more, and ends their operations, the earliest
+/// first. Returns whether anything has changed.
+pub(in crate::run) fn resume_together(run: &mut Run, context: &mut Context<'_>) -> bool {
+    if !run.spec.is_resumable {
+        return false;
+    }
+    let halted = run.wf_run.thread_runs.iter().filter(|thread| thread.status() == LhStatus::Halted);
+    let mut has_changed = false;
+    for number in halted.map(|thread| thread.number).collect::<Vec<_>>() {
+        has_changed |= halt::release(run, number, context);
+    }
+    if !has_changed {
+        return false;
+    }
+    let entry = |run: &Run, thread: i32| Some(Reverse((outcome_time(run, thread)?, thread)));
+    let mut due: BinaryHeap<_> = run.wf_run.thread_runs.iter().filter_map(|it| entry(run, it.number)).collect();
+    // The pass serves the last thread. A handler's thread may have several events.
+    while let Some(Reverse((_, thread))) = due.pop().filter(|_| !due.is_empty()) {
+        if run.thread_index(thread).is_some_and(|index| advance::step(run, index, context)) {
+            due.extend(entry(run, thread));
+        }
+    }
+    true
+}
+
+/// Returns when the operation of a running branch has ended, in ms since the epoch, and the sequence number of its
+/// event. The result for an operation that has not ended is `None` or has no effect.
+fn outcome_time(run: &Run, thread: i32) -> Option<(i64, u64)> {
+    let at = NodeRunRef::current(run.thread(thread).filter(|it| it.status() == LhStatus::Running)?);
+    if !is_awaited(run, at) || branch(run, thread)?.is_idle {
+        return None;
+    }
+    let record = run.nodes.get(&at)?;
+    let time = match node_type(run, at)? {
+        NodeType::Sleep(sleep) => sleep.maturation_time.filter(|_| sleep.matured),
+        NodeType::Task(_) => record.task_run.as_ref()?.attempts.last()?.end_time,
+        NodeType::UserTask(_) => record.user_task_run.as_ref()?.events.last()?.time,
+        NodeType::ExternalEvent(waiting) => {
+            let posted = events::eligible(run, &waiting.external_event_def_id.as_ref()?.name, at)?;
+            return Some((milliseconds(posted.event.as_ref()?.created_at.as_ref()?), posted.sequence));
+        }
+        // The end of a child run has no time here. Its work counts, so it precedes a deadline.
+        _ => return Some((0, 0)),
+    };
+    Some((milliseconds(&time?), 0))
+}
