@@ -293,12 +293,21 @@ async def test_only_workers_see_rows_and_code(load: Load, monkeypatch: pytest.Mo
     with LHConfig() as config:
         stub, channel = config.stub(), config.channel()
         stub.PutTenant(PutTenantRequest(id="default", output_topic_config={}))
+        read = rpc_on(channel, "ReadChanges")
+        feed = read(ReadChangesRequest(position="now"))
         async with AsyncClient() as client:
             run = await waiting_run(client, program := load())
             await finish(run, program)
         id = WfRunId(id=run.id)
+
+        def has_read_the_end() -> bool:
+            feed.MergeFrom(read(ReadChangesRequest(position=feed.position)))
+            runs = (change.execution.wf_run for change in feed.changes)
+            return any(each.id == id and each.HasField("end_time") for each in runs)
+
+        eventually(lambda: has_read_the_end() or None, "the end of the run in the feed")
         shown = [
-            rpc_on(channel, "ReadChanges")(ReadChangesRequest()),
+            feed,
             rpc_on(channel, "GetWfRunHistory")(id),
             rpc_on(channel, "GetWfSpecSource")(GetWfSpecSourceRequest(wf_spec_id=FIRST)),
             stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=id)),
