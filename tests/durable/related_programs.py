@@ -1,6 +1,7 @@
 """Workflows that start, address and continue runs, for `test_related_runs.py`."""
 
 import asyncio
+import contextlib
 import threading
 from dataclasses import dataclass
 
@@ -9,6 +10,8 @@ from littlehorse.durable import (
     Backoff,
     ask,
     current_run,
+    emit,
+    finish_handlers,
     on,
     on_request,
     receive,
@@ -206,6 +209,60 @@ async def reading_parent(topic: str) -> list[int]:
 async def approvals(left: int) -> None:
     await ask(Approval, user="ada")
     approvals.continue_as_new(left - 1)
+
+
+@workflow  # noqa: RET503
+async def till(total: int, is_patient: bool) -> int:
+    """Continues as new while a handler waits."""
+    has_begun = False
+
+    @on_request("add")
+    async def add(number: int) -> int:
+        nonlocal total, has_begun
+        has_begun = True
+        await receive("go")
+        number = await echo(number)
+        total += number
+        return total
+
+    await until(lambda: has_begun or total == 6)
+    if total == 6:
+        return total
+    if is_patient:
+        await finish_handlers()
+    till.continue_as_new(total, is_patient)
+
+
+@workflow
+async def stubborn(is_early: bool) -> None:
+    """Is cancelled before it continues as new, or on its way out."""
+    try:
+        if is_early:
+            with contextlib.suppress(asyncio.CancelledError):
+                await receive("go")
+        stubborn.continue_as_new(is_early)
+    except asyncio.CancelledError:
+        await emit("cleaned")
+        raise
+    finally:
+        if not is_early:
+            with contextlib.suppress(asyncio.CancelledError):
+                await receive("go")
+
+
+@workflow
+async def outdated(month: int) -> str:
+    await receive("go")
+    await echo(month)
+    outdated.continue_as_new(month + 1)
+
+
+@workflow
+async def ticker(count: int) -> None:
+    await emit("tick", count)
+    if count == 0:
+        await receive("go")
+        ticker.continue_as_new(1)
 
 
 @workflow

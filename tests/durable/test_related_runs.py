@@ -9,6 +9,7 @@ import pytest
 
 from littlehorse.client import Conflict, InvalidRequest, MaskedValue, NotFound, RequestFailed, Run, RunFailed, TimedOut
 from littlehorse.durable import CompileError, DirectRun, current_run, workflow
+from littlehorse.durable.deployment import Deployment
 from littlehorse.model import CompleteUserTaskRunRequest, ListNodeRunsRequest, ListTaskRunsRequest, NodeRun
 from littlehorse.testing import until as eventually
 from tests.durable import related_programs as programs
@@ -250,6 +251,85 @@ def test_a_direct_run_continues_as_new() -> None:
         assert (await run.result())[0] == [0, 1, 2, 3]
 
     asyncio.run(asyncio.wait_for(scenario(), SECONDS))
+
+
+def test_handlers_finish_before_a_run_continues_as_new(site: Site) -> None:
+    async def direct(is_patient: bool) -> int:
+        run = DirectRun(programs.till(0, is_patient))
+        replies = asyncio.gather(*(run.request("add", number) for number in (1, 2, 3)), return_exceptions=True)
+        for _ in range(3):
+            await asyncio.sleep(0)
+        for _ in range(3 * is_patient):
+            run.send_event("go")
+        await replies
+        return await run.result()
+
+    assert asyncio.run(asyncio.wait_for(direct(True), SECONDS)) == 6
+    with pytest.raises(RuntimeError, match="finish_handlers"):
+        asyncio.run(asyncio.wait_for(direct(False), SECONDS))
+    patient, hasty = (site.client.start(programs.till, 0, each) for each in (True, False))
+    for run in (patient, hasty):
+        for number in (1, 2, 3):
+            run.send_event("request-add", {"id": str(number), "content": number})
+    for _ in range(3):
+        patient.send_event("go")
+    assert (patient.result(timeout=SECONDS), hasty.wait(SECONDS)) == (6, "ERROR")
+    with pytest.raises(RunFailed, match="finish_handlers"):
+        hasty.result()
+
+
+@pytest.mark.parametrize("is_early", [True, False])
+def test_a_cancelled_run_does_not_continue_as_new(site: Site, is_early: bool) -> None:
+    """03/E-1167."""
+
+    async def direct() -> list[str]:
+        run = DirectRun(programs.stubborn(is_early))
+        await asyncio.sleep(0)
+        run.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await run.result()
+        return [name for name, _ in run.events]
+
+    run = site.client.start(programs.stubborn, is_early)
+    eventually(lambda: run.waits_for("go"))
+    run.cancel()
+    assert run.wait(SECONDS) == "EXCEPTION"
+    emitted = asyncio.run(asyncio.wait_for(direct(), SECONDS))
+    assert [each.name for each in run.events()] == emitted == ["cleaned"] * is_early
+
+
+@workflow(name="outdated")
+async def demanding(month: int, currency: str) -> str:
+    return f"{month} {currency}"
+
+
+@workflow(name="outdated")
+async def fitting(month: int, currency: str = "EUR") -> str:
+    return f"{month} {currency}"
+
+
+def test_a_rescue_repeats_only_a_refused_renewal(site: Site) -> None:
+    """03/E-1167."""
+    run = site.client.start(programs.outdated, 1)
+    Deployment([demanding]).register(site.config)
+    run.send_event("go")
+    for skips in (False, True):
+        with pytest.raises(RunFailed, match=r"cannot continue as new.*currency"):
+            run.result(timeout=SECONDS)
+        assert sum(each.node_name.endswith("echo-TASK") for each in node_runs(site, run)) == 1
+        if skips:
+            Deployment([fitting]).register(site.config)
+        run.rescue(skip=skips)
+    assert run.result(timeout=SECONDS) == "2 EUR"
+
+
+def test_a_follower_is_warned_that_events_may_be_missing(site: Site) -> None:
+    run = site.client.start(programs.ticker, 0)
+    events = run.events(follow=True)
+    assert next(events).content == 0
+    run.send_event("go")
+    with pytest.warns(RuntimeWarning, match="has continued as new"):
+        assert [each.content for each in events] == [1]
 
 
 @workflow

@@ -28,9 +28,12 @@ from typing import (
 
 from littlehorse.definitions.workflow_release import checked_release
 from littlehorse.durable.direct import (
+    UNFINISHED_HANDLER,
     Continued,
     current_call,
     current_mailbox,
+    id_of_call,
+    require_uncancelled,
     run_directly,
     start_directly,
     with_direct_context,
@@ -351,14 +354,18 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         """Leaves the workflow, and begins its latest version with these inputs, as the same run without its history.
 
         Events that it has not taken yet remain. Only the workflow's own function, or one that it awaits, can do this.
+        A running handler fails the run, so `await finish_handlers()` first. A cancelled run gets CancelledError here.
         """
         if (current_call.get() or ())[1:] != (self.name, asyncio.current_task()):
             raise RuntimeError(
                 f"Only {self.__name__} itself can continue as new, and not in a handler or another branch"
             )
+        require_uncancelled()
         call = self._checked(partial(self.function, *args, **kwargs))
         if mailbox := current_mailbox.get():
-            mailbox.handlers.clear()
+            if mailbox.busy_handlers[id := id_of_call(current_call.get())]:
+                raise RuntimeError(UNFINISHED_HANDLER)
+            mailbox.remove_handlers(id)
         raise Continued(call)
 
     def compile(self) -> CompiledWorkflow:

@@ -8,7 +8,7 @@ import contextvars
 import inspect
 import logging
 import uuid
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from dataclasses import dataclass
 from functools import partial
@@ -30,6 +30,11 @@ POLL_SECONDS = 0.01
 
 CONTEXT: WorkerContext = cast(WorkerContext, None)
 """Default for the WorkerContext parameter of a task, so that type checkers accept calls without it."""
+
+UNFINISHED_HANDLER = (
+    "The run cannot continue as new, because the work of a running handler would be lost: "
+    "put `await finish_handlers()` before the call"
+)
 
 
 class _DirectContext(WorkerContext):
@@ -84,6 +89,8 @@ class Mailbox:
         self.handlers: dict[str, tuple[Callable[[Any], object], contextvars.Context]] = {}
         self.working: set[object] = set()
         """The asyncio tasks that are in the call of a task."""
+        self.busy_handlers: Counter[str] = Counter()
+        """Number of the running handlers of each run, by its id."""
         self.has_ended = False
         self._running: set[asyncio.Task[Any]] = set()
         self._items: defaultdict[object, deque[Any]] = defaultdict(deque)
@@ -110,20 +117,28 @@ class Mailbox:
             self.put((name, None), content)
 
     def _handle(self, name: str) -> None:
-        if name in self.handlers and self._items[name, None]:
+        if name in self.handlers:
             handler, context = self.handlers[name]
-            call = self._call(name, handler, self._items[name, None].popleft())
+            call = self._call(name, handler)
             self._running.add(task := asyncio.get_running_loop().create_task(call, context=context.copy()))
             task.add_done_callback(self._running.discard)
 
-    async def _call(self, name: str, handler: Callable[[Any], object], content: Any) -> None:
+    async def _call(self, name: str, handler: Callable[[Any], object]) -> None:
+        if name not in self.handlers or self.handlers[name][0] is not handler or not self._items[name, None]:
+            return
+        self.busy_handlers[id := id_of_call(current_call.get())] += 1
         try:
-            if inspect.isawaitable(result := handler(content)):
+            if inspect.isawaitable(result := handler(self._items[name, None].popleft())):
                 await result
         except Exception:
             logging.getLogger("littlehorse.workflow").exception("The handler of the event %s failed", name)
         finally:
+            self.busy_handlers[id] -= 1
             self.notify()
+
+    def remove_handlers(self, id: str) -> None:
+        """Removes the handlers of a run, so that further events are kept."""
+        self.handlers = {name: it for name, it in self.handlers.items() if id_of_call(it[1].get(current_call)) != id}
 
     async def end_handlers(self) -> None:
         """Cancels the handlers that still run, as a run does: each as soon as it waits for anything but a task."""
@@ -154,6 +169,17 @@ _mailboxes: WeakValueDictionary[tuple[object, str], Mailbox] = WeakValueDictiona
 """Those of the direct runs, by event loop and id."""
 
 
+def id_of_call(call: tuple[str, str, object] | None) -> str:
+    """Returns the id of the run in a value of `current_call`."""
+    return call[0] if call else ""
+
+
+def require_uncancelled() -> None:
+    """Raises CancelledError if the current asyncio task was cancelled: such a run never continues as new."""
+    if (task := asyncio.current_task()) and task.cancelling():
+        raise asyncio.CancelledError
+
+
 def mailboxes() -> dict[str, Mailbox]:
     """Returns the mailboxes of the direct runs of this event loop, by id."""
     return {id: mailbox for (loop, id), mailbox in _mailboxes.items() if loop is asyncio.get_running_loop()}
@@ -173,6 +199,7 @@ async def run_directly(name: str, key: str | None, call: Callable[[], Awaitable[
             finally:
                 if mailbox is not None and "_" not in id:
                     await mailbox.end_handlers()
+            require_uncancelled()
     finally:
         with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
             current_call.reset(token)

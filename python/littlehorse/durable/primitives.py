@@ -152,6 +152,21 @@ async def send_event(
         mailbox.put((name, text), sent)
 
 
+async def finish_handlers() -> None:
+    """Stops taking events and requests for handlers, and waits until the running ones have ended.
+
+        await finish_handlers()
+        cart.continue_as_new(total)
+
+    Further events are kept for the next `receive` or handler, also after `continue_as_new`.
+    """
+    call, mailbox = current_call.get(), current_mailbox.get() or Mailbox()
+    if call is None or call[2] is not asyncio.current_task():
+        raise RuntimeError("Only the workflow function itself can wait for its handlers")
+    mailbox.remove_handlers(call[0])
+    await until(lambda: not mailbox.busy_handlers[call[0]])
+
+
 async def until(condition: Callable[[], object], /) -> None:
     """Waits until a condition on the workflow's variables is true: `await until(lambda: cancelled)`."""
     mailbox = current_mailbox.get() or Mailbox()

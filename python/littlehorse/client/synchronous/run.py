@@ -6,6 +6,7 @@ Made of `asynchronous/run.py` by `python -m tests.client.make_twin`: change that
 from __future__ import annotations
 
 import time
+import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
@@ -341,18 +342,25 @@ class Run(Generic[R]):
             name: Only events with this name.
             annotation: Type of their contents, such as a dataclass; without it, contents consist of plain Python
                 values.
-            follow: Whether to wait for further events until the run ends, e.g. to show its progress.
+            follow: Whether to wait for further events until the run ends, e.g. to show its progress. If the run
+                continues as new, it deletes its events, so that some may be missed: that causes a RuntimeWarning.
         """
-        seen, delay = set[bytes](), LIST_SECONDS_MIN
+        seen, delay, began = set[bytes](), LIST_SECONDS_MIN, None
         while True:
             # A run that has ended before the events are fetched throws no others.
-            is_complete = not follow or (self._fetch()).status in ENDS
+            run = self._fetch() if follow else None
+            is_complete = run is None or run.status in ENDS
             new = [event for event in self._thrown_events() if _identity(event) not in seen]
             for event in sorted(new, key=_order):
                 seen.add(_identity(event))
                 if name in (None, event.id.workflow_event_def_id.name):
                     content = read(event.content, annotation)
                     yield Event(event.id.workflow_event_def_id.name, content, moment(event.created_at))
+            if run is not None and run.thread_runs:
+                earlier, began = began, run.thread_runs[0].start_time
+                if earlier is not None and earlier != began:
+                    text = f"Run {self.id} has continued as new and deleted its events, so some may be missing"
+                    warnings.warn(text, RuntimeWarning, stacklevel=2)
             if is_complete:
                 return
             delay = LIST_SECONDS_MIN if new else min(delay * 1.5, POLL_SECONDS_MAX)

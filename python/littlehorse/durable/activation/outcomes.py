@@ -15,6 +15,7 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import Operation, Renewing
+from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.durable.values.contents import form_name
 
@@ -70,15 +71,16 @@ class Delivery:
                     cell.cell_contents = inputs[name]
 
     def _deliver(self, outcome: OperationOutcome) -> None:
-        loop = self._loop
+        loop, node = self._loop, self._program.facts["nodes"].get(outcome.node_name, {})
         if loop.main is None:
+            if node.get("kind"):
+                raise Fault(f"The run has no state from which it could continue after {outcome.node_name}")
             self.start()
         if outcome.kind == OperationOutcome.RUN_CANCELLED:
             for task in [loop.main] if loop.main and not loop.main.done() else list(loop.tasks.values()):
                 task.cancel()
             return
         operation = loop.operations.get(outcome.operation)
-        node = self._program.facts["nodes"].get(outcome.node_name, {})
         if node.get("kind") != kinds.HANDLE and (operation is not None or not outcome.operation):
             self.idle.add(outcome.branch)
         self._masks.on_outcome(outcome)
@@ -90,12 +92,11 @@ class Delivery:
     def _deliver_event(self, node: dict[str, Any], operation: Operation | None, outcome: OperationOutcome) -> None:
         """Delivers an event. Its operation may have been cancelled while the server had already claimed it."""
         content = json_data(outcome.value)
-        if node["kind"] == kinds.HANDLE and self._loop.renewal is not None:
-            self._loop.put_back(node["target"], (None,), content)
-        elif node["kind"] == kinds.HANDLE:
-            for each in list(self._loop.operations.values()):
-                if each.kind == kinds.HANDLE and each.target == node["target"]:
-                    touch(each.detail[0])(content)
+        if node["kind"] == kinds.HANDLE:
+            if self._loop.renewal is None and (listeners := self._loop.listeners(node["target"])):
+                touch(listeners[0].detail[0])(content)
+            else:
+                self._loop.put_back(node["target"], (None,), content)
         elif operation is None:
             self._loop.put_back(node["target"], (outcome.key or None,), content)
         else:

@@ -30,11 +30,14 @@ async def _handle(handler: Any, name: str, annotations: tuple[Any, ...], content
     except Exception:
         logging.getLogger("littlehorse.workflow").exception("The handler of the event %s failed", name)
         raise  # nothing awaits this branch, but its thread shows the exception
+    finally:
+        scope.loop.count_handlers(-1)
 
 
 async def _answer(handler: Any, name: str, annotations: tuple[Any, ...], request: Any) -> None:
     if not isinstance(request, dict) or not isinstance(request.get("id"), str) or not request["id"]:
         logging.getLogger("littlehorse.workflow").error("The event %s has no id: send it with request()", name)
+        scope.loop.count_handlers(-1)
         return
     outcome: tuple[Any, ...] = ()
     try:
@@ -45,6 +48,8 @@ async def _answer(handler: Any, name: str, annotations: tuple[Any, ...], request
         outcome = ("failure", error)
     except CancelledError:
         pass  # the reply says that there is no result
+    finally:
+        scope.loop.count_handlers(-1)
     await _call("reply", name, (request["id"], *outcome), None)
 
 
@@ -59,13 +64,27 @@ def on_request(name: str, /, *, _place_: Any = None) -> Any:
 def _listener(name: str, serve: Any, place: Any) -> Any:
     def register(handler: Any) -> Any:
         annotations = scope.host.parameter_annotations(handler)[:1]
-        for earlier in list(scope.loop.operations.values()):
-            if earlier.kind == "handle" and earlier.target == name:
-                earlier.cancel()
-        Operation(_call("handle", name, (lambda it: Task(serve(handler, name, annotations, it)),), place))
+
+        def take(content: Any) -> None:
+            scope.loop.count_handlers(1)
+            Task(serve(handler, name, annotations, content))
+
+        for earlier in scope.loop.listeners(name):
+            earlier.cancel()
+        while unread := scope.loop.take_unread(name, None):
+            take(unread[0])
+        Operation(_call("handle", name, (take,), place))
         return handler
 
     return register
+
+
+async def finish_handlers() -> None:
+    if scope.task is not scope.loop.main:
+        raise RuntimeError("Only the workflow function itself can wait for its handlers")
+    for listener in scope.loop.listeners():
+        listener.cancel()
+    await until(lambda: not scope.loop.busy_handlers)
 
 
 async def until(condition: Any, /) -> None:

@@ -13,6 +13,7 @@ from littlehorse.durable.machine.operations import (
     CHILD,
     DEADLINE,
     EMIT,
+    HANDLE,
     RECEIVE,
     REPLY,
     SEND,
@@ -37,6 +38,7 @@ class Loop(Tracked):
     """The asyncio tasks and open operations of a run, which share one series of numbers."""
 
     __slots__ = (
+        "busy_handlers",
         "conditions",
         "count",
         "frame",
@@ -64,9 +66,11 @@ class Loop(Tracked):
         """Tasks that wait until fewer are open."""
         self.conditions: tuple[tuple[Future, Any], ...] = ()
         self.unread: tuple[tuple[str, str, Any], ...] = ()
-        """Events that the server has given to a cancelled `receive`, with their names and keys."""
+        """Events that the server has given to a cancelled `receive` or listener, with their names and keys."""
         self.neglected: dict[Any, None] = {}
         """Async generators inside a `try` statement, and tasks whose exceptions nothing has read."""
+        self.busy_handlers = 0
+        """Number of the events that handlers have taken and not finished with."""
         self.random: random.Random | None = None
         self.renewal: tuple[Any, ...] | None = None
         """The node and the arguments with which the run continues as new."""
@@ -111,8 +115,16 @@ class Loop(Tracked):
             elif each.inner is None:
                 Task(each.aclose()).cancels = 1  # so that it is not cancelled
 
+    def count_handlers(self, change: int) -> None:
+        """Records that a handler has taken an event, or has finished with it."""
+        touch(self).busy_handlers += change
+
+    def listeners(self, name: str | None = None) -> list[Operation]:
+        """Returns the operations that take events for handlers: all, or those of one name."""
+        return [it for it in self.operations.values() if it.kind == HANDLE and name in (None, it.target)]
+
     def put_back(self, name: str, detail: Any, content: Any) -> None:
-        """Gives an event whose `receive` was cancelled to another one, now or later."""
+        """Gives an event that nothing has taken to a `receive`, or keeps it."""
         key = detail[0]
         for operation in self.operations.values():
             if operation.kind == RECEIVE and operation.target == name and operation.detail[0] == key:

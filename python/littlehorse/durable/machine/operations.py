@@ -5,6 +5,7 @@ from __future__ import annotations
 from asyncio import CancelledError
 from typing import Any, NoReturn
 
+from littlehorse.durable.direct import UNFINISHED_HANDLER
 from littlehorse.durable.machine.frames import Awaiting, Resumable, throw
 from littlehorse.durable.machine.futures import CANCELLED, Future
 from littlehorse.durable.machine.scope import Fault, Request, scope
@@ -61,8 +62,14 @@ class Definition(Tracked):
 
     def continue_as_new(self, /, *args: Any, **kwargs: Any) -> NoReturn:
         """Leaves the workflow function, after which the run begins again. Handlers get no further events."""
-        if scope.task is not scope.loop.main:
+        main = scope.task
+        if main is None or main is not scope.loop.main:
             raise Fault(f"Only {self.__name__} itself can continue as new, and not in a handler or another branch")
+        if main.cancels or main.must_cancel:
+            touch(main).must_cancel = False
+            throw(main.cancelled_error())
+        if scope.loop.busy_handlers:
+            raise Fault(UNFINISHED_HANDLER)
         touch(scope.loop).renewal = tuple(scope.host.request(Call(RENEW, self, args, kwargs or None)))
         raise Renewing
 
