@@ -65,8 +65,8 @@ class Definition(Tracked):
         main = scope.task
         if main is None or main is not scope.loop.main:
             raise Fault(f"Only {self.__name__} itself can continue as new, and not in a handler or another branch")
-        if main.cancels or main.must_cancel:
-            touch(main).must_cancel = False
+        if main.cancels or main.must_cancel or main.deferral is not None:
+            touch(main).must_cancel, main.deferral = False, None
             throw(main.cancelled_error())
         if scope.loop.busy_handlers:
             raise Fault(UNFINISHED_HANDLER)
