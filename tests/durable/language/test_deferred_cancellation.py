@@ -67,3 +67,29 @@ def test_cleanup_is_spared(shape: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Open, "is_interruptible", False)
     assert [simulate(cancels, shape, mode=mode) for mode in Mode] == [EXPECTED[shape]] * len(Mode)
     assert in_cpython(cancels, shape) == EXPECTED[shape]
+
+
+async def fail_in_a_group(log: list[int]) -> None:
+    try:
+        async with asyncio.TaskGroup():
+            try:
+                await asyncio.Event().wait()
+            finally:
+                raise KeyError
+    except* KeyError:
+        log.append(await echo(1))
+    log.append(await echo(9))
+
+
+@workflow
+async def cancels_a_failing_group() -> list[int]:
+    log: list[int] = []
+    failing = asyncio.create_task(fail_in_a_group(log))
+    await echo(0)
+    failing.cancel()
+    await asyncio.wait([failing])
+    return log
+
+
+def test_a_cancellation_that_the_errors_of_a_group_have_replaced_spares_cleanup() -> None:
+    assert simulate(cancels_a_failing_group) == [1]

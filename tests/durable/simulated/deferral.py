@@ -23,7 +23,7 @@ _FRAMES[GeneratorType] = "gi_frame", "gi_yieldfrom"
 @functools.cache
 def _handler_lines(source: str) -> list[range]:
     statements = (it for it in ast.walk(ast.parse(source)) if isinstance(it, (ast.Try, ast.TryStar)))
-    parts: list[Any] = [part for it in statements for part in (it.handlers, it.finalbody) if part]
+    parts: list[Any] = [part for it in statements for part in (*zip(it.handlers), it.finalbody) if part]
     return [range(part[0].lineno, part[-1].end_lineno + 1) for part in parts]
 
 

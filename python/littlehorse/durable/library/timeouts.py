@@ -150,10 +150,8 @@ class TaskGroup:
             if isinstance(fatal, (SystemExit, KeyboardInterrupt)):
                 raise fatal
         if errors:
-            # A cancellation from outside must not be lost.
-            if self._parent.cancelling() and self._parent.deferral is None:
-                self._parent.uncancel()
-                self._parent.cancel()
+            if self._parent.cancelling():  # a cancellation from outside must not be lost, nor hit the cleanup
+                self._parent.deferral = self._parent.deferral or 1
             raise BaseExceptionGroup("unhandled errors in a TaskGroup", errors) from None
         if cancellation is not None:
             raise cancellation
