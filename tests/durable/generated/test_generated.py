@@ -15,6 +15,7 @@ from tests.durable.generated.comparison import Finding, Verdict, compare
 from tests.durable.generated.programs import Program, generate, only
 from tests.durable.generated.shares import on_new_server
 from tests.durable.generated.shrinking import shrink
+from tests.durable.simulated.schedule import Open
 
 # Programs may return from `finally`, about which Python 3.14 warns.
 pytestmark = pytest.mark.filterwarnings("ignore::SyntaxWarning")
@@ -39,6 +40,12 @@ def test_each_snippet_does_what_cpython_does() -> None:
 @pytest.mark.slow
 def test_programs_do_the_same_on_a_server_with_and_without_shortcuts() -> None:
     assert not faults(on_new_server([generate(seed, may_race=False) for seed in range(24)]))
+
+
+@pytest.mark.slow
+def test_programs_do_the_same_if_cancelled_work_succeeds(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Open, "is_interruptible", False)
+    assert not faults(compare([*map(only, dict.fromkeys(snippets.RACING)), generate(22), generate(88)]))
 
 
 def _settle_in_reverse(future: Any, *outcome: Any, settle: Any = futures.Future.settle) -> None:

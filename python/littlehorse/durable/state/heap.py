@@ -129,12 +129,13 @@ class Heap:
     def write_changes(self) -> Rows:
         """Returns the rows that the current activation has changed or added."""
         self.lost, rows = {}, Rows()
-        edited = dict(scope.edited)
+        # An object that gets its row below may have the id of a container that was edited and then freed.
+        edited = {key: keys for key, keys in scope.edited.items() if key in self.by_id}
         for entry in list(self.by_number.values()) if len(self.by_number) <= CHECKED_ROWS_MAX else self._candidates():
             edited.pop(id(entry.value), None)
             if entry.shape.tag not in (LOST, "tuple") and (row := self._changed_row(entry)):
                 rows[entry.number] = row
-        for entry in [self.by_id[key] for key in edited if key in self.by_id]:
+        for entry in [self.by_id[key] for key in edited]:
             if row := self._edited_row(entry, edited[id(entry.value)]):
                 rows[entry.number] = row
         return self._write_new(rows)
