@@ -64,7 +64,7 @@ class _Deferring(Coroutine[Any, Any, Any]):
     def send(self, value: Any) -> Any:
         return self._step(self.inner.send, value)
 
-    def throw(self, *error: Any) -> Any:  # type: ignore[override]
+    def throw(self, *error: Any) -> Any:
         return self._step(self.inner.throw, *error)
 
     def close(self) -> None:
