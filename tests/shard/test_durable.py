@@ -71,4 +71,5 @@ def test_only_a_missing_call_is_replaced(calls: list[str], tmp_path: Path, monke
 def test_no_other_module_syncs_by_itself(repository: Path) -> None:
     sources = (repository / "python/littlehorse").rglob("*.py")
     syncing = [path.name for path in sources if re.search(r"os\.f(data)?sync\(", path.read_text(encoding="utf-8"))]
-    assert syncing == ["durable.py"]
+    # The SDK cannot import the server's module, and syncs only the user's key file.
+    assert sorted(syncing) == ["durable.py", "trust.py"]

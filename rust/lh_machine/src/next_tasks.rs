@@ -71,18 +71,32 @@ pub fn next_task_defs(
     found
 }
 
+/// Number of the TaskDefs of a resumable WfSpec up to which all are expected after an activation.
+const TASKS_AFTER_ACTIVATION_MAX: usize = 8;
+
+/// Returns the TaskDefs that an activation may choose, if this node is one and they are few.
+pub fn chosen_after(spec: &CompiledWfSpec, thread: &str, from: &str) -> BTreeSet<String> {
+    let nodes = spec.thread(thread).filter(|_| from == extensions::ACTIVATION_NODE).map(|thread| &thread.nodes);
+    let tasks = nodes.into_iter().flatten().filter(|(name, _)| *name != from).filter_map(|(_, node)| task_def(node));
+    Some(tasks.collect::<BTreeSet<_>>()).filter(|all| all.len() <= TASKS_AFTER_ACTIVATION_MAX).unwrap_or_default()
+}
+
+fn task_def(node: &pb::Node) -> Option<String> {
+    match &node.node {
+        Some(Node::Task(pb::TaskNode { task_to_execute: Some(TaskToExecute::TaskDefId(id)), .. })) => {
+            Some(id.name.clone())
+        }
+        _ => None,
+    }
+}
+
 /// Returns the TaskDef of the activations, if no shortcut leaves this node.
 pub fn activation_after(spec: &CompiledWfSpec, thread: &str, from: &str) -> Option<String> {
     let node = spec.node(thread, from).filter(|node| extensions::has_mark(node, extensions::AWAITED))?;
     if node.outgoing_edges.iter().any(|edge| !activation::is_drawn_only(edge)) {
         return None;
     }
-    match &spec.node(thread, extensions::ACTIVATION_NODE)?.node {
-        Some(Node::Task(pb::TaskNode { task_to_execute: Some(TaskToExecute::TaskDefId(id)), .. })) => {
-            Some(id.name.clone())
-        }
-        _ => None,
-    }
+    task_def(spec.node(thread, extensions::ACTIVATION_NODE)?)
 }
 
 /// Returns the sinks of a node's edges, as thread and node.

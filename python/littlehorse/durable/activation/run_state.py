@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import zlib
 from collections.abc import Sequence
 from typing import Any
@@ -25,11 +26,17 @@ RESULT_BYTES_MAX = 24 << 20
 each flush of its shard encodes them again."""
 
 _PLAIN, _COMPRESSED = b"j", b"z"
-_PLAIN_BYTES_MAX = 512
+_PLAIN_BYTES_MAX = 2 << 10
+"""Size up to which rows are not compressed, which would cost more than storing them."""
 _CHAIN_BYTES_MIN = 8 << 10
 """Size of the changes up to which a small state is not written whole again."""
 _CHANGE_BYTES = 512
 """What a change counts beside its rows, because a worker that loads the run must fetch each one."""
+
+_ids = random.Random()
+"""Unlike `os.urandom`, it does not give up the interpreter's lock, which a busy worker would be slow to return."""
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_ids.seed)
 
 _encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 
@@ -110,7 +117,7 @@ class RunState:
             self.chain_bytes += _CHANGE_BYTES + len(text)
         else:
             self.whole_bytes, self.chain_bytes, self.must_write_whole = len(text), 0, False
-        self.id = os.urandom(12)
+        self.id = _ids.randbytes(12)
         stored = _PLAIN + text if len(text) <= _PLAIN_BYTES_MAX else _COMPRESSED + zlib.compress(text, 1)
         return StateChange(id=self.id, base=base, rows=stored)
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 CACHED_SECONDS = 60
 """Time for which a worker keeps a run that it has served. An erased run leaves its memory after that."""
 
-_CACHED_RUNS_MAX = 4_096
+_CACHED_RUNS_MAX = 1_024
 _CACHED_BYTES_MAX = 64 << 20
 """Size of the rows of the runs that a worker keeps for a workflow, apart from the latest one."""
 
