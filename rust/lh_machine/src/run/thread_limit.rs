@@ -86,7 +86,10 @@ fn has_capacity(run: &Run, group: Option<ThreadGroup>) -> bool {
     !run.is_terminal()
         && group.map_or(threads.len() < ACTIVE_THREADS_MAX, |group| {
             let members = threads.iter().filter(|thread| (group.first..=group.last).contains(&thread.number));
-            members.filter(|thread| !is_terminal(thread.status())).count() < group.at_once as usize
+            let has_failed = |thread: &pb::ThreadRun| matches!(thread.status(), LhStatus::Error | LhStatus::Exception);
+            // No further call of a Python workflow starts after a failure (03/E-1133).
+            let is_paused = run.spec.is_resumable && members.clone().any(has_failed);
+            !is_paused && members.filter(|thread| !is_terminal(thread.status())).count() < group.at_once as usize
         })
 }
 

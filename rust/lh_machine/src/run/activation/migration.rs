@@ -73,9 +73,9 @@ pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
     let entry = migration.plan.thread_migrations.get(&run.spec.wf_spec.entrypoint_thread_name);
     let pairs = entry.into_iter().flat_map(|entry| &entry.node_migrations);
     let main = run.current_node_ref(0).filter(|_| branch(run, 0).is_some_and(|it| it.follows_shortcuts && !it.is_idle));
-    let ended =
-        || activations.inbox.iter().filter_map(|it| it.outcome.as_ref()).find(|it| it.follows_shortcuts).cloned();
-    let shortcut = main.map(|main| outcomes::outcome(run, main, Kind::Finished)).or_else(ended);
+    // If the node has ended, thread 0 may be at this very activation.
+    let ended = activations.inbox.iter().filter_map(|it| it.outcome.as_ref()).find(|it| it.follows_shortcuts).cloned();
+    let shortcut = ended.or_else(|| main.map(|main| outcomes::outcome(run, main, Kind::Finished)));
     request.outcomes.clear();
     request.migration = Some(MigrationRequest {
         destination: Some(destination.id.clone()),
