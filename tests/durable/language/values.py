@@ -259,3 +259,10 @@ async def awaited_twice() -> str:
     call = Step().go(1)
     await call
     return str(await asyncio.gather(call, return_exceptions=True))
+
+
+@workflow
+async def await_in_the_source_of_a_generator() -> str:
+    doubled = (2 * n for n in range(await echo(3)))
+    await echo(1)
+    return str(list(doubled))

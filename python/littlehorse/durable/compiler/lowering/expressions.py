@@ -56,14 +56,14 @@ class Expressions(Blocks):
     def _method_call(self, node: Any) -> None:
         """Keeps the object instead of its bound method, so that `items.append(await f())` does not touch all items."""
         node.func.value = self.value(node.func.value)
-        if suspends(*node.args, *node.keywords):
+        if suspends(*node.args, *node.keywords) and getattr(node.func.value, "id", "") != "_rt_":
             node.func.value = self.keep(node.func.value)
             if node.func.attr not in ("append", "add", "extend"):  # a missing method fails before the arguments
                 self.emit(f"_rt_.receiver(V, {node.func.attr!r}).{node.func.attr}", V=node.func.value)
             else:
                 self.emit(f"_rt_.inspected(V).{node.func.attr}", V=node.func.value)
-            parts = self.in_order([*node.args, *node.keywords])
-            node.args, node.keywords = parts[: len(node.args)], parts[len(node.args) :]
+        parts = self.in_order([*node.args, *node.keywords])
+        node.args, node.keywords = parts[: len(node.args)], parts[len(node.args) :]
 
     def _suspension(self, node: Any) -> Any:
         text = ast.unparse(node)
