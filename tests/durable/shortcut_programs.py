@@ -97,6 +97,16 @@ async def far_fetch(number: int) -> Order:
     return await fetch.function(number)
 
 
+@task(name="far-say")
+async def far_say_body(text: str) -> str:
+    return text
+
+
+@external_task
+async def far_say(text: str) -> str:
+    return text
+
+
 @workflow
 async def chain(number: int) -> int:
     number = await echo(await echo(await echo(number), plus=1))
@@ -308,7 +318,46 @@ async def far_gather(numbers: list[int]) -> list[int]:
     await asyncio.gather(far_flaky(first), far_flaky(order.number))
     found = await asyncio.gather(*(far_flaky(number) for number in numbers))
     found = await each([far_flaky(number) for number in found], at_once=2)
-    return [await far_flaky(number) for number in found]
+    return await each((far_flaky(number) for number in found), at_once=1)
+
+
+@workflow
+async def far_in_order(numbers: list[int]) -> list[int]:
+    return [await far_flaky(number) for number in numbers]
+
+
+@workflow
+async def far_limited(numbers: list[int]) -> list[int]:
+    return await each((far_flaky(number) for number in numbers), at_once=1)
+
+
+@workflow
+async def far_mixed(values: list[Any]) -> list[str]:
+    text = ""
+    for value in values:
+        text = await far_say(f"{text} {value}")
+    return await asyncio.gather(*[far_say(f"{text} {it}") for it in values])
+
+
+@workflow
+async def rounding(value: float) -> str:
+    cents = await halve(value)
+    cents = round(cents)
+    count: float = await echo(1)
+    await echo(1)
+    return await say(f"{cents} {count}")
+
+
+class Priced(pydantic.BaseModel):
+    price: float = 0
+
+
+@workflow
+async def defaulting(number: int) -> str:
+    priced: Priced = Priced()
+    flag: float = bool(number)
+    await echo(1)
+    return await say(f"{priced.price} {flag}")
 
 
 @workflow

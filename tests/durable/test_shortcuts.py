@@ -55,6 +55,10 @@ CASES: list[tuple[str, tuple[Any, ...], int]] = [
     ("far_gather", ([3, 4, 5],), 0),
     ("far_gather", ([],), 0),
     ("far_gather", ([3, -4],), 0),
+    ("far_in_order", ([3, 4],), 3),
+    ("far_mixed", ([1, 2.5, 3],), 0),
+    ("rounding", (2999.2,), 2),
+    ("defaulting", (1,), 2),
     ("far_collecting", ([1, 7, 8, 9, 2, 9],), 0),
     ("far_collecting", ([9] * 700 + [1],), 0),
     ("far_collecting", ([1, 7, 8, 0],), 1),
@@ -65,7 +69,7 @@ CASES: list[tuple[str, tuple[Any, ...], int]] = [
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    server, bodies = lh_server_of_session, (programs.far_flaky_body, programs.far_fetch_body)
+    server, bodies = lh_server_of_session, (programs.far_flaky_body, programs.far_fetch_body, programs.far_say_body)
     with served(server, *bodies) as client, start_blocking_portal() as portal, contextlib.ExitStack() as stack:
         for is_enabled, workflows in ((False, WITHOUT), (True, WORKFLOWS)):
             with pytest.MonkeyPatch.context() as patch:
@@ -105,8 +109,8 @@ def test_results_are_the_same_with_and_without_shortcuts(
     """03/E-1131, 03/E-1132, 03/E-1133"""
     runs = [client.start(each[name], *arguments) for each in (WORKFLOWS, WITHOUT)]
     outcomes = [outcome_of(run) for run in runs]
-    monkeypatch.setattr(programs.far_flaky, "is_external", False)
-    monkeypatch.setattr(programs.far_fetch, "is_external", False)
+    for external in (programs.far_flaky, programs.far_fetch, programs.far_say):
+        monkeypatch.setattr(external, "is_external", False)
     expected = direct_outcome(WORKFLOWS[name], arguments)
     for each in outcomes:
         assert str(expected) in str(each) if isinstance(expected, Exception) else each == expected
@@ -187,6 +191,19 @@ def test_a_rescue_needs_no_worker(client: Client, name: str, monkeypatch: pytest
     run.rescue()
     assert outcome_of(run) == (None if name == "void" else [3, 4, 5])
     assert "@activation" not in nodes_of(run)
+
+
+@pytest.mark.parametrize("name", ["far_in_order", "far_limited"])
+def test_no_call_starts_after_a_failed_one(client: Client, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1133"""
+    monkeypatch.setattr(programs, "BROKEN", {4})
+    run = client.start(WORKFLOWS[name], [3, 4, 5])
+    for broken in ({4}, set()):
+        assert "no 4" in str(outcome_of(run))
+        assert {each.value.int for each in inputs_of(run, programs.far_flaky)} == {3, 4}
+        monkeypatch.setattr(programs, "BROKEN", broken)
+        run.rescue()
+    assert outcome_of(run) == [3, 4, 5]
 
 
 def test_shortcuts_pass_masks_on(client: Client) -> None:

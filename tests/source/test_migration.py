@@ -10,16 +10,19 @@ import os
 import random
 import sys
 import textwrap
+import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
+from anyio.from_thread import start_blocking_portal
 
 from littlehorse import create_workflow_spec
 from littlehorse.client import Client, Conflict, Run
 from littlehorse.config import LHConfig
+from littlehorse.durable import task
 from littlehorse.runs.story.model import Task
 from littlehorse.testing import Server
 from littlehorse.workflow import Workflow
@@ -219,6 +222,47 @@ def test_a_failed_run_gets_a_corrected_helper(version: Version, client: Client, 
     version(*body, definitions="def label(text): return text + '!'")
     assert "migrated" in lh(f"migrate {old.name} --from 0.0 --rescue").out if by_command else run.migrate(rescue=True)
     assert finish(run, events=0) == ["a", "b", "b reserved!"]
+
+
+FAR = """
+from littlehorse.durable import each, external_task
+
+@external_task
+async def far_pay(who: str) -> str: ...
+"""
+
+
+@pytest.mark.parametrize("state", ["stopped", "failed"])
+def test_a_run_moves_after_the_threads_of_its_shortcuts(
+    version: Version, client: Client, server: Server, state: str
+) -> None:
+    """03/E-1156: it repeats none of its calls."""
+    paid, started, gate = list[str](), threading.Event(), threading.Event()
+
+    @task(name="far-pay")
+    def pay(who: str) -> str:
+        if who == "b" and not gate.is_set():
+            started.set()
+            assert state != "failed"
+            gate.wait(DEADLINE_SECONDS)
+        paid.append(who)
+        return who
+
+    body = "await far_pay('a')", "found = await each((far_pay(it) for it in names), at_once=1)"
+    options = {"parameters": "names: list[str]", "definitions": FAR}
+    with start_blocking_portal() as portal, portal.wrap_async_context_manager(portal.call(server.workers, pay)):
+        run = client.start(version(*body, **options), ["b", "c"])
+        assert started.wait(DEADLINE_SECONDS)
+        version(*body, "await far_pay(found[1] + '!')", **options)
+        if state == "failed":
+            assert run.wait(DEADLINE_SECONDS) == "ERROR"
+        else:
+            run.stop()
+        assert not run.migrate()
+        gate.set()
+        (run.rescue if state == "failed" else run.resume)()
+        run.result(timeout=DEADLINE_SECONDS)
+    assert paid == ["a", "b", "c", "c!"]
 
 
 RECORDS = """

@@ -94,10 +94,18 @@ class Shortcuts:
         return outcomes
 
     def catch_up(self, start: Callable[[], None]) -> None:
-        """Moves the function to the node that a request for a migration names, and forgets the old version."""
-        if self._request.migration.HasField("shortcut"):
-            self._request.outcomes.append(self._request.migration.shortcut)
+        """Moves the function to the node that a request for a migration names, and forgets the old version.
+
+        Raises Fault if the state would stay behind the run, since the new version would then repeat steps.
+        """
+        request, shortcut = self._request, self._request.migration.shortcut
+        has_hidden = any(it.name.startswith(HIDDEN) and not it.is_corrected for it in request.variables)
+        has_moved = request.migration.HasField("shortcut") or has_hidden or "hidden" in self._notes
+        if shortcut.follows_shortcuts and shortcut.node_name in self._facts.get("points", ()):
+            request.outcomes.append(shortcut)
             self.outcomes(start)
+        elif has_moved and (self._loop.main is None or self._notes.get("is_behind")):
+            raise Fault("Its worker cannot tell which step it has reached: migrate it again at a later step")
         for name in ("is_behind", "digests", "pause"):
             self._notes.pop(name, None)
 

@@ -34,7 +34,7 @@ from littlehorse.durable.compiler.names import SCOPES, bound_names, own_nodes
 from littlehorse.durable.compiler.shortcuts import calls
 from littlehorse.durable.compiler.shortcuts.edges import Plan
 from littlehorse.durable.compiler.shortcuts.expressions import Value
-from littlehorse.durable.compiler.shortcuts.fan_outs import FanOut
+from littlehorse.durable.compiler.shortcuts.fan_outs import FanOut, position_of
 from littlehorse.durable.compiler.shortcuts.paths import Cursor, Kept, Locals, Loop, Path, Point
 from littlehorse.durable.compiler.shortcuts.terms import Unsupported
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
@@ -52,7 +52,7 @@ class Shortcuts:
         names = freezer.namespaces[freezer.main.stored["namespace"]]["names"]
         self._computed = {name for name, it in names.items() if it[:2] == "u:" and freezer.unit(it).data is not None}
         nodes = list(own_nodes(*tree.body))
-        self._comprehensions = {(it.lineno, it.col_offset): it for it in nodes if isinstance(it, ast.ListComp)}
+        self._generators = {position_of(it): it for it in nodes if isinstance(it, ast.GeneratorExp)}
         self._inner = _names(it.target for it in nodes if isinstance(it, ast.comprehension))
         self._captured = _names(it for it in nodes if isinstance(it, SCOPES))
         self._has_one_return = [it for it in nodes if isinstance(it, ast.Return)] == tree.body[-1:]
@@ -133,9 +133,8 @@ class Shortcuts:
             return
         step: Step | FanOut | None = self._steps.get(site.operand)  # type: ignore[call-overload]
         if step is None and plan.variables.is_standalone and not site.handlers:
-            comprehension = self._comprehensions.get((site.operand.lineno, site.operand.col_offset))
             is_read = site.after is None or not isinstance(site.statement, ast.Expr)
-            step = FanOut(point.pc, site.operand, comprehension, self._steps, is_read)
+            step = FanOut(point.pc, site.operand, self._generators, self._steps, is_read)
         if step is not None:
             plan.steps[point.pc], point.node, point.handlers = step, step.awaited, site.handlers
             point.result = partial(calls.result, step) if isinstance(step, Step) else step.result

@@ -84,10 +84,8 @@ class Expressions:
             self.conditions[count:] = [term("if", test, all_of(added), True)]
 
     def stored(self, found: Term, annotation: Any, origin: tuple[Any, ...] = ()) -> Value:
-        """Returns a variable, an output or a field of a model, where an int stands for a float."""
-        if (annotation := plain(annotation)) is float:
-            found = term("if", term("is_none", found), None, term("float", found))
-        return Value(found, annotation, origin)
+        """Returns a variable or an output. An int stays one, even if the annotation is float."""
+        return Value(found, plain(annotation), origin)
 
     def check(self, found: Term, annotation: Any) -> None:
         """Requires what a worker checks when it reads a value: its choices, and the required fields of a record."""
@@ -193,7 +191,9 @@ class Expressions:
                     raise Unsupported
                 origin = owner.origin and (*owner.origin, name)
                 field = self.part(term("getitem", owner.term, name), fields[name], origin, accepts_int=True)
-                return self.stored(*field[:3]) if is_pydantic_model(owner.annotation) else field
+                if field.annotation is float and is_pydantic_model(owner.annotation):  # reading it converts an int
+                    return field._replace(term=term("if", term("is_none", field.term), None, term("float", field.term)))
+                return field
             case ast.Subscript(holder, key):
                 owner = self._container(holder)
                 found = term("getitem", owner.term, self._term(key))

@@ -1,4 +1,4 @@
-"""Executes a plain `gather`, `each` or list comprehension of calls as threads of the contract (03/E-1133)."""
+"""Executes a plain `gather` or `each` of calls as threads of the contract (03/E-1133)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from littlehorse.durable.compiler.interfaces import local_of
 from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.shortcuts.calls import Arrival, Operand, filled, inputs_of, result, result_of
 from littlehorse.durable.compiler.shortcuts.expressions import Value
-from littlehorse.durable.compiler.shortcuts.paths import Path, Point
+from littlehorse.durable.compiler.shortcuts.paths import Path, Point, indexed
 from littlehorse.durable.compiler.shortcuts.terms import (
     Term,
     Unsupported,
@@ -36,16 +36,22 @@ _ITEM_NODES = (ast.Name, ast.Attribute, ast.Constant, ast.JoinedStr, ast.Formatt
 """What an argument that reads the item may consist of. A thread cannot leave a failed computation to a worker."""
 
 
-class FanOut:
-    """The threads of one await. `comprehension` is the one that lowering has replaced by it. Raises Unsupported."""
+def position_of(node: ast.expr) -> tuple[int, int]:
+    """Returns the line and the column of an expression, which what replaces it has too."""
+    return node.lineno, node.col_offset
 
-    def __init__(self, pc: int, operand: Any, comprehension: Any, steps: dict[Any, Step], is_read: bool) -> None:
+
+class FanOut:
+    """The threads of one await. `generators` are the generator expressions by their position. Raises Unsupported."""
+
+    def __init__(
+        self, pc: int, operand: Any, generators: dict[Any, Any], steps: dict[Any, Step], is_read: bool
+    ) -> None:
         self.name, self.awaited = f"{pc}-threads-INTERNAL", f"{pc}-gather-WAIT_FOR_THREADS"
         self._pc, self._is_read, self._at_once, self._target = pc, is_read, _AT_ONCE_MAX, ""
-        callee, self._source = static_value(getattr(operand, "func", None)), None
+        callee, self._generators = static_value(getattr(operand, "func", None)), generators
+        self._source: ast.expr | None = None
         match operand:
-            case ast.Call(_, [ast.Call(_, [source])]) if comprehension and isinstance(comprehension.elt, ast.Await):
-                calls, self._source, self._at_once = [self._element(comprehension).value], source, 1
             case ast.Call(_, [ast.Starred(inner)], []) if callee is asyncio.gather:
                 calls = [self._element(inner)]
             case ast.Call(_, [_, *_], []) if callee is asyncio.gather:
@@ -67,6 +73,9 @@ class FanOut:
                 if isinstance(loop.target, ast.Name):
                     self._source, self._target = loop.iter, loop.target.id
                     return element
+            case ast.Call(_, [ast.Call(_, [source])]) if generator := self._generators.get(position_of(node)):
+                element, self._source = self._element(generator), source  # lowering has made a function of it
+                return element
         raise Unsupported
 
     def result(self, path: Path) -> Value:
@@ -82,9 +91,12 @@ class FanOut:
         if self._source is not None:
             source, iterable = path.items(self._source), variable(items := f"_@items{self._pc}")
             path.require(term("le", term("len", source.term), _THREADS_MAX))
-            arrival.writes[items] = term("array", source.term)
+            annotation = get_args(source.annotation)[0]
+            if annotation is float and not isinstance(self._source, ast.Name):  # a model would convert its ints
+                raise Unsupported
+            arrival.writes[items] = indexed(source)
             item = term("getitem", iterable, variable(index))
-            inner.values[self._target] = inner.stored(item, get_args(source.annotation)[0])
+            inner.values[self._target] = inner.stored(item, annotation)
         thread = ThreadSpec(variable_defs=[local_of(index, int, False)], nodes={START: Node(entrypoint={})})
         for number, step in enumerate(self._steps):
             is_chosen = None if self._source else message(term("eq", variable(index), number))

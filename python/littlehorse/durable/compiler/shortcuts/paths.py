@@ -86,6 +86,11 @@ class Point:
     """Returns the value of the await on a path, if the server has it."""
 
 
+def indexed(items: Value) -> Term:
+    """Returns a list to store. Reading an item of an Array takes constant time, but its ints may become floats."""
+    return items.term if get_args(items.annotation)[0] is float else term("array", items.term)
+
+
 class Path(Expressions):
     """One way from a point. Its terms read the variables as they are at that point."""
 
@@ -164,8 +169,7 @@ class Path(Expressions):
         if items.origin[:1] == SHARED:
             raise Unsupported
         loop = self.variables.loops.setdefault(source, Loop(name, None, get_args(items.annotation)[0], items.origin))
-        # Reading an item of an Array takes constant time, but would turn an int among floats into one.
-        return Cursor(loop, constant(0), items.term if loop.item is float else term("array", items.term))
+        return Cursor(loop, constant(0), indexed(items))
 
     def execute(self, statement: ast.stmt) -> None:
         """Executes a statement that does not branch."""
