@@ -350,6 +350,12 @@ async def rounding(value: float) -> str:
 
 class Priced(pydantic.BaseModel):
     price: float = 0
+    line: Line | None = None
+
+
+@workflow
+async def nesting(priced: Priced) -> str:
+    return await say(f"{priced.line.price}")  # type: ignore[union-attr]
 
 
 @workflow

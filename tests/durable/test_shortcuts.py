@@ -133,6 +133,11 @@ def test_inputs_of_other_clients_are_read_as_a_worker_reads_them(
         assert expected in str(outcome_of(client.start(name, inputs={"order": order, "mode": mode})))
 
 
+def test_a_model_converts_the_ints_of_its_dataclasses(client: Client) -> None:
+    for name in ("nesting", "nesting-without"):
+        assert outcome_of(client.start(name, inputs={"priced": {"line": {"name": "pen", "price": 2}}})) == "2.0"
+
+
 @pytest.mark.parametrize(("content", "expected"), [(2, "4"), (-9, "no -7")])
 def test_an_event_continues_the_run(client: Client, content: int, expected: str) -> None:
     run = client.start(programs.waiting, 1)

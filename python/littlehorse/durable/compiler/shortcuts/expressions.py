@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import contextlib
+import dataclasses
 import enum
 import inspect
 from collections.abc import Callable, Iterator
@@ -189,6 +190,8 @@ class Expressions:
                 fields, member = field_annotations(owner.annotation), getattr(owner.annotation, name, None)
                 if name not in fields or (hasattr(member, "__get__") and not inspect.ismemberdescriptor(member)):
                     raise Unsupported
+                if is_pydantic_model(owner.annotation) and _has_dataclass(fields[name]):  # it converts their fields too
+                    raise Unsupported
                 origin = owner.origin and (*owner.origin, name)
                 field = self.part(term("getitem", owner.term, name), fields[name], origin, accepts_int=True)
                 if field.annotation is float and is_pydantic_model(owner.annotation):  # reading it converts an int
@@ -254,6 +257,10 @@ class Expressions:
         if get_origin(value.annotation) is not list:
             raise Unsupported
         return value
+
+
+def _has_dataclass(annotation: Any) -> bool:
+    return dataclasses.is_dataclass(annotation) or any(map(_has_dataclass, get_args(annotation)))
 
 
 def _bounded(found: Term) -> Term:
