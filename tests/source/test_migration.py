@@ -240,13 +240,13 @@ def test_a_run_moves_after_the_threads_of_its_shortcuts(
     paid, started, gate = list[str](), threading.Event(), threading.Event()
 
     @task(name="far-pay")
-    def pay(who: str) -> str:
-        if who == "b" and not gate.is_set():
+    def pay(name: str) -> str:
+        if name == "b" and not gate.is_set():
             started.set()
             assert state != "failed"
             gate.wait(DEADLINE_SECONDS)
-        paid.append(who)
-        return who
+        paid.append(name)
+        return name
 
     body = "await far_pay('a')", "found = await each((far_pay(it) for it in names), at_once=1)"
     options = {"parameters": "names: list[str]", "definitions": FAR}
