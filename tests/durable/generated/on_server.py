@@ -17,7 +17,7 @@ from types import ModuleType
 from typing import Any
 from unittest import mock
 
-from littlehorse.client import AsyncClient, RunFailed
+from littlehorse.client import AsyncClient, RunFailed, Unreachable
 from littlehorse.config import LHConfig
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.compiler import shortcuts
@@ -99,8 +99,13 @@ async def _disturb(server: ServerProcess, module: ModuleType, progress: Callable
 
 
 async def _compare(program: Program, workflow: Any, names: dict[str, Any], client: AsyncClient) -> Finding:
-    async def on_server(*arguments: Any) -> Any:
-        return await (await client.start(workflow, *arguments)).result(timeout=RUN_SECONDS_MAX)
+    async def on_server(lane: str, *arguments: Any) -> Any:
+        async with asyncio.timeout(RUN_SECONDS_MAX):
+            while True:
+                try:
+                    return await (await client.start(workflow, lane, *arguments, key=lane)).result()
+                except Unreachable:  # a restart may take longer than the client retries
+                    await asyncio.sleep(0.2)
 
     for index, inputs in enumerate(program.inputs):
         # The part after the colon decides which tasks fail.

@@ -46,6 +46,16 @@ class _Work(asyncio.Future[Any]):
             self.set_exception(outcome[1])
 
 
+class _OrderedSet(dict[Any, None]):
+    """For the tasks of a TaskGroup, which CPython cancels in the order of their addresses."""
+
+    def add(self, member: Any) -> None:
+        self[member] = None
+
+    def discard(self, member: Any) -> None:
+        self.pop(member, None)
+
+
 class _Loop(asyncio.BaseEventLoop):
     """An event loop whose timers and tasks end when a Schedule says so."""
 
@@ -138,6 +148,7 @@ def in_cpython(
     with (
         mock.patch.object(TaskDefinition, "__call__", _operation),
         mock.patch.object(WorkflowDefinition, "__call__", _operation),
+        mock.patch("asyncio.taskgroups.set", _OrderedSet, create=True),
     ):
         main = loop.create_task(_call_workflow(definition, *args, **kwargs), context=contextvars.Context())
         try:
