@@ -151,3 +151,23 @@ def test_lh_deploy_shows_the_refused_line(
     printed = capsys.readouterr().out
     assert "lh runs start welcome" in printed
     assert "python-step" not in printed
+
+
+class Prices:
+    @staticmethod
+    @task
+    async def doubled(cents: int) -> int:
+        return 2 * cents
+
+
+@workflow
+async def doubling(cents: int) -> int:
+    return await Prices.doubled(cents)
+
+
+def test_a_task_that_is_a_static_method_is_deployed_with_its_workflow(lh_server: Server) -> None:
+    async def main() -> int:
+        async with lh_server.workers(doubling), AsyncClient() as client:
+            return await (await client.start(doubling, 4)).result(timeout=60)
+
+    assert asyncio.run(main()) == 8

@@ -18,7 +18,7 @@ from littlehorse.durable.compiler.classes import is_async_function
 from littlehorse.durable.compiler.names import UNKNOWN, Scoped, bound_names, is_lowered, own_nodes, parameter_names
 from littlehorse.durable.compiler.origins import Global, Origin, is_record_class
 from littlehorse.durable.compiler.sources import changed_path, path_of
-from littlehorse.durable.definitions import TaskMethod
+from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.machine.statements import affects_process
 
@@ -378,7 +378,8 @@ class References(Scoped):
         if issubclass(type(owner), (ModuleType, type)) and hasattr(owner, node.attr):
             value = getattr(owner, node.attr)
             if isinstance(owner, type):
-                return _Found(name, value, None, substitute(value) is not value)
+                is_definition = isinstance(value, (TaskDefinition, WorkflowDefinition))
+                return _Found(name, value, None, is_definition or substitute(value) is not value)
             is_own = self._freezer.project.has_module(owner.__name__) or owner.__name__.startswith("asyncio")
             return _Found(name, value, Global(vars(owner), node.attr), is_own or substitute(value) is not value)
         is_record = is_record_class(type(owner)) or hasattr(type(owner), "model_fields")
