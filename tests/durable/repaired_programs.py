@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from littlehorse.durable import Limit, ask, each, external_task, on, receive, task, until, workflow
 from littlehorse.testing import async_until
+from littlehorse.testing import until as eventually
 
 DONE: list[str] = []
 BEGUN: list[str] = []
@@ -98,6 +99,67 @@ async def in_time() -> None:
     async with asyncio.timeout(3600):
         await do("x")
     await do("b")
+
+
+@workflow
+async def hurried(has_branches: bool) -> str:
+    try:
+        async with asyncio.timeout(3600):
+            await (asyncio.gather(do("x"), do("a")) if has_branches else do("x"))
+            return await receive("go", str)
+    except TimeoutError:
+        return "timed out"
+
+
+@workflow
+async def beside_a_deadline() -> str:
+    async def wait() -> str:
+        try:
+            return await asyncio.wait_for(receive("go", str), 3600)
+        except TimeoutError:
+            return "timed out"
+
+    return (await asyncio.gather(wait(), do("x")))[0]
+
+
+@workflow
+async def booking(names: list[str]) -> None:
+    for name in names:
+        found = await do(name)
+        await do(f"book-{found}")
+
+
+@workflow
+async def joining(names: list[str]) -> str:
+    text = ""
+    for name in names:
+        text = await do(name, text)
+    return text
+
+
+@task
+def charge() -> None:
+    """Runs in a thread, which a cancellation cannot interrupt."""
+    BEGUN.append("charge")
+    eventually(lambda: "charge" not in HELD, "the turn of charge", 60)
+    DONE.append("charge")
+
+
+@workflow
+async def charging(depth: int) -> None:
+    if depth:
+        await charging(depth - 1)
+    else:
+        await charge()
+
+
+@workflow
+async def refunding(depth: int) -> None:
+    try:
+        await charging(depth)
+        await receive("go")
+    finally:
+        await do("refund")
 
 
 @workflow

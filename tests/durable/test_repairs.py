@@ -2,14 +2,16 @@
 
 import inspect
 from collections.abc import Iterator
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
-from littlehorse.client import Conflict, Run
+from littlehorse.client import Conflict, Run, RunFailed
 from littlehorse.durable import WorkflowDefinition
 from littlehorse.durable.deployment import Deployment
 from littlehorse.model import RescueThreadRunRequest, SearchWfRunRequest
+from littlehorse.testing import clock
 from littlehorse.testing import until as eventually
 from tests.durable import repaired_programs as programs
 from tests.durable.repaired_programs import BEGUN, DONE, DOWN, HELD
@@ -34,7 +36,7 @@ EFFECTS: dict[WorkflowDefinition[[], None], str] = {
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     workflows = [each for each in vars(programs).values() if isinstance(each, WorkflowDefinition)]
     workflows.remove(programs.by_shortcuts)
-    with site_with(workflows, tmp_path_factory.mktemp("repairs")) as found:
+    with site_with(workflows, tmp_path_factory.mktemp("repairs"), "--movable-clock") as found:
         Deployment([programs.by_shortcuts]).register(found.config)
         yield found
 
@@ -114,6 +116,58 @@ def test_a_rescue_starts_an_expired_timeout_again(site: Site) -> None:
     run.send_event("go", "late")
     run.rescue()
     assert (run.result(timeout=SECONDS), DONE) == ("late", ["a"])
+
+
+@pytest.mark.parametrize("has_branches", [False, True])
+def test_a_timeout_around_a_retried_task_begins_again(site: Site, has_branches: bool) -> None:
+    """03/E-1150: the task would have effects, and the workflow would not know."""
+    runs = [failed(site, programs.hurried, has_branches) for _ in range(2)]
+    runs[0].send_event("go", "in time")
+    clock.skip(site.server.address, timedelta(hours=2), None)
+    for run in runs:
+        run.rescue()
+    assert runs[0].result(timeout=SECONDS) == "in time"
+    clock.skip(site.server.address, timedelta(minutes=59), None)
+    assert (runs[1].status(), DONE.count("x")) == ("RUNNING", 2)
+    clock.skip(site.server.address, timedelta(minutes=2), None)
+    assert runs[1].result(timeout=SECONDS) == "timed out"
+
+
+def test_a_timeout_beside_a_retried_task_has_expired(site: Site) -> None:
+    """03/E-1150"""
+    run = failed(site, programs.beside_a_deadline)
+    clock.skip(site.server.address, timedelta(hours=2), None)
+    run.rescue()
+    assert (run.result(timeout=SECONDS), DONE) == ("timed out", ["x"])
+
+
+def test_an_earlier_result_does_not_stand_for_a_skipped_one(site: Site) -> None:
+    run = failed(site, programs.booking, ["a", "x", "b"])
+    run.rescue(skip=True)
+    with pytest.raises(RunFailed, match="found"):
+        run.result(timeout=SECONDS)
+    run.set_variable("found", "y")
+    run.rescue()
+    run.result(timeout=SECONDS)
+    assert DONE == ["a", "book-a", "book-y", "b", "book-b"]
+
+
+def test_a_skipped_statement_keeps_a_variable_that_it_reads(site: Site) -> None:
+    run = failed(site, programs.joining, ["a", "x"])
+    run.rescue(skip=True)
+    assert run.result(timeout=SECONDS) == "a"
+
+
+@pytest.mark.parametrize("depth", [0, 2])
+def test_a_parent_cleans_up_after_the_running_task_of_its_child(site: Site, depth: int) -> None:
+    """03/E-1110"""
+    HELD.add("charge")
+    run = site.client.start(programs.refunding, depth)
+    eventually(lambda: "charge" in BEGUN)
+    run.cancel()
+    clock.skip(site.server.address, timedelta(0), 0.5)
+    HELD.clear()
+    assert (run.wait(SECONDS), DONE) == ("EXCEPTION", ["charge", "refund"])
 
 
 def test_corrections_reach_the_code_and_the_arguments_that_have_failed(site: Site) -> None:

@@ -31,9 +31,10 @@ def _config(address: str) -> LHConfig:
 
 
 @contextmanager
-def site_with(workflows: list[Any], folder: Path) -> Iterator[Site]:
+def site_with(workflows: list[Any], folder: Path, *flags: str) -> Iterator[Site]:
     """Runs a server and the workers of some workflows."""
-    server, deployment, has_ended = ServerProcess(folder, "--shards", "2"), Deployment(workflows), threading.Event()
+    server = ServerProcess(folder, "--shards", "2", *flags)
+    deployment, has_ended = Deployment(workflows), threading.Event()
     config = _config(server.start())
 
     async def work() -> None:

@@ -97,6 +97,7 @@ class _Activation:
         try:
             require_present(self._state)
             self._bind_variables()
+            self._repairs.restart_timeouts()
             self._delivery.deliver_all(self._shortcuts.outcomes(self._delivery.start))
             if name := self._program.changed_constant():
                 self._state.is_program_changed = True

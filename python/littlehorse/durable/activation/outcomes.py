@@ -118,7 +118,8 @@ class Delivery:
         elif operation.kind == kinds.START:
             operation.set_result(outcome.value.wf_run_id.id)
         elif operation.kind in (kinds.SLEEP, kinds.DEADLINE):
-            self._expire_until(operation)
+            if not self._repairs.has_renewed(operation):
+                self._expire_until(operation)
         else:
             operation.set_result(json_data(outcome.value) if operation.kind == kinds.ASK else None)
 

@@ -12,9 +12,32 @@ from littlehorse.durable.activation.failures import is_rescuable, related
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH, frames_of
 from littlehorse.durable.machine.frames import Frame
-from littlehorse.durable.machine.operations import DEADLINE, SLEEP, Call, Operation
+from littlehorse.durable.machine.operations import CHILD, DEADLINE, SLEEP, TASK, Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
+
+_CLOCK_STEP = 0.001
+"""Resolution of the server's clock, in seconds."""
+
+
+def _may_limit_work(timer: Operation) -> bool:
+    """Returns whether a timer belongs to a timeout around a task, a child run, or a wait for other branches."""
+    timeouts = (getattr(getattr(each, "callback", None), "__self__", None) for each in timer.callbacks)
+    tasks = filter(None, (getattr(each, "_task", None) for each in timeouts))
+    return any(not isinstance(it.waiter, Operation) or it.waiter.kind in (TASK, CHILD) for it in tasks)
+
+
+def _renew(timer: Operation) -> None:
+    """Gives a timer its whole duration again."""
+    due, began = timer.detail
+    touch(timer).detail = scope.now + due - began, scope.now
+
+
+def _request(timer: Operation) -> None:
+    """Has the server wait for a timer again."""
+    touch(timer).arguments = scope.host.request(Call(timer.kind, None, timer.detail)).arguments
+    if timer.branch == timer.number:
+        scope.moved[timer.branch] = timer
 
 
 class Repairs:
@@ -69,9 +92,12 @@ class Repairs:
             pc = None  # `wait_for` must end its timeout
         is_corrected = any(each.is_corrected for each in self._request.variables)
         if operation.kind == DEADLINE or (operation.kind == SLEEP and (pc is None or not is_corrected)):
-            self._restart(operation)
+            _renew(operation)
+            _request(operation)
             return
         if pc is not None:
+            if is_skipped:
+                self._unbind_targets(frames[-1])
             touch(frames[-1]).pc, frames[-1].inner = pc, None
         elif not is_skipped:
             raise Fault("The correction cannot reach the arguments of the step: start a rerun from an earlier one")
@@ -79,13 +105,28 @@ class Repairs:
             raise Fault(f"{operation.target.__name__} was skipped, so it has no result")
         operation.set_result(None)
 
-    def _restart(self, timer: Operation) -> None:
-        """Starts a timer again, with its whole duration."""
-        due, began = timer.detail
-        touch(timer).detail = scope.now + due - began, scope.now
-        timer.arguments = scope.host.request(Call(timer.kind, None, timer.detail)).arguments
-        if timer.branch == timer.number:
-            scope.moved[timer.branch] = timer
+    def _unbind_targets(self, frame: Frame) -> None:
+        """Keeps later steps from taking an earlier result for that of a skipped step. A correction stays."""
+        cells, names = frame.cells(), self._program.facts["variables"]
+        corrected = {names.get(it.name) for it in self._request.variables if it.is_corrected}
+        for name in (cells.keys() & self._program.site(frame)["replaced"]) - corrected:
+            del cells[name].cell_contents
+            scope.changed.add(id(cells[name]))
+
+    def restart_timeouts(self) -> None:
+        """Starts the timeouts again that have expired around the work which a rescue retries (03/E-1150)."""
+        operations = self._loop.operations.values()
+        if self._request.is_rescued and any(each.kind in (TASK, CHILD) for each in operations):
+            for timer in operations:
+                if timer.kind == DEADLINE and timer.detail[0] <= scope.now and _may_limit_work(timer):
+                    _renew(timer)
+
+    def has_renewed(self, timer: Operation) -> bool:
+        """Returns whether a timer that the server has ended was started again, and has it wait for that if so."""
+        is_renewed: bool = timer.kind == DEADLINE and timer.detail[0] > scope.now + _CLOCK_STEP
+        if is_renewed:
+            _request(timer)
+        return is_renewed
 
     def complete(self, result: ActivationResult, error: BaseException | None = None) -> ActivationResult:
         """Adds what the server must know for a rescue or a rerun, and returns the result."""

@@ -57,6 +57,7 @@ def _site_data(site: Site, place: Place | None) -> dict[str, Any]:
         "handlers": site.handlers,
         "again": site.again,
         "after": site.after,
+        "replaced": list(site.replaced),
     }
 
 

@@ -35,6 +35,8 @@ class Site:
     """The block that evaluates the statement again."""
     after: int | None = None
     """The block after the statement, if that only assigns the result or ignores it."""
+    replaced: tuple[str, ...] = ()
+    """The variables that such a statement assigns without reading them."""
     live: frozenset[str] = frozenset()
     """The variables that may be read later."""
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from littlehorse.durable.compiler.lowering.expressions import Expressions
 from littlehorse.durable.compiler.lowering.templates import expression, statements
-from littlehorse.durable.compiler.names import SCOPES, own_nodes, static_value, suspends
+from littlehorse.durable.compiler.names import SCOPES, bound_names, own_nodes, static_value, suspends
 from littlehorse.durable.library.substitutes import substitute
 
 _AWAIT_FIRST = "assign the result of this `await` to a variable first"
@@ -95,6 +95,8 @@ class Statements(Expressions):
         if self.is_main and len(waits) == 1:
             (again,) = self.labels(1)
             self.jump(again, again)
+        read = {it.id for it in ast.walk(node) if isinstance(it, ast.Name) and isinstance(it.ctx, ast.Load)}
+        replaced = tuple(name for name in bound_names([node]) if name not in read)
         is_whole = not isinstance(node, ast.Return) and isinstance(getattr(node, "value", None), ast.Await)
         if isinstance(node, ast.Assign) and suspends(*node.targets):
             self._assign_parts(node)
@@ -111,7 +113,7 @@ class Statements(Expressions):
         if site is not None:
             site.again = again
         if site is not None and is_whole:
-            (site.after,) = self.labels(1)
+            (site.after,), site.replaced = self.labels(1), replaced
             self.jump(site.after, site.after)
 
     def _assign_parts(self, node: ast.Assign) -> None:

@@ -8,7 +8,7 @@ use crate::{
     missing_records::descendants,
     mutants::{self, Mutant},
     pb::{self, LhStatus, thread_halt_reason::Reason},
-    run::{NodeRunRef, Run, activation, advance, failure, halt, handler, is_terminal},
+    run::{NodeRunRef, Run, TaskRunRef, activation, advance, failure, halt, handler, is_terminal},
     state::Context,
 };
 
@@ -112,7 +112,21 @@ fn needs_cleanup(run: &Run, context: &Context<'_>) -> bool {
     run.has_python_rules(0, context.machine_version)
         && has_begun
         && !run.is_terminal()
-        && activation::control::needs_cleanup(run).unwrap_or_else(|| run.wf_run.thread_runs.iter().any(is_prepared))
+        && activation::control::needs_cleanup(run).map_or_else(
+            || run.wf_run.thread_runs.iter().any(is_prepared),
+            |executes_code| executes_code || has_awaited_work(run, context),
+        )
+}
+
+/// Returns whether a run has work in progress whose end its parent must see before it cleans up (03/E-1110).
+fn has_awaited_work(run: &Run, context: &Context<'_>) -> bool {
+    let is_running = |at: &TaskRunRef| run.task(*at).is_some_and(|task| task.status() == pb::TaskStatus::TaskRunning);
+    let awaits_child = |thread: &pb::ThreadRun| {
+        let node = run.node_of(NodeRunRef::current(thread)).and_then(|node| node.node.as_ref());
+        !is_terminal(thread.status()) && matches!(node, Some(pb::node::Node::WaitForChildWf(_)))
+    };
+    context.related_runs.parent(&run.tenant, &run.id()).is_some_and(|it| it.spec.is_resumable && !it.is_terminal())
+        && (open_tasks(run).iter().any(is_running) || run.wf_run.thread_runs.iter().any(awaits_child))
 }
 
 /// Has the waiting node of each thread fail once. Stopped threads resume for that, and queued ones never start.
