@@ -132,7 +132,7 @@ def _copies(found: PersonalData, value: str, has_backups: bool, webhooks: Sequen
     if any(value in id for id in found.runs):
         lines.append("The ids of runs contain the value. Ids stay in the notices of the change feed and in repairs.")
     lines.append(
-        "The search is partial for Python workflows: it reads their variables, inputs, results and events, but not "
+        "In Python workflows, the search reads the variables, inputs, results and events, but not "
         "their stored objects. A run that has the value only there stays. The objects of a deleted run go with it."
     )
     lines.append(
