@@ -122,4 +122,5 @@ def test_deadlines_cleanups_and_hidden_state(lh_server: Server) -> None:
             finally:
                 may_end.set()
 
-    asyncio.run(scenario())
+    with decimal.localcontext():
+        asyncio.run(scenario())
