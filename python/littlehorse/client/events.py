@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Self
 
 from littlehorse.client.errors import Conflict, RequestFailed
 from littlehorse.connection.event_ids import SENT_BEFORE
-from littlehorse.durable.values.contents import read_data
 from littlehorse.model import CorrelatedEvent, ExternalEvent
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.passing.contents import read_data
 
 if TYPE_CHECKING:
     # Callers may declare the result as bool, which Python does not allow as a base class.

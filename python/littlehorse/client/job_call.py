@@ -14,10 +14,10 @@ from littlehorse.client.values import to_request_value
 from littlehorse.client.workflow_call import checked_input
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.options import TaskOptions, whole_seconds
-from littlehorse.durable.values.passing import is_checked
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
 from littlehorse.values.converter.type_hints import value_writer
+from littlehorse.values.passing.passage import is_checked
 from littlehorse.worker.task_definition import (
     implementation_of,
     known_task,

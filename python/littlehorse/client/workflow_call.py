@@ -7,10 +7,10 @@ from typing import Any
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.durable.definitions import WorkflowDefinition
-from littlehorse.durable.values.passing import Passage, is_checked
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.values.converter.type_hints import type_definition, value_writer
+from littlehorse.values.passing.passage import Passage, is_checked
 from littlehorse.worker.task_definition import input_name
 
 AnyWorkflow = str | WorkflowDefinition[..., Any]

@@ -97,6 +97,11 @@ FROZEN_MODULE = "__frozen_module__"
 CODE_RIGHT = "code/"
 """Start of the name in an ACL that grants the right to deploy code; the name of the workflow follows (08/A-12)."""
 
+_RELEASED_MODULES = {
+    "littlehorse.values.converter.": "littlehorse.converter.",
+    "littlehorse.values.passing.passage": "littlehorse.durable.values.passing",
+    "littlehorse.values.passing.": "littlehorse.durable.values.",
+}
 _STORE = "@store:"
 _CANCEL = "@cancel:"
 
@@ -168,7 +173,11 @@ def stable_module_name(name: str) -> str:
     if file is None or name.partition(".")[0] in sys.stdlib_module_names:
         return str(attributes.get(FROZEN_MODULE, name))
     # Stored workflows catch the converter's errors by their released names.
-    return _module_name(file).replace("littlehorse.values.converter.", "littlehorse.converter.")
+    name = _module_name(file)
+    for present, released in _RELEASED_MODULES.items():
+        if name.startswith(present):
+            return released + name.removeprefix(present)
+    return name
 
 
 @functools.cache

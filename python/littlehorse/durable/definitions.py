@@ -52,17 +52,17 @@ from littlehorse.durable.options import (
     whole_seconds,
     workflow_overrides,
 )
-from littlehorse.durable.values.arguments import Floats, received, with_received_arguments
-from littlehorse.durable.values.direct_calls import (
+from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
+from littlehorse.model.object_id_pb2 import TaskDefId
+from littlehorse.text.keys import Key
+from littlehorse.values.passing.arguments import Floats, received, with_received_arguments
+from littlehorse.values.passing.direct_calls import (
     as_one_run,
     check_arguments,
     check_task_result,
     check_workflow_result,
 )
-from littlehorse.durable.values.passing import Passage, is_checked
-from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
-from littlehorse.model.object_id_pb2 import TaskDefId
-from littlehorse.text.keys import Key
+from littlehorse.values.passing.passage import Passage, is_checked
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
 from littlehorse.worker.calling.task_function import is_coroutine_function
 from littlehorse.worker.context import WorkerContext

@@ -22,7 +22,6 @@ from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.stored_code import put_with_code, waiting_runs
-from littlehorse.durable.values.unions import require_distinct_members
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (
     ExternalEventDefId,
@@ -36,6 +35,7 @@ from littlehorse.model import (
     WorkflowEventDefId,
 )
 from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.values.passing.unions import require_distinct_members
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.step_workers import TaskFunctions
 from littlehorse.worker.task import check_declaration

@@ -16,10 +16,10 @@ from typing import Any, Generic, TypeVar, cast, overload
 from weakref import WeakValueDictionary
 
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
-from littlehorse.durable.values.contents import as_sent, read_data
 from littlehorse.model.object_id_pb2 import TaskDefId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.text.keys import Key, id_of_key
+from littlehorse.values.passing.contents import as_sent, read_data
 from littlehorse.worker.context import CheckpointContext, WorkerContext
 
 R = TypeVar("R")

@@ -13,8 +13,8 @@ from typing import Any, TypeVar, overload
 
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.durable.direct import POLL_SECONDS, Mailbox, RunIdentity, current_call, current_mailbox, mailboxes
-from littlehorse.durable.values.contents import as_sent, read_data, recipient
 from littlehorse.text.keys import Key
+from littlehorse.values.passing.contents import as_sent, read_data, recipient
 from littlehorse.worker.task_definition import resolved_signature
 
 T = TypeVar("T")

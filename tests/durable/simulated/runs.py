@@ -20,9 +20,9 @@ from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation.borders import json_data, json_value, read_value
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.values.passing import Passage
 from littlehorse.model import VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.values.passing.passage import Passage
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.task_definition import input_name
 from tests.durable.simulated.schedule import Open, Schedule

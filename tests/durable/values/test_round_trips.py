@@ -13,11 +13,11 @@ from littlehorse.client import AsyncClient, InvalidRequest, RunFailed
 from littlehorse.durable import CompileError, DeploymentError, deploy
 from littlehorse.durable.compiler import compile_workflow
 from littlehorse.durable.deployment import Deployment
-from littlehorse.durable.values.losses import Unstorable
-from littlehorse.durable.values.passing import Passage
 from littlehorse.exceptions import SerdeException
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.type_hints import from_typed_value, type_definition, value_writer
+from littlehorse.values.passing.losses import Unstorable
+from littlehorse.values.passing.passage import Passage
 from littlehorse.worker import Workers
 from tests.durable.values.modules import SECONDS, main_with, module_of, result_of, serving
 from tests.durable.values.random_values import DEFINITIONS, Shapes

@@ -35,11 +35,7 @@ from littlehorse.durable.machine.scope import Fault, Request
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.values.assignments import argument, literal
 from littlehorse.durable.values.assignments import call as server_call
-from littlehorse.durable.values.contents import form_name, read_data, recipient
 from littlehorse.durable.values.failures import failure_of, failure_of_class
-from littlehorse.durable.values.losses import Unstorable
-from littlehorse.durable.values.passing import Passage, is_checked
-from littlehorse.durable.values.unions import members_of
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, UTActionTrigger, VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
@@ -51,6 +47,10 @@ from littlehorse.values.converter.codec import keeps_integers
 from littlehorse.values.converter.json_values import to_json_value
 from littlehorse.values.converter.type_hints import to_typed_value, type_definition, value_reader, value_writer
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
+from littlehorse.values.passing.contents import form_name, read_data, recipient
+from littlehorse.values.passing.losses import Unstorable
+from littlehorse.values.passing.passage import Passage, is_checked
+from littlehorse.values.passing.unions import members_of
 
 _LAST_MILLISECOND = 253_402_300_799_000
 """The end of the year 9999, which stands for any later time."""

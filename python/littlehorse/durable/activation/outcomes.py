@@ -17,7 +17,7 @@ from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import Operation, Renewing
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.machine.tracking import touch
-from littlehorse.durable.values.contents import form_name
+from littlehorse.values.passing.contents import form_name
 
 
 class Delivery:

@@ -21,13 +21,13 @@ from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.heap import Lost, Rows
-from littlehorse.durable.values.annotations import annotation_of, type_of_value
-from littlehorse.durable.values.passing import is_checked
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.converter.type_hints import type_definition, value_writer
+from littlehorse.values.passing.annotations import annotation_of, type_of_value
+from littlehorse.values.passing.passage import is_checked
 from littlehorse.worker.calling.exception_data import is_record, text_of
 
 SMALL_PARTS_MAX = 1_000

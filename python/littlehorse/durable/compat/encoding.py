@@ -15,7 +15,10 @@ from typing import Any, Protocol
 from zoneinfo import ZoneInfo
 
 from littlehorse.definitions.spec_extensions import TYPE_TAG
-from littlehorse.durable.values.annotations import (
+from littlehorse.exceptions import SerdeException
+from littlehorse.values.converter import UnsupportedAnnotation, codec_for
+from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
+from littlehorse.values.passing.annotations import (
     TEXT_CLASSES,
     annotation_of,
     class_of,
@@ -23,14 +26,11 @@ from littlehorse.durable.values.annotations import (
     type_of,
     type_of_value,
 )
-from littlehorse.durable.values.contents import read_data
-from littlehorse.durable.values.differences import differences
-from littlehorse.durable.values.losses import Unstorable, lost_in_text, not_json
-from littlehorse.durable.values.passing import checked_json
-from littlehorse.durable.values.types import ANY, JSON, NUMBERS, SETS, Kind, Type
-from littlehorse.exceptions import SerdeException
-from littlehorse.values.converter import UnsupportedAnnotation, codec_for
-from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
+from littlehorse.values.passing.contents import read_data
+from littlehorse.values.passing.differences import differences
+from littlehorse.values.passing.losses import Unstorable, lost_in_text, not_json
+from littlehorse.values.passing.passage import checked_json
+from littlehorse.values.passing.types import ANY, JSON, NUMBERS, SETS, Kind, Type
 
 TAG = TYPE_TAG
 

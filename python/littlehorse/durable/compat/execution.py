@@ -29,12 +29,12 @@ from littlehorse.durable.compat.encoding import ContentReader, Encoding, only_on
 from littlehorse.durable.compat.operations import OPERATIONS
 from littlehorse.durable.compat.user_code import UserCode
 from littlehorse.durable.definitions import WorkflowDefinition
-from littlehorse.durable.values.annotations import type_of
 from littlehorse.durable.values.failures import failure_of
-from littlehorse.durable.values.losses import Unstorable
-from littlehorse.durable.values.types import Kind
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.json_values import json_text
+from littlehorse.values.passing.annotations import type_of
+from littlehorse.values.passing.losses import Unstorable
+from littlehorse.values.passing.types import Kind
 
 BUILT_IN_TASK = COMPUTING_TASK
 """Name of the TaskDef for operations that need nothing but the standard library."""

@@ -22,9 +22,9 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 from littlehorse.durable.values.failures import failure_of_class
-from littlehorse.durable.values.losses import Unstorable, lost_in_timestamp
-from littlehorse.durable.values.passing import passed
 from littlehorse.values.converter.json_values import to_json_value
+from littlehorse.values.passing.losses import Unstorable, lost_in_timestamp
+from littlehorse.values.passing.passage import passed
 
 Function = Callable[..., Any]
 

@@ -26,9 +26,9 @@ from typing import Any, get_args
 from littlehorse.durable import primitives
 from littlehorse.durable.compat.encoding import ContentReader
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
-from littlehorse.durable.values.annotations import known_fields, type_of
-from littlehorse.durable.values.types import JSON, Kind, Type
 from littlehorse.values.converter import UnsupportedAnnotation
+from littlehorse.values.passing.annotations import known_fields, type_of
+from littlehorse.values.passing.types import JSON, Kind, Type
 from littlehorse.worker.task_definition import resolved_signature
 
 _LIBRARIES = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))

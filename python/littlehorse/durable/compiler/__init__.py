@@ -44,8 +44,8 @@ from littlehorse.durable.compiler.source_map import source_map
 from littlehorse.durable.compiler.sources import Project
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.values.signature import signature_text
-from littlehorse.durable.values.unset_fields import unset_fields_refusal
 from littlehorse.model.service_pb2 import PutWfSpecRequest
+from littlehorse.values.passing.unset_fields import unset_fields_refusal
 from littlehorse.worker.task_definition import input_name
 
 __all__ = ["CompileError", "CompiledWorkflow", "compile_workflow"]

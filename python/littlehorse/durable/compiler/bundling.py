@@ -20,7 +20,7 @@ from littlehorse.durable.compiler.names import static_value
 from littlehorse.durable.compiler.places import Numbering, Place
 from littlehorse.durable.compiler.source_map import shown_path
 from littlehorse.durable.machine import runtime
-from littlehorse.durable.values.contents import form_name
+from littlehorse.values.passing.contents import form_name
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 

@@ -14,10 +14,6 @@ from littlehorse.durable.compiler.refusal import Location
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.machine.operations import HANDLE
 from littlehorse.durable.primitives import on_request
-from littlehorse.durable.values.annotations import fields_of, type_of
-from littlehorse.durable.values.contents import form_name
-from littlehorse.durable.values.losses import Unstorable
-from littlehorse.durable.values.types import Kind, Type
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import (
     PutExternalEventDefRequest,
@@ -29,6 +25,10 @@ from littlehorse.model import (
 )
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.type_hints import type_definition, value_writer
+from littlehorse.values.passing.annotations import fields_of, type_of
+from littlehorse.values.passing.contents import form_name
+from littlehorse.values.passing.losses import Unstorable
+from littlehorse.values.passing.types import Kind, Type
 from littlehorse.worker.task_definition import input_name
 
 _SCALARS = {Kind.BOOL: "BOOL", Kind.INT: "INT", Kind.FLOAT: "DOUBLE", Kind.STR: "STR"}

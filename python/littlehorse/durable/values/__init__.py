@@ -1,15 +1,7 @@
-"""Converts and checks the values that enter and leave a run or a direct call.
+"""Builds what a WfSpec and its runs store besides values, which `littlehorse.values` converts.
 
 | File | Contents |
 |---|---|
-| `passing.py` | checks that values arrive unchanged in a run, and in a task |
-| `differences.py` | compares a value strictly with the copy that was read back |
-| `losses.py` | tells losses from conversions, and explains them |
-| `unions.py`, `unset_fields.py` | find what a model would always lose |
-| `direct_calls.py` | makes the same checks in a direct call |
-| `arguments.py` | gives a direct call the arguments and the result that a run gives it |
-| `contents.py` | reads the content of an event or a form, in a run and in a direct call |
-| `types.py`, `annotations.py` | the type of an annotation, of a field, and of a value |
 | `signature.py` | describes the parameters of a workflow for clients |
 | `assignments.py` | builds the contract's assignments |
 | `failures.py` | names the failure of an exception |

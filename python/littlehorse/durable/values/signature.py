@@ -23,14 +23,14 @@ from enum import Enum, Flag
 from typing import Any, get_args, get_origin
 from uuid import UUID
 
-from littlehorse.durable.values.annotations import known_fields
-from littlehorse.durable.values.passing import is_checked
-from littlehorse.durable.values.types import ANY
 from littlehorse.values.converter import codec_for, json_text
 from littlehorse.values.converter.codec_builder import hints_of
 from littlehorse.values.converter.json_schema import ALIASES, INTEGER, Schema, key_schema, record_schema, text_schema
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.unions import UnionCodec
+from littlehorse.values.passing.annotations import known_fields
+from littlehorse.values.passing.passage import is_checked
+from littlehorse.values.passing.types import ANY
 
 RESULT = "return"
 """The name of the result in `wrapped`. No parameter can have it."""

@@ -20,8 +20,8 @@ from littlehorse.durable.compiler.shortcuts.paths import Kept, Locals, Loop, Pat
 from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, leaves, message, term, variable
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.durable.options import RESULT
-from littlehorse.durable.values.unions import members_of
 from littlehorse.model.wf_spec_pb2 import Edge, Node
+from littlehorse.values.passing.unions import members_of
 
 _FORKS_MAX = 7
 """Number of conditions at which the paths from one point divide. Each edge repeats the conditions before it."""

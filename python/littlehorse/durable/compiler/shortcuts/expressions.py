@@ -24,9 +24,9 @@ from littlehorse.durable.compiler.shortcuts.terms import (
     plain,
     term,
 )
-from littlehorse.durable.values.unions import field_annotations, members_of
 from littlehorse.values.converter import codec_for
 from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.passing.unions import field_annotations, members_of
 
 SHARED = ("",)
 """The origin of a value that other objects may hold, and that has no path."""

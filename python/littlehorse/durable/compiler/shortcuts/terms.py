@@ -12,13 +12,13 @@ from typing import Any, Literal, NamedTuple, get_args, get_origin
 from uuid import UUID
 
 from littlehorse.durable.values.assignments import call, literal
-from littlehorse.durable.values.passing import classes_with_validators, is_checked
-from littlehorse.durable.values.unions import members_of
 from littlehorse.exceptions import SerdeException
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model import TypeDefinition, VariableAssignment
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.type_hints import to_typed_value
+from littlehorse.values.passing.passage import classes_with_validators, is_checked
+from littlehorse.values.passing.unions import members_of
 
 SCALARS = (NoneType, bool, int, float, str)
 _TEXTS = (Decimal, date, time, timedelta, UUID)

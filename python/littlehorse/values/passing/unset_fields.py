@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from types import CodeType
 from typing import Any
 
-from littlehorse.durable.values.unions import field_annotations, unions_in
 from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.passing.unions import field_annotations, unions_in
 
 _ASKING = frozenset(("exclude_unset", "model_fields_set"))
 

@@ -14,7 +14,11 @@ from enum import Enum
 from typing import Any, get_args, get_origin
 from uuid import UUID
 
-from littlehorse.durable.values.types import (
+from littlehorse.lh_struct import is_lh_struct
+from littlehorse.values.converter import UnsupportedAnnotation, codec_for
+from littlehorse.values.converter.codec_builder import hints_of
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.passing.types import (
     ANY,
     BOOL,
     FLOAT,
@@ -29,11 +33,7 @@ from littlehorse.durable.values.types import (
     is_plain,
     join,
 )
-from littlehorse.durable.values.unions import require_distinct_members
-from littlehorse.lh_struct import is_lh_struct
-from littlehorse.values.converter import UnsupportedAnnotation, codec_for
-from littlehorse.values.converter.codec_builder import hints_of
-from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.passing.unions import require_distinct_members
 
 TEXT_CLASSES = (Decimal, datetime, date, time, timedelta, UUID, bytes)
 

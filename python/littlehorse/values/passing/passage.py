@@ -10,12 +10,6 @@ from inspect import Signature
 from types import NoneType
 from typing import Any, cast
 
-from littlehorse.durable.values.annotations import classes_in, known_fields, type_of
-from littlehorse.durable.values.arguments import Floats, received
-from littlehorse.durable.values.differences import differences
-from littlehorse.durable.values.losses import Unstorable, require_no_loss
-from littlehorse.durable.values.types import ANY, Type
-from littlehorse.durable.values.unions import field_annotations, has_validators
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
@@ -25,6 +19,12 @@ from littlehorse.values.converter.codec_builder import unwrapped
 from littlehorse.values.converter.json_values import is_record, to_json_value
 from littlehorse.values.converter.records import ObjectCodec
 from littlehorse.values.converter.type_hints import has_type, value_writer
+from littlehorse.values.passing.annotations import classes_in, known_fields, type_of
+from littlehorse.values.passing.arguments import Floats, received
+from littlehorse.values.passing.differences import differences
+from littlehorse.values.passing.losses import Unstorable, require_no_loss
+from littlehorse.values.passing.types import ANY, Type
+from littlehorse.values.passing.unions import field_annotations, has_validators
 
 _CONTAINERS = (list, tuple, set, frozenset)
 _SCALARS = (str, int, float, bool)

@@ -12,7 +12,9 @@ from decimal import Decimal
 from enum import Enum
 from typing import Any, Literal, get_args, get_origin, is_typeddict
 
-from littlehorse.durable.values.differences import (
+from littlehorse.values.converter.codec_builder import SEPARATE_MEMBERS, hints_of
+from littlehorse.values.converter.json_values import is_pydantic_model, is_record
+from littlehorse.values.passing.differences import (
     MEMBER,
     MISSING,
     SEQUENCES,
@@ -23,9 +25,7 @@ from littlehorse.durable.values.differences import (
     has_same_origin,
     is_equal,
 )
-from littlehorse.durable.values.unions import field_annotations, has_own_constructor, members_of
-from littlehorse.values.converter.codec_builder import SEPARATE_MEMBERS, hints_of
-from littlehorse.values.converter.json_values import is_pydantic_model, is_record
+from littlehorse.values.passing.unions import field_annotations, has_own_constructor, members_of
 
 JSON_CLASSES = (bool, int, float, str, list, dict)
 

@@ -10,10 +10,10 @@ from functools import partial
 from inspect import Signature
 from typing import Any
 
-from littlehorse.durable.values.differences import SEQUENCES, SETS, field_names
-from littlehorse.durable.values.losses import Unstorable
-from littlehorse.durable.values.passing import Passage, is_checked
 from littlehorse.values.converter.json_values import is_record
+from littlehorse.values.passing.differences import SEQUENCES, SETS, field_names
+from littlehorse.values.passing.losses import Unstorable
+from littlehorse.values.passing.passage import Passage, is_checked
 
 _rejections: ContextVar[list[Unstorable] | None] = ContextVar("rejections", default=None)
 """The errors for the values that the workflow of the current direct call could not pass."""

@@ -7,9 +7,6 @@ import re
 from datetime import UTC
 from typing import Any
 
-from littlehorse.durable.values.annotations import class_of, known_fields, type_of
-from littlehorse.durable.values.passing import passed
-from littlehorse.durable.values.types import NUMBERS, Kind, Type
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.text.keys import Key, id_of_key, key_text
@@ -17,6 +14,9 @@ from littlehorse.utils import extract_value
 from littlehorse.values.converter import codec_for
 from littlehorse.values.converter.json_values import to_json_value
 from littlehorse.values.converter.type_hints import to_typed_value
+from littlehorse.values.passing.annotations import class_of, known_fields, type_of
+from littlehorse.values.passing.passage import passed
+from littlehorse.values.passing.types import NUMBERS, Kind, Type
 
 _DEPTH_MAX = 80
 """Maximum number of runs above each other (03/E-1166)."""
