@@ -37,7 +37,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "model",
     ),
     "runs.": ("display", "story"),
-    "values.": ("readers", "converter"),
+    "values.": ("readers", "schemas", "passing", "converter"),
     "web.": (
         "__main__ in_process arguments",
         "application",

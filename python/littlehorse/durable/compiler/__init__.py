@@ -24,6 +24,7 @@ from functools import partial
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse.definitions.spec_schemas import set_schemas
 from littlehorse.durable.activation.program import OwnCode
 from littlehorse.durable.activation.worker import step_functions
 from littlehorse.durable.compiler.bundling import Bundling, shared_classes
@@ -33,7 +34,13 @@ from littlehorse.durable.compiler.flow import Flow
 from littlehorse.durable.compiler.freezing import Freezer, Unit
 from littlehorse.durable.compiler.graph import Graph
 from littlehorse.durable.compiler.guessed_types import guessed_types
-from littlehorse.durable.compiler.interfaces import Interfaces, assigned_results, local_annotations, local_of
+from littlehorse.durable.compiler.interfaces import (
+    Interfaces,
+    assigned_results,
+    local_annotations,
+    local_of,
+    stated_annotations,
+)
 from littlehorse.durable.compiler.lowering.assembly import Lowering
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.names import UNKNOWN, local_names, own_nodes
@@ -82,6 +89,7 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
     given = {name: each.annotation for name, each in definition.signature.parameters.items()}
     guessed = {} if is_wrapped else guessed_types(main.tree, annotations | given)
     derivation = Derivation(freezer, definition.function, facts["variables"].values())
+    stated = {} if is_wrapped else stated_annotations(main)
     sites = _lower(freezer, places, None if is_wrapped else main)
     graph = Graph(definition, places.all, interfaces)
     freezer.refusals.check()
@@ -91,6 +99,8 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
     _declare_variables(definition, graph, interfaces, facts["variables"], annotations | guessed, location)
     freezer.refusals.check()
     graph.draw(flow)
+    typed = {name: stated[name] for name in facts["variables"] if name in stated and name not in given}
+    set_schemas(graph.request, interfaces.schemas(definition, typed))
     source = source_map(main, graph, places.all, facts["variables"])
     inputs = {input_name(each): each.annotation for each in definition.signature.parameters.values()}
     source.signature = signature_text(inputs, definition.signature.return_annotation)

@@ -29,6 +29,7 @@ from littlehorse.values.passing.annotations import fields_of, type_of
 from littlehorse.values.passing.contents import form_name
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.types import Kind, Type
+from littlehorse.values.schemas import any_schema, function_schemas, record_schema_of, schema_of
 from littlehorse.worker.task_definition import input_name
 
 _SCALARS = {Kind.BOOL: "BOOL", Kind.INT: "INT", Kind.FLOAT: "DOUBLE", Kind.STR: "STR"}
@@ -72,6 +73,10 @@ class Interfaces:
 
     def __init__(self, freezer: Freezer) -> None:
         self.requests: list[Any] = []
+        self.forms: dict[str, Any] = {}
+        """The classes of the forms, by the names of their UserTaskDefs."""
+        self._contents: dict[str, list[Any]] = {}  # the annotations by which each event is read
+        self._requested: set[str] = set()
         self._freezer = freezer
 
     def _refuse(self, reason: str, place: Place) -> None:
@@ -87,9 +92,7 @@ class Interfaces:
         assert place.call is not None
         assert place.unit is not None
         request, given = PutExternalEventDefRequest(name=name), next(iter(place.call.args[1:]), None)
-        if static_value(place.call.func) is on_request:
-            given = None  # its content has an id around it
-        elif place.kind == HANDLE:
+        if place.kind == HANDLE:
             handler = next(
                 (it for it in ast.walk(place.unit.tree) if place.call in getattr(it, "decorator_list", ())), None
             )
@@ -98,7 +101,11 @@ class Interfaces:
                 if isinstance(handler, (ast.FunctionDef, ast.AsyncFunctionDef))
                 else None
             )
-        if (annotation := evaluated(given, place.unit)) not in (UNKNOWN, None):
+        annotation = evaluated(given, place.unit)
+        self._contents.setdefault(name, []).append(Any if annotation in (UNKNOWN, None) else annotation)
+        if static_value(place.call.func) is on_request:  # its content has an id around it
+            self._requested.add(name)
+        elif annotation not in (UNKNOWN, None):
             self.require_type(annotation, f"the event {name}", Location(place.unit.file, place.line))
             if declared := (_SCALARS | {Kind.RECORD: "JSON_OBJ"}).get(_kind(annotation).kind):
                 request.content_type.return_type.primitive_type = getattr(VariableType, declared)
@@ -114,6 +121,7 @@ class Interfaces:
     def add_form(self, place: Place, form: Any) -> str:
         """Defines the user task of an `ask`, and returns its name."""
         request = PutUserTaskDefRequest(name=form_name(form))
+        self.forms[request.name] = form
         if not dataclasses.is_dataclass(form):
             self._refuse("the form must be a dataclass: write its name", place)
             return request.name
@@ -137,6 +145,24 @@ class Interfaces:
             self._refuse(f"two different forms are named {request.name}: rename one of the classes", place)
         self._add(request)
         return request.name
+
+    def schemas(self, definition: WorkflowDefinition[..., Any], variables: dict[str, Any]) -> dict[str, Any]:
+        """Returns the schemas of a workflow whose events and forms were added. `variables` has annotations."""
+        schemas = function_schemas(definition.signature, input_name) | {"tasks": {}, "children": {}}
+        for each in sorted(self._freezer.definitions.values(), key=lambda it: it.name):
+            expected = function_schemas(each.signature, input_name, has_defaults=False)
+            if getattr(each, "is_external", False):
+                expected |= {"result": function_schemas(each.signature)["result"], "external": True}
+            schemas["tasks" if isinstance(each, TaskDefinition) else "children"][each.name] = expected
+        parts = {
+            "variables": {name: schema_of(each, has_defaults=False) for name, each in variables.items()},
+            "events": {
+                name: any_schema(each, "content" if name in self._requested else None)
+                for name, each in self._contents.items()
+            },
+            "forms": {name: record_schema_of(each) for name, each in self.forms.items()},
+        }
+        return schemas | {part: {name: it for name, it in sorted(named.items()) if it} for part, named in parts.items()}
 
     def require_type(self, annotation: Any, what: str, location: Location) -> bool:
         """Refuses an annotation whose values cannot enter or leave a run. Returns whether they can."""
@@ -205,6 +231,24 @@ def local_annotations(unit: Unit) -> dict[str, Any]:
                 if annotation not in (UNKNOWN, type(None), None) and _kind(annotation).kind is not Kind.JSON:
                     found.setdefault(target.id, annotation)
     return found
+
+
+def stated_annotations(unit: Unit) -> dict[str, Any]:
+    """Returns the types of those variables for which the source states one, or to which it only assigns outcomes."""
+    stated: dict[str, Any] = {}
+    assigned: dict[str, list[Any]] = {}
+    outcomes = {
+        id(node.targets[0]): _annotation_of(node.value, unit)
+        for node in ast.walk(unit.tree)
+        if isinstance(node, ast.Assign) and isinstance(node.value, ast.Await)
+    }
+    for node in ast.walk(unit.tree):
+        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            assigned.setdefault(node.id, []).append(outcomes.get(id(node), UNKNOWN))
+            if (annotation := evaluated(getattr(node, "annotation_", None), unit)) is not UNKNOWN:
+                stated.setdefault(node.id, annotation)
+    inferred = {name: each[0] for name, each in assigned.items() if each.count(each[0]) == len(each)}
+    return {name: each for name, each in inferred.items() if each not in (UNKNOWN, None)} | stated
 
 
 def assigned_results(unit: Unit) -> set[str]:

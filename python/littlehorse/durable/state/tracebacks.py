@@ -9,6 +9,8 @@ from types import FrameType, FunctionType, TracebackType
 
 Entry = tuple[str, int, str]
 
+_OWN_MODULES = ("littlehorse.durable.", "littlehorse.values.passing.")
+
 ENTRIES_MAX = 50
 """Number of the innermost entries that a stored exception keeps."""
 
@@ -37,7 +39,7 @@ def entries_of(traceback: TracebackType | None) -> list[Entry]:
     entries = []
     while traceback is not None:
         code = traceback.tb_frame.f_code
-        is_own = str(traceback.tb_frame.f_globals.get("__name__")).startswith("littlehorse.durable.")
+        is_own = str(traceback.tb_frame.f_globals.get("__name__")).startswith(_OWN_MODULES)
         if not (is_own or code.co_filename.startswith("<littlehorse")):
             entries.append((code.co_filename, traceback.tb_lineno or 0, code.co_name))
         traceback = traceback.tb_next

@@ -30,6 +30,21 @@ needs a zone."""
 ALIASES = "x-aliases"
 """The keyword for the other places of a field in data of other programs: a list of paths, of which the first counts."""
 
+AS_SENT = "x-as-sent"
+"""Marks a schema whose values are stored as they come, because their readers differ."""
+BOUNDS = "x-bounds"
+"""The keyword for the bounds of a decimal: those of numbers, as texts, and `maxDigits` and `decimalPlaces`."""
+LAX = "x-lax"
+"""The keyword that says whether Pydantic's conversions, such as "5" to 5, apply in a part and in those inside it."""
+MULTILINE = "x-multiline"
+"""Marks a text of several lines."""
+OWN_DEFAULTS = "x-own-defaults"
+"""Marks a record whose defaults the server does not fill in, because validators would see them."""
+UNCHECKED = "x-unchecked"
+"""Marks a part that code of the user converts. Its other keywords only inform people."""
+WRAPPED = "x-wrapped"
+"""Marks a parameter or a result that the contract has inside `{"value": ...}`."""
+
 
 def text_schema(format: str) -> Schema:
     """Returns the schema of texts in a format of JSON Schema or of `PATTERNS`."""
@@ -49,6 +64,8 @@ def or_null(schema: Schema) -> Schema:
 
 def key_schema(schema: Schema) -> Schema:
     """Returns the schema of such values as keys of an object, which are text."""
+    if schema.get(UNCHECKED):
+        return {"type": "string"}
     if "enum" in schema:
         return {"enum": [each if isinstance(each, str) else json.dumps(each) for each in schema["enum"]]}
     if schema.get("type") == "boolean":

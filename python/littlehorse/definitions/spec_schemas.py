@@ -1,0 +1,52 @@
+"""Stores JSON Schemas in the WfSpec of a Python workflow, and reads them (03/E-1240).
+
+| Key | Value |
+|---|---|
+| `inputs`, `result` | an object with the parameters, and the result |
+| `variables` | the annotated locals, by name |
+| `tasks`, `children` | the `inputs` and the `result` that this version expects, by name; tasks may be `external` |
+| `events` | the contents of the events that it receives, by name |
+| `forms` | the answers of its user tasks, by the names of their UserTaskDefs |
+
+Many schemas define the same classes. The stored text therefore has each definition once, in the list `definitions`, and
+`$defs` has its index.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+from littlehorse.definitions.spec_extensions import PYTHON_RULES
+from littlehorse.model.service_pb2 import PutWfSpecRequest
+from littlehorse.model.wf_spec_pb2 import WfSpec
+
+_EXIT = "1-exit-EXIT"
+
+
+def set_schemas(request: PutWfSpecRequest, schemas: dict[str, Any]) -> None:
+    """Stores the schemas in a request that uses Python rules."""
+    stored, indexes = json.loads(json.dumps(schemas)), dict[str, int]()
+    for named in _definitions_in(stored):
+        named |= {name: indexes.setdefault(json.dumps(each), len(indexes)) for name, each in named.items()}
+    text = json.dumps(stored | {"definitions": [json.loads(each) for each in indexes]}, separators=(",", ":"))
+    request.thread_specs[PYTHON_RULES].nodes[_EXIT].exit.return_content.literal_value.str = text
+
+
+def schemas_of(spec: WfSpec | PutWfSpecRequest) -> dict[str, Any]:
+    """Returns the schemas of a version; none for the builder and for earlier releases."""
+    thread = spec.thread_specs.get(PYTHON_RULES)
+    node = None if thread is None else thread.nodes.get(_EXIT)
+    schemas: dict[str, Any] = json.loads((node and node.exit.return_content.literal_value.str) or "{}")
+    definitions = schemas.pop("definitions", [])
+    for named in _definitions_in(schemas):
+        named |= {name: definitions[index] for name, index in named.items()}
+    return schemas
+
+
+def _definitions_in(schemas: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    functions = [schemas, *schemas.get("tasks", {}).values(), *schemas.get("children", {}).values()]
+    roots = [each.get(part, {}) for each in functions for part in ("inputs", "result")]
+    roots += [each for part in ("variables", "events", "forms") for each in schemas.get(part, {}).values()]
+    return (each["$defs"] for each in roots if "$defs" in each)

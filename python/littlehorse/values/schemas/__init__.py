@@ -1,0 +1,89 @@
+"""Turns annotations into the JSON Schemas that the server stores and checks values against (decision 057).
+
+A schema describes the form that the converter gives a value inside JSON, and has its own `$defs`. `builder.py` walks
+the annotations, and `constraints.py` reads their bounds. `converter/json_schema.py` lists the keywords that are ours.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from inspect import Parameter, Signature
+from typing import Any
+
+from littlehorse.values.converter import ValueMismatch, codec_for
+from littlehorse.values.converter.json_schema import AS_SENT, WRAPPED, Schema
+from littlehorse.values.converter.unions import UnionCodec
+from littlehorse.values.passing.passage import is_checked
+from littlehorse.values.schemas.builder import SchemaBuilder
+
+NameOf = Callable[[Parameter], str]
+
+_REFUSAL = re.compile(r"Invalid value of ([^\n]{1,2000}?): it ")
+
+
+def schema_of(annotation: Any, has_defaults: bool = True) -> Schema:
+    """Returns the schema of an annotation; an empty one if it accepts any value."""
+    builder = SchemaBuilder(has_defaults)
+    return builder.complete(builder.schema(annotation))
+
+
+def any_schema(annotations: Iterable[Any], field: str | None = None) -> Schema:
+    """Returns the schema of a value that is read by one of these annotations. It may be a `field` of an object."""
+    builder, members = SchemaBuilder(), list[Schema]()
+    for annotation in annotations:
+        if (schema := builder.schema(annotation)) not in members:
+            members.append(schema)
+    if {} in members:
+        return {}
+    schema = members[0] if len(members) == 1 else {"anyOf": members}
+    if field is not None:
+        schema = {"type": "object", "properties": {field: schema}, "required": [field]}
+    return builder.complete(schema | ({AS_SENT: True} if len(members) > 1 else {}))
+
+
+def record_schema_of(cls: Any) -> Schema:
+    """Returns the schema of a dataclass or a model with its properties at the top."""
+    schema = schema_of(cls)
+    return {**resolved(schema, schema), "$defs": schema["$defs"]} if "$ref" in schema else schema
+
+
+def parameters_schema(
+    parameters: Iterable[Parameter], name_of: NameOf = lambda each: each.name, has_defaults: bool = True
+) -> Schema:
+    """Returns the schema of an object with one property for each parameter, in their order."""
+    builder, properties, required = SchemaBuilder(has_defaults), {}, []
+    for each in parameters:
+        properties[name_of(each)] = builder.field(each.annotation, each.default) | _wrapping(each.annotation)
+        required += [name_of(each)] if each.default is each.empty else []
+    return builder.complete({"type": "object", "properties": properties, "required": required})
+
+
+def function_schemas(
+    signature: Signature, name_of: NameOf = lambda each: each.name, has_defaults: bool = True
+) -> dict[str, Any]:
+    """Returns the schemas of the `inputs` and of the `result` of a task or a workflow."""
+    result = signature.return_annotation
+    return {
+        "inputs": parameters_schema(signature.parameters.values(), name_of, has_defaults),
+        "result": schema_of(result, has_defaults) | _wrapping(result),
+    }
+
+
+def _wrapping(annotation: Any) -> Schema:
+    codec = codec_for(annotation) if is_checked(annotation) else None
+    return {WRAPPED: True} if isinstance(codec, UnionCodec) and not codec.stands_alone else {}
+
+
+def resolved(schema: Schema, root: Schema) -> Schema:
+    """Returns a part of the schema `root` with the keywords of the definition that it refers to, if any."""
+    if "$ref" not in schema:
+        return schema
+    own = {keyword: value for keyword, value in schema.items() if keyword not in ("$ref", "$defs")}
+    return {**root["$defs"][schema["$ref"].removeprefix("#/$defs/")], **own}
+
+
+def refusal_in(text: str) -> ValueMismatch | None:
+    """Returns the path and the reason in the server's refusal of a value; None for any other error."""
+    found = _REFUSAL.search(text)
+    return None if found is None else ValueMismatch(text[found.end() :].removesuffix("."), tuple(found[1].split(".")))

@@ -1,0 +1,266 @@
+"""Builds the schema of an annotation. A type whose stored form is not known accepts any value."""
+
+from __future__ import annotations
+
+import collections.abc as abc
+import dataclasses
+import json
+import re
+import types
+import typing
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum, Flag
+from inspect import Parameter
+from typing import Any, get_args, get_origin
+from uuid import UUID
+
+from littlehorse.lh_struct import is_lh_struct
+from littlehorse.values.converter import UnsupportedAnnotation, json_text
+from littlehorse.values.converter.codec_builder import hints_of
+from littlehorse.values.converter.json_schema import (
+    ALIASES,
+    INTEGER,
+    LAX,
+    OWN_DEFAULTS,
+    UNCHECKED,
+    Schema,
+    key_schema,
+    text_schema,
+)
+from littlehorse.values.converter.json_values import is_pydantic_model
+from littlehorse.values.passing.unions import has_validators
+from littlehorse.values.schemas.constraints import constrained, flattened, is_field_info, notes
+
+_FORMATS = {
+    bytes: "byte",
+    date: "date",
+    datetime: "date-time",
+    Decimal: "decimal",
+    time: "time-of-day",
+    timedelta: "day-duration",
+    UUID: "uuid",
+}
+_SINGLE: dict[Any, Schema] = {
+    None: {"type": "null"},
+    types.NoneType: {"type": "null"},
+    bool: {"type": "boolean"},
+    int: INTEGER,
+    float: {"type": "number"},
+    str: {"type": "string"},
+    **{cls: text_schema(format) for cls, format in _FORMATS.items()},
+}
+_PYDANTIC_TYPES: dict[str, Schema] = {
+    **dict.fromkeys(("AwareDatetime", "FutureDatetime", "NaiveDatetime", "PastDatetime"), _SINGLE[datetime]),
+    **dict.fromkeys(("FutureDate", "PastDate"), _SINGLE[date]),
+    **dict.fromkeys(("AnyHttpUrl", "AnyUrl", "EmailStr", "HttpUrl"), _SINGLE[str]),
+}
+_LISTS = (list, tuple, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable)
+_SETS = (set, frozenset, abc.Set, abc.MutableSet)
+_DICTS = (dict, abc.Mapping, abc.MutableMapping)
+_QUALIFIERS = (typing.Final, typing.Required, typing.NotRequired)
+_EMPTY_FACTORIES = (list, dict, set, frozenset, tuple)
+_NO_DEFAULT = Parameter.empty
+
+
+class SchemaBuilder:
+    """Builds schemas that share their definitions.
+
+    Only those for values from other programs need `has_defaults`. A default may be a setting that few should see.
+    """
+
+    def __init__(self, has_defaults: bool = True) -> None:
+        self._has_defaults = has_defaults
+        self._definitions: dict[str, Schema] = {}
+        self._names: dict[Any, str] = {}
+        self._config: abc.Mapping[str, Any] = {}  # of the model whose fields are being described
+
+    def complete(self, schema: Schema) -> Schema:
+        """Returns a schema of this builder with the definitions."""
+        return {**schema, "$defs": self._definitions} if self._definitions else schema
+
+    def schema(self, annotation: Any) -> Schema:
+        """Returns the schema of an annotation."""
+        origin, arguments = get_origin(annotation), get_args(annotation)
+        kind = origin or annotation
+        if origin is typing.Annotated:
+            return self._annotated(arguments[0], arguments[1:])
+        if origin in _QUALIFIERS:
+            return self.schema(arguments[0])
+        if isinstance(annotation, typing.NewType):
+            return self.schema(annotation.__supertype__)
+        if type(annotation).__name__ == "TypeAliasType":
+            return self._alias(annotation)
+        if origin is typing.Literal:
+            return _choices([each.value if isinstance(each, Enum) else each for each in arguments])
+        if origin in (typing.Union, types.UnionType):
+            members = [self.schema(each) for each in arguments]
+            return {} if {} in members else {"anyOf": members}
+        if kind in _DICTS:
+            key, item = (self.schema(each) for each in arguments or (str, Any))
+            return {"type": "object", "propertyNames": key_schema(key), "additionalProperties": item}
+        if kind is tuple and arguments and arguments[-1] is not Ellipsis:
+            return self._row(arguments, len(arguments))
+        if kind in _LISTS or kind in _SETS:
+            schema: Schema = {"type": "array", "items": self.schema(arguments[0] if arguments else Any)}
+            return {**schema, "uniqueItems": True} if kind in _SETS else schema
+        if annotation is None or (isinstance(annotation, type) and origin is None):
+            return self._single(annotation) if annotation in _SINGLE else self._class(annotation)
+        return {}
+
+    def field(self, annotation: Any, default: Any, metadata: abc.Iterable[Any] = ()) -> Schema:
+        """Returns the schema of a field or a parameter. One whose default is None allows it, as in `x: str = None`."""
+        schema = self._annotated(annotation, metadata)
+        if default is None and not self._config and not _allows_null(schema):
+            schema = {"anyOf": [schema, {"type": "null"}]}
+        if default is _NO_DEFAULT or not self._has_defaults:
+            return schema
+        try:
+            return schema | {"default": json.loads(json_text(default))}
+        except (TypeError, ValueError, RecursionError):  # e.g. an infinity, which the reader supplies
+            return schema
+
+    def _annotated(self, annotation: Any, metadata: abc.Iterable[Any]) -> Schema:
+        return constrained(self.schema(annotation), list(flattened(metadata)), self._config)
+
+    def _alias(self, alias: Any) -> Schema:
+        if alias in self._names:  # it contains itself
+            return {}
+        self._names[alias] = ""
+        schema = self.schema(alias.__value__)
+        del self._names[alias]
+        return schema
+
+    def _single(self, cls: Any) -> Schema:
+        has_own_form = {
+            str: self._config.get("coerce_numbers_to_str"),
+            bytes: bool(self._config),  # Pydantic has several encodings
+            float: self._config.get("ser_json_inf_nan", "null") != "null",
+        }
+        return _SINGLE[cls] | ({UNCHECKED: True} if has_own_form.get(cls) else {})
+
+    def _row(self, annotations: abc.Sequence[Any], required: int) -> Schema:
+        items = [self.schema(each) for each in annotations]
+        return {"type": "array", "prefixItems": items, "minItems": required, "maxItems": len(items)}
+
+    def _class(self, cls: Any) -> Schema:
+        if issubclass(cls, Enum):
+            return _enum(cls)
+        if cls.__module__.startswith("pydantic.") and cls.__name__ in _PYDANTIC_TYPES:
+            return dict(_PYDANTIC_TYPES[cls.__name__])
+        is_row = issubclass(cls, tuple) and hasattr(cls, "_fields")
+        is_record = is_pydantic_model(cls) or typing.is_typeddict(cls) or dataclasses.is_dataclass(cls)
+        if not (is_row or is_record) or is_lh_struct(cls):  # a StructDef describes its own values
+            return {}
+        if cls not in self._names:
+            try:
+                hints = {} if hasattr(cls, "__pydantic_fields__") else hints_of(cls)
+            except UnsupportedAnnotation:  # only the model around it can resolve them
+                return {}
+            name = re.sub("[^A-Za-z0-9_]", "_", cls.__name__)
+            name = self._names[cls] = f"{name}-{len(self._names)}" if name in self._definitions else name
+            self._definitions[name] = {}  # the class may contain itself
+            self._definitions[name] = {"title": cls.__name__, **self._definition(cls, hints)}
+        return {"$ref": f"#/$defs/{self._names[cls]}"}
+
+    def _definition(self, cls: Any, hints: dict[str, Any]) -> Schema:
+        if hasattr(cls, "__pydantic_fields__"):
+            outer = self._config
+            self._config = {"title": "", **getattr(cls, "model_config", getattr(cls, "__pydantic_config__", {}))}
+            try:
+                return self._model(cls)
+            finally:
+                self._config = outer
+        if issubclass(cls, tuple):
+            row: Any = cls
+            annotations = [hints.get(each, Any) for each in row._fields]
+            return self._row(annotations, len(annotations) - len(row._field_defaults))
+        return self._typed_dict(cls, hints) if typing.is_typeddict(cls) else self._dataclass(cls, hints)
+
+    def _typed_dict(self, cls: Any, hints: dict[str, Any]) -> Schema:
+        # `__required_keys__` misses qualifiers in annotations that are strings.
+        required = [
+            name
+            for name, hint in hints.items()
+            if get_origin(hint) is typing.Required
+            or (name in cls.__required_keys__ and get_origin(hint) is not typing.NotRequired)
+        ]
+        return _record({name: self.schema(each) for name, each in hints.items()}, required)
+
+    def _dataclass(self, cls: Any, hints: dict[str, Any]) -> Schema:
+        properties, required = {}, []
+        for each in dataclasses.fields(cls):
+            has_value, factory = each.default is not dataclasses.MISSING, each.default_factory
+            default = _default(each.default if has_value else _NO_DEFAULT, factory)
+            texts = notes(*(each.metadata.get(name) for name in ("label", "description", "multiline")))
+            if is_field_info(default):  # only a model around the class reads it
+                properties[each.name] = {}
+                continue
+            schema = self.field(hints[each.name], default) | texts
+            properties[each.name] = {key: it for key, it in schema.items() if each.init or key != "default"}
+            required += [each.name] if each.init and not has_value and factory is dataclasses.MISSING else []
+        return _record(properties, required)
+
+    def _model(self, cls: Any) -> Schema:
+        fields, decorators = cls.__pydantic_fields__, cls.__pydantic_decorators__
+        converted = {
+            name
+            for each in (*decorators.field_validators.values(), *decorators.validators.values())
+            if each.info.mode != "after"
+            for name in (fields if "*" in each.info.fields else each.info.fields)
+        }
+        properties, required = {}, []
+        for name, field in fields.items():
+            stored, aliases = self._names_of(name, field)
+            has_value = not field.is_required() and field.default_factory is None
+            default = _default(field.default if has_value else _NO_DEFAULT, field.default_factory)
+            schema = self.field(field.annotation, _NO_DEFAULT if field.exclude else default, [field])
+            properties[stored] = schema | ({ALIASES: aliases} if aliases else {})
+            properties[stored] |= {UNCHECKED: True} if name in converted else {}
+            required += [stored] if field.is_required() else []
+        schema = properties["root"] if getattr(cls, "__pydantic_root_model__", False) else _record(properties, required)
+        whole = (*decorators.model_validators.values(), *decorators.root_validators.values())
+        has_own_form = getattr(cls, "__pydantic_custom_init__", False) or any(it.info.mode != "after" for it in whole)
+        # Pydantic would read such a field under its alias again, after the server has renamed it.
+        has_swap = any(
+            path[0] in properties.keys() - {name} for name, it in properties.items() for path in it.get(ALIASES, ())
+        )
+        marks = {UNCHECKED: has_own_form or has_swap, OWN_DEFAULTS: has_validators(cls)}
+        closed = {"additionalProperties": False} if self._config.get("extra") == "forbid" else {}
+        return schema | closed | {LAX: not self._config.get("strict")} | {key: True for key, it in marks.items() if it}
+
+    def _names_of(self, name: str, field: Any) -> tuple[str, list[list[str | int]]]:
+        """Returns the name under which a model writes a field, and the other paths at which it reads it."""
+        alias = field.validation_alias
+        choices = [] if alias is None else getattr(alias, "choices", [alias])
+        paths = [[each] if isinstance(each, str) else list(each.path) for each in choices]
+        if self._config.get("serialize_by_alias") and [field.serialization_alias] in paths:
+            return field.serialization_alias, [*paths, [name]]
+        return name, [] if paths == [[name]] else paths
+
+
+def _record(properties: dict[str, Schema], required: list[str]) -> Schema:
+    return {"type": "object", "properties": properties, "required": required}
+
+
+def _choices(values: list[Any]) -> Schema:
+    return {"enum": values} if all(isinstance(each, (str, int, type(None))) for each in values) else {}
+
+
+def _enum(cls: Any) -> Schema:
+    if issubclass(cls, Flag):
+        return dict(INTEGER)
+    schema = _choices([member.value for member in cls])
+    has_own_lookup = any("_missing_" in vars(each) for each in cls.__mro__ if each.__module__ != "enum")
+    return schema | ({UNCHECKED: True} if has_own_lookup else {})
+
+
+def _allows_null(schema: Schema) -> bool:
+    if "anyOf" in schema:
+        return any(map(_allows_null, schema["anyOf"]))
+    return schema.get("type", "null") == "null" and None in schema.get("enum", [None]) and "$ref" not in schema
+
+
+def _default(value: Any, factory: Any) -> Any:
+    """Returns the default of a field, unless each instance may have another one."""
+    return factory() if factory in _EMPTY_FACTORIES else value
