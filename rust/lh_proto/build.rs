@@ -8,13 +8,15 @@ use protox::prost_reflect::prost_types::{
 
 /// Fields that we add to messages of the contract. Published workers and servers ignore them. A task carries the W3C
 /// trace context of its attempt (`python/littlehorse/connection/trace_context.py`), a worker of built-in steps names
-/// its workflow (`python/littlehorse/worker/step_workers.py`), and reads give a NodeRun an `lhadmin.StepContext`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 5] = [
+/// its workflow (`python/littlehorse/worker/step_workers.py`), and reads give a NodeRun an `lhadmin.StepContext`,
+/// and a WfRun an `lhadmin.RunOutcome`.
+const ADDED_FIELDS: [(&str, &str, i32, Type); 6] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("PollTaskRequest", "workflow", 1000, Type::String),
     ("RegisterTaskWorkerRequest", "workflow", 1000, Type::String),
     ("NodeRun", "step_context", 1000, Type::Bytes),
+    ("WfRun", "outcome", 1000, Type::Bytes),
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -48,6 +50,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.RunHistory.cancellation").boxed(".lhinternal.RunHistory.activations");
     config.boxed(".lhinternal.NodeRecord.activation").boxed(".lhinternal.NodeRecord.step");
     config.boxed(".lhinternal.ThreadState.branch");
+    config.boxed(".lhinternal.ThreadState.outcome").boxed(".lhinternal.ChildRun.original");
     config.boxed(".lhinternal.NodeRecord.delivery").boxed(".lhinternal.RunHistory.renewal");
     config.boxed(".lhinternal.NodeRecord.operation");
     config.boxed(".lhinternal.RunHistory.trace").boxed(".lhinternal.RunWf.trace").boxed(".lhinternal.RerunWfRun.trace");

@@ -29,13 +29,17 @@ class RpcError(Exception):
     """Error status of a cold RPC. `code` is a gRPC status number, `message` one sentence for the client.
 
     `may_retry`: the cause is temporary, and the status tells the client when to retry (08/Q-8).
+    `reason` is a constant for programs, and `parameters` has the names and values in the message (03/E-1230).
     """
 
-    def __init__(self, code: int, message: str, may_retry: bool = False) -> None:
+    def __init__(
+        self, code: int, message: str, may_retry: bool = False, reason: str = "", parameters: dict[str, str] | None = None
+    ) -> None:
         super().__init__(code, message)
         self.code = int(code)
         self.message = message
         self.may_retry = may_retry
+        self.reason, self.parameters = reason, parameters or {}
 
     def __str__(self) -> str:
         return f"{_NAMES.get(self.code, self.code)}: {self.message}"

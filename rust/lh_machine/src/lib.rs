@@ -50,7 +50,7 @@ pub use effects::{
 };
 pub use missing_records::{load_records, missing_records};
 pub use read::{Read, ReadOutcome, read};
-pub use rejection::{Rejection, RejectionCode};
+pub use rejection::{RefusalReason, Rejection, RejectionCode};
 pub use state::{FlushSet, MachineConfig, State, Writes};
 pub use version::MachineVersion;
 

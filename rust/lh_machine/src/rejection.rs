@@ -1,6 +1,6 @@
-//! Describes the refusal of an invalid command: a gRPC status and a message.
+//! Describes the refusal of an invalid command: a gRPC status, a message, and a reason for programs.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 /// The gRPC statuses that the machine returns. The numbers are those of gRPC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +47,23 @@ impl RejectionCode {
     }
 }
 
+/// What a program needs to know about a refusal. Clients get it as `google.rpc.ErrorInfo` (03/E-1230).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefusalReason {
+    /// A constant in upper case, such as `NOT_FOUND`.
+    pub code: String,
+    /// The names and values that the message mentions.
+    pub parameters: BTreeMap<String, String>,
+}
+
+impl RefusalReason {
+    /// Creates a reason with these parameters.
+    pub fn new(code: &str, parameters: &[(&str, &str)]) -> Self {
+        let parameters = parameters.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        Self { code: code.to_owned(), parameters }
+    }
+}
+
 /// The refusal of a command, which has left the state unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
@@ -54,12 +71,25 @@ pub struct Rejection {
     pub code: RejectionCode,
     /// One sentence for the client.
     pub message: String,
+    /// Set for the refusals to which programs react.
+    pub reason: Option<Box<RefusalReason>>,
 }
 
 impl Rejection {
     /// Creates a rejection with this status and message.
     pub fn new(code: RejectionCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self { code, message: message.into(), reason: None }
+    }
+
+    /// Adds a reason with these parameters.
+    #[must_use]
+    pub fn because(self, code: &str, parameters: &[(&str, &str)]) -> Self {
+        Self { reason: Some(Box::new(RefusalReason::new(code, parameters))), ..self }
+    }
+
+    /// Creates the rejection for an object that does not exist. `kind` is the name of its message.
+    pub fn missing(kind: &str, id: &str) -> Self {
+        Self::not_found(format!("Couldn't find {kind} {id}.")).because("NOT_FOUND", &[("kind", kind), ("id", id)])
     }
 
     /// Creates a rejection with `INVALID_ARGUMENT`.

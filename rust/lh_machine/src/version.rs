@@ -360,6 +360,11 @@ impl MachineVersion {
         self.0 >= 12
     }
 
+    /// Returns whether a run that fails stores how and where. Before version 12, it did not (03/E-1220).
+    pub fn stores_outcomes(self) -> bool {
+        self.0 >= 12
+    }
+
     /// Returns whether a tree of runs can be 80 deep. Before version 12, it could be 64 deep (03/E-1166).
     pub fn nests_deeper(self) -> bool {
         self.0 >= 12

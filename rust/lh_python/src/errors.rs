@@ -1,8 +1,8 @@
 //! Converts between Python's `RpcError` and gRPC statuses, and converts exceptions of stores to I/O errors.
 
-use std::io;
+use std::{collections::BTreeMap, io};
 
-use lh_machine::{Rejection, RejectionCode};
+use lh_machine::{RefusalReason, Rejection, RejectionCode};
 use pyo3::{exceptions::PyOSError, intern, prelude::*, types::PyType};
 use tonic::Status;
 
@@ -17,11 +17,12 @@ fn rpc_error_class(py: Python<'_>) -> PyResult<Bound<'_, PyType>> {
 
 /// Returns an `RpcError` with this gRPC code and message, ready to be raised.
 pub fn rpc_error(py: Python<'_>, code: i32, message: &str) -> PyErr {
-    new_rpc_error(py, code, message, false)
+    new_rpc_error(py, code, message, false, None)
 }
 
-fn new_rpc_error(py: Python<'_>, code: i32, message: &str, may_retry: bool) -> PyErr {
-    match rpc_error_class(py).and_then(|class| class.call1((code, message, may_retry))) {
+fn new_rpc_error(py: Python<'_>, code: i32, message: &str, may_retry: bool, reason: Option<RefusalReason>) -> PyErr {
+    let (reason, parameters) = reason.map(|it| (it.code, it.parameters)).unwrap_or_default();
+    match rpc_error_class(py).and_then(|class| class.call1((code, message, may_retry, reason, parameters))) {
         Ok(error) => PyErr::from_value(error),
         Err(error) => error,
     }
@@ -29,20 +30,29 @@ fn new_rpc_error(py: Python<'_>, code: i32, message: &str, may_retry: bool) -> P
 
 /// Converts a rejection of the machine to an `RpcError`.
 pub fn from_rejection(py: Python<'_>, rejection: &Rejection) -> PyErr {
-    rpc_error(py, rejection.code as i32, &rejection.message)
+    new_rpc_error(py, rejection.code as i32, &rejection.message, false, rejection.reason.as_deref().cloned())
 }
 
 /// Converts an error of a shard to an `RpcError`.
 pub fn from_shard_error(py: Python<'_>, error: &ShardError) -> PyErr {
     let status = status::from_shard_error(error);
-    new_rpc_error(py, status.code() as i32, status.message(), matches!(error, ShardError::Exhausted(_)))
+    new_rpc_error(
+        py,
+        status.code() as i32,
+        status.message(),
+        matches!(error, ShardError::Exhausted(_)),
+        status::reason_of(&status),
+    )
 }
 
 /// Converts a status to the error that another server gets.
 pub fn to_shard_error(status: &Status) -> ShardError {
     let code = RejectionCode::from_number(status.code() as i32);
     let text = status.message().to_owned();
-    code.map_or(ShardError::Unavailable(text.clone()), |code| ShardError::Rejected(Rejection::new(code, text)))
+    let reason = status::reason_of(status).map(Box::new);
+    code.map_or(ShardError::Unavailable(text.clone()), |code| {
+        ShardError::Rejected(Rejection { code, message: text, reason })
+    })
 }
 
 /// Returns the status that an exception of a cold handler carries; `None` if it is not an `RpcError`, which is a bug.
@@ -56,7 +66,13 @@ pub fn status_of(py: Python<'_>, error: &PyErr) -> Option<Status> {
     if value.getattr(intern!(py, "may_retry")).ok()?.extract().ok()? {
         return Some(status::from_shard_error(&ShardError::Exhausted(message)));
     }
-    Some(Status::new(tonic::Code::from_i32(code), message))
+    let code = tonic::Code::from_i32(code);
+    let reason: String = value.getattr(intern!(py, "reason")).ok()?.extract().ok()?;
+    if reason.is_empty() {
+        return Some(Status::new(code, message));
+    }
+    let parameters: BTreeMap<String, String> = value.getattr(intern!(py, "parameters")).ok()?.extract().ok()?;
+    Some(status::with_reason(code, message, RefusalReason { code: reason, parameters }))
 }
 
 /// Converts an error of the engine's start to an OSError. Its `errno` also distinguishes kinds of errors that have no

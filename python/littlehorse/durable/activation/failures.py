@@ -85,7 +85,8 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
     """
     sources = [vars(each)[_SOURCE] for each in related(error, set()) if _SOURCE in vars(each)]
     first = json.loads(sources[0][1]) if sources else {}
-    failure = first if _SOURCE in vars(error) else _own_failure(error) | {"origin": first.get("origin")}
+    origin = first["origin"] | {"exception": "".join(first["classes"][:1])} if first.get("origin") else None
+    failure = first if _SOURCE in vars(error) else _own_failure(error) | {"origin": origin}
     if not isinstance(error, Fault):
         has_causes = masks is None or not any(map(masks.hides_error, related(error, set(), has_contexts=True)))
         failure["fields"] = fields_of(error, failure["fields"], has_causes=has_causes)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::Response;
 use lh_machine::{
-    Rejection, RejectionCode,
+    RefusalReason, Rejection, RejectionCode,
     pb::{AclAction, AclResource},
 };
 use tonic::Status;
@@ -17,6 +17,38 @@ use crate::{
 
 /// Text of refusals during shutdown; clients search for it (08 section 1, step 1).
 pub const SHUTTING_DOWN: &str = "The server is shutting down";
+
+/// Domain of the reasons in error details.
+const REASON_DOMAIN: &str = "littlehorse";
+
+/// Maximum length of a parameter of a reason, in bytes. Clients accept only a few KiB of headers.
+const PARAMETER_BYTES_MAX: usize = 256;
+
+/// Returns a status whose details have a reason (03/E-1230). Parameters that are too long are left out.
+pub fn with_reason(code: tonic::Code, text: impl Into<String>, reason: RefusalReason) -> Status {
+    let parameters = reason.parameters.into_iter().filter(|(_, value)| value.len() <= PARAMETER_BYTES_MAX);
+    let parameters: std::collections::HashMap<_, _> = parameters.collect();
+    Status::with_error_details(code, text, ErrorDetails::with_error_info(reason.code, REASON_DOMAIN, parameters))
+}
+
+/// Returns the reason in the details of a status.
+pub fn reason_of(status: &Status) -> Option<RefusalReason> {
+    let info = status.get_details_error_info()?;
+    Some(RefusalReason { code: info.reason, parameters: info.metadata.into_iter().collect() })
+}
+
+fn with_text(status: &Status, text: String) -> Status {
+    if status.details().is_empty() {
+        Status::new(status.code(), text)
+    } else {
+        Status::with_error_details(status.code(), text, status.get_error_details())
+    }
+}
+
+fn missing_grant((resource, action): (AclResource, AclAction), text: String) -> Status {
+    let parameters = [("resource", resource.as_str_name()), ("action", action.as_str_name())];
+    with_reason(tonic::Code::PermissionDenied, text, RefusalReason::new("MISSING_PERMISSION", &parameters))
+}
 
 /// Returns the status for an invalid request.
 pub fn invalid(message: impl Into<String>) -> Status {
@@ -40,7 +72,7 @@ pub fn unknown_method(path: &str) -> Status {
 
 /// Returns the status for an unknown tenant (08/T-3).
 pub fn tenant_not_allowed() -> Status {
-    Status::permission_denied("Tenant not allowed")
+    with_reason(tonic::Code::PermissionDenied, "Tenant not allowed", RefusalReason::new("UNKNOWN_TENANT", &[]))
 }
 
 /// Returns the status for calls to a new cluster that has not stored its first objects yet (08 section 1, step 4).
@@ -50,12 +82,17 @@ pub fn initializing() -> Status {
 
 /// Returns the status for a call without a token (08/N-3).
 pub fn no_token() -> Status {
-    Status::unauthenticated("Token is empty: this listener needs one in `authorization`")
+    let text = "Token is empty: this listener needs one in `authorization`";
+    with_reason(tonic::Code::Unauthenticated, text, RefusalReason::new("NO_TOKEN", &[]))
 }
 
 /// Returns the status for an expired token (08/N-5).
 pub fn token_expired() -> Status {
-    Status::unauthenticated("Token is not active: it has expired")
+    with_reason(
+        tonic::Code::Unauthenticated,
+        "Token is not active: it has expired",
+        RefusalReason::new("INVALID_TOKEN", &[]),
+    )
 }
 
 /// Returns the status for a certificate whose subject cannot be read (08/N-2).
@@ -77,34 +114,40 @@ pub fn identity_provider_unavailable() -> Status {
 /// grant must apply to all of them.
 pub fn missing_permissions(needed: (AclResource, AclAction), tenant: Option<&str>) -> Status {
     let place = tenant.map_or("for all tenants".to_owned(), |tenant| format!("in the tenant {tenant}"));
-    Status::permission_denied(format!("Missing permissions: {} is needed {place}", grant_text(needed)))
+    missing_grant(needed, format!("Missing permissions: {} is needed {place}", grant_text(needed)))
 }
 
 /// Returns the status for a caller whose ACLs are for certain names only (08/A-5).
 pub fn name_not_allowed(needed: (AclResource, AclAction), tenant: &str, what: &str) -> Status {
-    Status::permission_denied(format!(
-        "Missing permissions: {} is needed in the tenant {tenant}; you have it for certain names only, and {what}",
-        grant_text(needed)
-    ))
+    missing_grant(
+        needed,
+        format!(
+            "Missing permissions: {} is needed in the tenant {tenant}; you have it for certain names only, and {what}",
+            grant_text(needed)
+        ),
+    )
 }
 
 /// Returns the status for a caller that may change user tasks only in its own name (06/U-45a).
 pub fn other_user_not_allowed(needed: (AclResource, AclAction), tenant: &str, caller: &str) -> Status {
-    Status::permission_denied(format!(
-        "Missing permissions: {} is needed in the tenant {tenant} to act for another user than yourself, {caller}",
-        grant_text(needed)
-    ))
+    missing_grant(
+        needed,
+        format!(
+            "Missing permissions: {} is needed in the tenant {tenant} to act for another user than yourself, {caller}",
+            grant_text(needed)
+        ),
+    )
 }
 
 /// Adds the likely cause to the refusal of a caller whose token lacks groups.
 pub fn with_omitted_groups(refusal: &Status) -> Status {
     let cause = "Your identity provider has left your groups out of the token, because they are too many";
-    Status::new(refusal.code(), format!("{}. {cause}", refusal.message()))
+    with_text(refusal, format!("{}. {cause}", refusal.message()))
 }
 
 /// Returns the status for a caller that has neither an inbox nor the grant for all user tasks (08/A-11).
 pub fn no_inbox(needed: (AclResource, AclAction), tenant: &str) -> Status {
-    Status::permission_denied(format!("{}, or the right `inbox`", missing_permissions(needed, Some(tenant)).message()))
+    missing_grant(needed, format!("{}, or the right `inbox`", missing_permissions(needed, Some(tenant)).message()))
 }
 
 fn grant_text((resource, action): (AclResource, AclAction)) -> String {
@@ -115,7 +158,8 @@ fn grant_text((resource, action): (AclResource, AclAction)) -> String {
 /// `quotas` describes the quotas of the caller.
 pub fn quota_exceeded(delay: Duration, quotas: &str) -> Status {
     let text = format!("Quota exceeded. Retry after {}ms. {quotas}", delay.as_millis());
-    let details = ErrorDetails::with_retry_info(Some(delay));
+    let mut details = ErrorDetails::with_retry_info(Some(delay));
+    details.set_error_info("QUOTA_EXCEEDED", REASON_DOMAIN, []);
     Status::with_error_details(tonic::Code::ResourceExhausted, text, details)
 }
 
@@ -182,7 +226,11 @@ pub fn unexpected_reply() -> Status {
 
 /// Converts a rejection by the machine. It never has RetryInfo, because the same request cannot succeed later (08/Q-8).
 pub fn from_rejection(rejection: &Rejection) -> Status {
-    Status::new(grpc_code(rejection.code), rejection.message.clone())
+    let (code, text) = (grpc_code(rejection.code), rejection.message.clone());
+    match rejection.reason.as_deref() {
+        Some(reason) => with_reason(code, text, reason.clone()),
+        None => Status::new(code, text),
+    }
 }
 
 /// Converts the error of a shard or a Python handler. Only temporary errors have RetryInfo (08/Q-8); otherwise clients
@@ -217,12 +265,7 @@ pub fn truncate(status: Status) -> Status {
         taken > limits::MAX_STATUS_BYTES
     });
     let Some((end, _)) = end else { return status };
-    let text = format!("{}... ({} more bytes were cut)", &text[..end], text.len() - end);
-    if is_detailed {
-        Status::with_error_details(status.code(), text, status.get_error_details())
-    } else {
-        Status::new(status.code(), text)
-    }
+    with_text(&status, format!("{}... ({} more bytes were cut)", &text[..end], text.len() - end))
 }
 
 /// Returns the size of a character in headers: percent-encoded in the text, and once more in Base64 if there are
@@ -262,7 +305,7 @@ mod tests {
         }
     }
 
-    /// 08/Q-8: overload is retryable and has a delay; 08/E-2: no other error has details.
+    /// 08/Q-8: overload is retryable and has a delay.
     #[test]
     fn only_overload_carries_retry_info() {
         let overload = from_shard_error(&ShardError::Exhausted("busy".into()));

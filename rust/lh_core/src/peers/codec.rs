@@ -266,6 +266,8 @@ fn into_reply(outcome: Outcome) -> Option<Reply> {
 }
 
 fn encode_error(error: ShardError) -> internal::PeerError {
+    let detail = if let ShardError::Rejected(rejection) = &error { rejection.reason.clone() } else { None };
+    let (rejection_reason, parameters) = detail.map(|it| (it.code, it.parameters)).unwrap_or_default();
     let (reason, code, text) = match error {
         ShardError::Rejected(rejection) => (Reason::Rejected, rejection.code as i32, rejection.message),
         ShardError::Unavailable(text) => (Reason::Unavailable, 0, text),
@@ -274,14 +276,16 @@ fn encode_error(error: ShardError) -> internal::PeerError {
         ShardError::NotLeader => (Reason::NotLeader, 0, String::new()),
         ShardError::Internal(id) => (Reason::Other, 0, id),
     };
-    internal::PeerError { reason: reason as i32, code, text, leader: None }
+    internal::PeerError { reason: reason as i32, code, text, leader: None, rejection_reason, parameters }
 }
 
 fn decode_error(error: internal::PeerError) -> ShardError {
-    let internal::PeerError { code, text, .. } = error;
+    let internal::PeerError { code, text, rejection_reason, parameters, .. } = error;
+    let reason = (!rejection_reason.is_empty())
+        .then(|| Box::new(lh_machine::RefusalReason { code: rejection_reason, parameters }));
     match Reason::try_from(error.reason).unwrap_or(Reason::Other) {
         Reason::Rejected => match RejectionCode::from_number(code) {
-            Some(code) => ShardError::Rejected(Rejection::new(code, text)),
+            Some(code) => ShardError::Rejected(Rejection { code, message: text, reason }),
             None => ShardError::Internal(text),
         },
         Reason::Unavailable => ShardError::Unavailable(text),

@@ -26,8 +26,16 @@ pub fn put_wf_spec(
     let allowed_updates = request.allowed_updates;
     let latest = definitions.wf_spec(&request.name, None, None);
     require_size(&request.thread_specs, latest.as_ref())?;
-    let (mut spec, is_breaking) = check(request, latest.as_ref(), definitions)
-        .map_err(|reason| Rejection::invalid(format!("PutWfSpecRequest is invalid: {reason}")))?;
+    let invalid = |reason: Reason| Rejection::invalid(format!("PutWfSpecRequest is invalid: {reason}"));
+    let name = request.name.clone();
+    let mut spec = check(request, definitions).map_err(invalid)?;
+    spec.frozen_variables =
+        version::frozen(&spec, latest.as_ref()).map_err(|reason| invalid(reason).because("FROZEN_VARIABLE", &[]))?;
+    let is_breaking = latest.as_ref().is_some_and(|latest| version::is_breaking(&spec, latest, definitions));
+    spec.id = Some(version::next(&name, latest.as_ref(), is_breaking));
+    if let Some(parent) = &spec.parent_wf_spec {
+        variables::find_parent(parent, definitions).map_err(invalid)?;
+    }
     if let Some(stored) = latest {
         if equals(&spec, &stored) {
             return Ok(internal::CheckedWfSpec { wf_spec: Some(stored), unchanged: true, seen: Vec::new() });
@@ -50,12 +58,8 @@ fn require_size(threads: &BTreeMap<String, pb::ThreadSpec>, latest: Option<&pb::
     )))
 }
 
-/// Executes the steps 1 and 3 to 8. Returns the WfSpec to store, without its time, and whether it breaks `latest`.
-fn check(
-    mut request: pb::PutWfSpecRequest,
-    latest: Option<&pb::WfSpec>,
-    definitions: &dyn DefinitionLookup,
-) -> Result<(pb::WfSpec, bool), Reason> {
+/// Executes the checks that do not depend on earlier versions. Returns the WfSpec without its id and its time.
+fn check(mut request: pb::PutWfSpecRequest, definitions: &dyn DefinitionLookup) -> Result<pb::WfSpec, Reason> {
     let references = shape::require_complete(&mut request.thread_specs)?;
     if !request.thread_specs.contains_key(&request.entrypoint_thread_name) {
         return Err(format!("unknown entrypoint thread {}", request.entrypoint_thread_name));
@@ -64,7 +68,7 @@ fn check(
     variables::require_declared(&request.thread_specs, &references)?;
     normalize::normalize(&mut request.thread_specs, definitions)?;
     require_threads(&request, &references, definitions)?;
-    let mut spec = pb::WfSpec {
+    Ok(pb::WfSpec {
         id: None,
         created_at: None,
         frozen_variables: Vec::new(),
@@ -74,14 +78,7 @@ fn check(
         retention_policy: request.retention_policy,
         migration: None,
         parent_wf_spec: request.parent_wf_spec,
-    };
-    spec.frozen_variables = version::frozen(&spec, latest)?;
-    let is_breaking = latest.is_some_and(|latest| version::is_breaking(&spec, latest, definitions));
-    spec.id = Some(version::next(&request.name, latest, is_breaking));
-    if let Some(parent) = &spec.parent_wf_spec {
-        variables::find_parent(parent, definitions)?;
-    }
-    Ok((spec, is_breaking))
+    })
 }
 
 fn require_threads(

@@ -40,7 +40,7 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
     /// for the run's version has no effect.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let id = self.wf_run_id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field wfRun_id."))?;
-        let missing = || Rejection::not_found(format!("Couldn't find WfRun {}.", key::path(id).join("_")));
+        let missing = || Rejection::missing("WfRun", &key::path(id).join("_"));
         let migration = check(state, tenant, id, self)?;
         let (run_key, version) = (key::run(tenant, id), MachineVersion::from_stamp(stamp));
         if version.preserves_migrated_runs() {
@@ -127,7 +127,7 @@ fn check(
 ) -> Result<Migration, Rejection> {
     let id_text = key::path(id).join("_");
     let run = state.run(&key::run(tenant, id)).filter(|run| !run.is_being_deleted());
-    let run = run.ok_or_else(|| Rejection::not_found(format!("Couldn't find WfRun {id_text}.")))?;
+    let run = run.ok_or_else(|| Rejection::missing("WfRun", &id_text))?;
     if run.is_terminal() && !(run.spec.is_resumable && run.wf_run.status() == LhStatus::Error) {
         return Err(failed_precondition(format!(
             "WfRun {id_text} has ended: it is {}.",

@@ -131,7 +131,7 @@ fn check_further(
     }
     let is_same_id = has_id && correlation.event_id.as_ref() == Some(&put.event_id);
     if is_same_id && correlation.event.as_ref().is_some_and(|event| !series::has_content(event, content)) {
-        return Err(Rejection::new(RejectionCode::AlreadyExists, series::OTHER_CONTENT));
+        return Err(Rejection::new(RejectionCode::AlreadyExists, series::OTHER_CONTENT).because("OTHER_CONTENT", &[]));
     }
     Err(Rejection::new(RejectionCode::AlreadyExists, format!("CorrelatedEvent {}/{name} already exists.", put.key)))
 }

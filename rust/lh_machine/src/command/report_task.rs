@@ -82,7 +82,7 @@ impl CommandBehavior for internal::DescribeFailure {
         ancestor_records(tenant, self.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref()))
     }
 
-    /// Stores the exception if its attempt is RUNNING and a handler may read it (04/TW-57b).
+    /// Stores the exception if its attempt is RUNNING; its attributes only if a handler may read them (04/TW-57b).
     fn apply(
         &self,
         state: &mut State,
@@ -107,9 +107,13 @@ impl CommandBehavior for internal::DescribeFailure {
                 && task_run.attempts.len() as i64 - 1 == i64::from(self.attempt_number)
         };
         let run_key = key::run(tenant, wf_run_id);
-        let is_needed =
-            state.run(&run_key).is_some_and(|it| cause::is_kept(it, version) && it.task(at).is_some_and(is_running));
+        let is_needed = state.run(&run_key).is_some_and(|it| {
+            (version.stores_outcomes() || cause::is_kept(it, version)) && it.task(at).is_some_and(is_running)
+        });
         let Some(mut run) = is_needed.then(|| state.take_run(&run_key)).flatten() else { return Ok(Reply::Done) };
+        if !cause::is_kept(&run, version) {
+            cause.fields.clear();
+        }
         run.add_grown_bytes(prost::Message::encoded_len(&cause));
         if let Some((task_run, task_state)) = run.task_mut(at) {
             masking::mask_cause(&task_run.input_variables, &mut cause);

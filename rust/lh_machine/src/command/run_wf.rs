@@ -135,7 +135,11 @@ fn check(
     let spec = state
         .definitions
         .wf_spec(tenant, &request.wf_spec_name, request.major_version, request.revision)
-        .ok_or_else(|| Rejection::not_found(format!("Couldn't find specified WfSpec {}.", request.wf_spec_name)))?;
+        .ok_or_else(|| {
+            let name = &request.wf_spec_name;
+            Rejection::not_found(format!("Couldn't find specified WfSpec {name}."))
+                .because("NOT_FOUND", &[("kind", "WfSpec"), ("id", name)])
+        })?;
     let run_id = pb::WfRunId { id, parent_wf_run_id: request.parent_wf_run_id.clone().map(Box::new) };
     require_depth(&run_id, version)?;
     let run_key = key::run(tenant, &run_id);

@@ -284,6 +284,7 @@ fn schedule_start(record: &mut Run, due_ms: i64) {
 
 fn invalid_cron(cron_expression: &str, reason: &str) -> Rejection {
     Rejection::invalid(format!("The cron expression '{cron_expression}' cannot be used: {reason}."))
+        .because("INVALID_CRON", &[])
 }
 
 fn next_ms(command: &internal::ScheduleWf, after_ms: i64, machine_version: MachineVersion) -> Result<i64, Rejection> {

@@ -64,9 +64,9 @@ pub(super) fn take(
         return Err(Rejection::new(crate::RejectionCode::Unavailable, text));
     }
     let run = state.run(&run_key).filter(|run| !run.is_being_deleted());
-    let run = run.ok_or_else(|| Rejection::not_found(format!("Couldn't find WfRun {}.", id_text())))?;
+    let run = run.ok_or_else(|| Rejection::missing("WfRun", &id_text()))?;
     if !(0..=run.wf_run.greatest_threadrun_number).contains(&thread) {
         return Err(Rejection::invalid(format!("WfRun {} has no thread {thread}.", id_text())));
     }
-    state.take_run(&run_key).ok_or_else(|| Rejection::not_found(format!("Couldn't find WfRun {}.", id_text())))
+    state.take_run(&run_key).ok_or_else(|| Rejection::missing("WfRun", &id_text()))
 }

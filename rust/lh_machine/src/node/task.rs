@@ -371,6 +371,9 @@ pub(super) fn progress(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -
     }
 }
 
+/// Start of the message of a task's failure.
+pub(crate) const TASK_FAILED: &str = "Task execution failed";
+
 fn final_failure(status: TaskStatus, attempt: &pb::TaskAttempt, version: MachineVersion) -> pb::Failure {
     let (name, text) = match status {
         TaskStatus::TaskTimeout => ("TIMEOUT", "Task timed out"),
@@ -387,7 +390,7 @@ fn final_failure(status: TaskStatus, attempt: &pb::TaskAttempt, version: Machine
                 _ => failure::technical("TASK_FAILURE", "Task threw an exception without content"),
             };
         }
-        _ => ("TASK_FAILURE", "Task execution failed"),
+        _ => ("TASK_FAILURE", TASK_FAILED),
     };
     let detail = match &attempt.result {
         Some(task_attempt::Result::Error(error)) => error_text::reason(&error.message, version),

@@ -25,11 +25,7 @@ pub(super) fn wf_run(
     id: &pb::WfRunId,
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
-    let mut wf_run = with_run(state, tenant, id, fetched, |view| {
-        let mut wf_run = view.wf_run.clone();
-        wf_run.thread_runs.iter_mut().for_each(|thread| view.mask_thread(thread));
-        Ok(wf_run)
-    })?;
+    let mut wf_run = with_run(state, tenant, id, fetched, |view| Ok(view.public_wf_run()))?;
     if let (Some(trigger), Some(parent)) = (&mut wf_run.parent_trigger, &id.parent_wf_run_id) {
         trigger.waiting_node_run = waiting_node_run(state, tenant, parent, &id.id, fetched)?;
     }

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 pub(crate) use get::public_variable;
 use prost::Message;
-pub(crate) use view::public_wf_run;
+pub(crate) use view::{mask_error, public_wf_run};
 
 use crate::{Rejection, State, admin, internal, key, pb, run::timestamp, state::worker_groups::WORKER_EXPIRES_MS};
 

@@ -60,10 +60,8 @@ pub fn row(stored: &[u8]) -> Result<Option<RunRow>, CorruptRecord> {
     let origins = origins.filter(|origin| current.get(&origin.thread) != Some(origin));
     let places = origins.chain(current.values().copied());
     let nodes: Vec<_> = places.filter_map(|place| view.nodes.get(&place).copied()).collect();
-    let mut wf_run = view.wf_run.clone();
-    wf_run.thread_runs.iter_mut().for_each(|thread| view.mask_thread(thread));
     Ok(Some(RunRow {
-        wf_run: short(wf_run),
+        wf_run: short(view.public_wf_run()),
         variables: variables.collect(),
         node_runs: nodes.iter().map(|node| short(public_node_run(&view, (*node).clone()))).collect(),
         task_runs: nodes

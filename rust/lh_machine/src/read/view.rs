@@ -2,9 +2,11 @@
 
 use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap};
 
+use prost::Message;
+
 use super::{FetchedRecords, ReadInterrupt};
 use crate::{
-    MachineVersion, Rejection, RejectionCode, State, internal, key, pb,
+    MachineVersion, Rejection, RejectionCode, State, admin, internal, key, pb,
     run::{
         NodeRunRef, Run,
         encoding::{large_values::is_referring, record},
@@ -30,6 +32,8 @@ pub(super) struct ReadView<'a> {
     pub(super) is_cancelled: bool,
     /// The NodeRun at which the failure of thread 0 began.
     pub(super) origin: Option<&'a internal::FailureOrigin>,
+    outcome: Option<&'a admin::RunOutcome>,
+    history: Option<&'a internal::RunHistory>,
     /// ThreadRuns by number, created at the first use: nodes can wait for thousands.
     threads: OnceCell<BTreeMap<i32, &'a pb::ThreadRun>>,
 }
@@ -46,6 +50,7 @@ impl<'a> ReadView<'a> {
         let limits = record.threads.iter().find_map(|thread| thread.limits.as_deref());
         let masked_outputs = masked_outputs(record.threads.iter());
         let is_cancelled = record.history.as_ref().is_some_and(|history| history.is_cancelled);
+        let main = record.threads.iter().find(|thread| thread.number == 0);
         Some(ReadView {
             state,
             wf_run,
@@ -58,7 +63,9 @@ impl<'a> ReadView<'a> {
             limits,
             masked_outputs,
             is_cancelled,
-            origin: record.threads.iter().find(|thread| thread.number == 0).and_then(|thread| thread.origin.as_deref()),
+            origin: main.and_then(|thread| thread.origin.as_deref()),
+            outcome: main.and_then(|thread| thread.outcome.as_deref()),
+            history: record.history.as_ref(),
             threads,
         })
     }
@@ -78,6 +85,14 @@ impl<'a> ReadView<'a> {
         mask_error(self.variables.iter().copied(), error);
     }
 
+    /// Returns the public form of the WfRun.
+    pub(super) fn public_wf_run(&self) -> pb::WfRun {
+        let mut wf_run = self.wf_run.clone();
+        wf_run.thread_runs.iter_mut().for_each(|thread| self.mask_thread(thread));
+        add_outcome(&mut wf_run, self.outcome, self.history, self.variables.iter().copied());
+        wf_run
+    }
+
     /// Converts a ThreadRun to its public form.
     pub(super) fn mask_thread(&self, thread: &mut pb::ThreadRun) {
         thread.error_message.iter_mut().for_each(|error| self.mask_error(error));
@@ -92,7 +107,26 @@ fn masked_outputs<'a>(threads: impl Iterator<Item = &'a internal::ThreadState>) 
     numbers
 }
 
-fn mask_error<'a>(variables: impl Iterator<Item = &'a pb::Variable>, error: &mut String) {
+/// Gives a WfRun that has failed its outcome (03/E-1220). One that has stored none gets it only to name a rerun.
+fn add_outcome<'a>(
+    wf_run: &mut pb::WfRun,
+    stored: Option<&admin::RunOutcome>,
+    history: Option<&internal::RunHistory>,
+    variables: impl Iterator<Item = &'a pb::Variable>,
+) {
+    if !matches!(wf_run.status(), pb::LhStatus::Error | pb::LhStatus::Exception) {
+        return;
+    }
+    let mut outcome = stored.cloned().unwrap_or_default();
+    if let Some(original) = &mut outcome.original {
+        mask_error(variables, &mut original.message);
+    }
+    outcome.rerun = history.and_then(|it| it.reruns.last()).map(|id| key::path(id).join("_")).unwrap_or_default();
+    wf_run.outcome = outcome.encode_to_vec();
+}
+
+/// Masks the values of masked variables that an error message quotes.
+pub(crate) fn mask_error<'a>(variables: impl Iterator<Item = &'a pb::Variable>, error: &mut String) {
     for value in variables.filter(|variable| variable.masked).filter_map(|masked| masked.value.as_ref()) {
         mask::mask_quoted(error, value);
     }
@@ -107,6 +141,8 @@ pub(crate) fn public_wf_run(run: &Run, machine_version: MachineVersion) -> pb::W
             mask::apply(output, run.threads.get(&thread.number).is_some_and(|state| state.has_masked_output));
         }
     }
+    let outcome = run.threads.get(&0).and_then(|thread| thread.outcome.as_deref());
+    add_outcome(&mut wf_run, outcome, Some(&run.history), run.variables.values());
     wf_run
 }
 
@@ -154,6 +190,8 @@ pub(super) fn with_any_run<T>(
             masked_outputs: masked_outputs(run.threads.values()),
             is_cancelled: run.is_cancelled(),
             origin: run.threads.get(&0).and_then(|thread| thread.origin.as_deref()),
+            outcome: run.threads.get(&0).and_then(|thread| thread.outcome.as_deref()),
+            history: Some(&run.history),
             threads,
         });
     }
@@ -266,7 +304,7 @@ pub(super) fn visited_node_runs<'a>(
 }
 
 pub(super) fn not_found(what: &str, id: &str) -> ReadInterrupt {
-    ReadInterrupt::Rejected(Rejection::not_found(format!("Couldn't find {what} {id}.")))
+    ReadInterrupt::Rejected(Rejection::missing(what, id))
 }
 
 pub(super) fn corrupt(corrupt: CorruptRecord) -> ReadInterrupt {

@@ -53,7 +53,7 @@ pub fn of_thread(run: &Run, number: i32) -> Option<FailureCause> {
 }
 
 /// Returns the cause of the latest failure of a NodeRun.
-fn of_node(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) -> FailureCause {
+pub(super) fn of_node(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) -> FailureCause {
     let known = || {
         let record = run.nodes.get(&node_ref)?;
         let node_run = record.node_run.as_ref().filter(|node_run| node_run.failures.len() == 1)?;
@@ -95,7 +95,7 @@ fn is_raising(run: &Run, node_ref: NodeRunRef) -> bool {
 }
 
 /// Returns the thread whose failure a NodeRun has taken, and the handler that has failed for it (03/E-430, E-454).
-fn failed_child(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) -> Option<(i32, Option<i32>)> {
+pub(super) fn failed_child(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) -> Option<(i32, Option<i32>)> {
     let is_child_failure = failure.failure_name == "CHILD_FAILURE";
     match run.node_run(node_ref)?.node_type.as_ref()? {
         NodeType::WaitForThreads(waiting)
@@ -117,7 +117,7 @@ fn failed_child(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) -> Optio
 }
 
 /// Returns the cause of a failure that no Python exception describes. Errors of the server have no class.
-fn by_name(failure: &pb::Failure) -> FailureCause {
+pub(super) fn by_name(failure: &pb::Failure) -> FailureCause {
     let classes: &[&str] = match failure.failure_name.as_str() {
         "TIMEOUT" => &["TimeoutError", "OSError", "Exception", "BaseException"],
         "TASK_FAILURE" | "CHILD_FAILURE" => &["Exception", "BaseException"],
@@ -225,5 +225,6 @@ fn origin(origin: &Json, scope: &RunScope<'_>) -> Option<FailureOrigin> {
         node_name,
         child: number("child"),
         thread_run_number: other_thread,
+        replaced_exception: origin["exception"].as_str().filter(|_| scope.run.spec.is_resumable).map(truncate_message),
     })
 }

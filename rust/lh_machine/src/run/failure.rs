@@ -2,7 +2,8 @@
 //! was thread 0 (spec 03 section 6).
 
 use super::{
-    NodeRunRef, Run, activation, cause, control::cancellation, finish, halt, handler, interrupt, is_terminal, timestamp,
+    NodeRunRef, Run, activation, cause, control::cancellation, finish, halt, handler, history, interrupt, is_terminal,
+    timestamp,
 };
 use crate::{extensions, pb, state::Context, value::VarSubError};
 
@@ -78,6 +79,7 @@ pub fn fail_thread(run: &mut Run, number: i32, failure: pb::Failure, context: &m
         state.failure = Some(failure.clone());
     }
     if number == 0 {
+        history::outcome::store(run, &failure, context.machine_version);
         finish::end_run(run, status, context);
     }
     if let Some(interrupted) = interrupts {

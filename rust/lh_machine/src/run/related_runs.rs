@@ -177,6 +177,8 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns) {
     child.has_masked_output = has_masked_output;
     child.failure = failure;
     child.cause = run.threads.get(&0).and_then(|thread| thread.cause.clone());
+    let outcome = run.threads.get(&0).and_then(|thread| thread.outcome.as_deref()).filter(|_| child.failure.is_some());
+    child.original = outcome.and_then(|outcome| outcome.original.clone()).map(Box::new);
     child.awaits_inherited_variable = watches;
 }
 

@@ -38,7 +38,10 @@ pub fn initial_values(
             continue;
         }
         if input.is_none() && definition.required {
-            return Err(invalid(format!("Missing required variable {}", variable.name)));
+            let name = variable.name.as_str();
+            return Err(
+                invalid(format!("Missing required variable {name}")).because("MISSING_INPUT", &[("name", name)])
+            );
         }
         let declared = value::types::var_def_type(variable);
         let value = match input.filter(|input| input.value.is_some()) {

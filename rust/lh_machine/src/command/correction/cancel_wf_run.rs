@@ -37,7 +37,7 @@ impl CommandBehavior for internal::CancelWfRun {
         }
         let (run_key, id_text) = (key::run(tenant, id), key::path(id).join("_"));
         let run = state.run(&run_key).filter(|run| !run.is_being_deleted() || run.history.renewal.is_some());
-        let run = run.ok_or_else(|| Rejection::not_found(format!("Couldn't find WfRun {id_text}.")))?;
+        let run = run.ok_or_else(|| Rejection::missing("WfRun", &id_text))?;
         if cancellation::has_ended_for_good(run) && ![CANCELLED, REPLACED].contains(&cancellation::failure_name(run)) {
             let status = run.wf_run.status().as_str_name();
             return Err(refused(format!("WfRun {id_text} cannot be cancelled: it has ended, and is {status}.")));

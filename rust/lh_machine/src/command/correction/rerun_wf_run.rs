@@ -49,7 +49,7 @@ impl CommandBehavior for internal::RerunWfRun {
         let id = self.wf_run_id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field wf_run_id."))?;
         let (old_key, new_id) = (key::run(tenant, id), new_id(self));
         let new_key = key::run(tenant, &new_id);
-        let missing = || Rejection::not_found(format!("Couldn't find WfRun {}.", key::path(id).join("_")));
+        let missing = || Rejection::missing("WfRun", &key::path(id).join("_"));
         let old = state.run(&old_key).filter(|run| !run.is_being_deleted()).ok_or_else(missing)?;
         if !state.has_tree(&new_key) {
             return Err(tree_has_moved());

@@ -61,10 +61,10 @@ pub(super) fn check_new(
             None => now_ms - created_ms(event) < RETRY_WITHOUT_ID_MS && has_content(event, content),
         };
         if is_same && has_content(event, content) {
-            return Err(Rejection::new(RejectionCode::AlreadyExists, SENT_BEFORE));
+            return Err(Rejection::new(RejectionCode::AlreadyExists, SENT_BEFORE).because("SENT_BEFORE", &[]));
         }
         if is_same {
-            return Err(Rejection::invalid(OTHER_CONTENT));
+            return Err(Rejection::invalid(OTHER_CONTENT).because("OTHER_CONTENT", &[]));
         }
         count += 1;
         bytes += event.content.as_ref().map_or(0, Message::encoded_len);

@@ -6,6 +6,7 @@
 
 pub mod moment;
 mod open_nodes;
+pub(super) mod outcome;
 pub mod rename;
 pub(crate) mod rerun_start;
 
