@@ -215,6 +215,8 @@ def unwrap_annotation(annotation: Any) -> Any:
 
     Other annotations are returned unchanged.
     """
+    if type(annotation) is type:
+        return annotation
     from types import NoneType, UnionType
 
     while True:

@@ -122,5 +122,4 @@ def test_deadlines_cleanups_and_hidden_state(lh_server: Server) -> None:
             finally:
                 may_end.set()
 
-    with decimal.localcontext():
-        asyncio.run(scenario())
+    asyncio.run(scenario())

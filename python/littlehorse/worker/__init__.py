@@ -127,6 +127,15 @@ PROGRESS_QUEUE_MAX_BYTES: int = 1024 * 1024
 USE_SESSION: bool = True
 """Whether workers use a session where the server offers one. Without it, attempts have no heartbeat timeout."""
 
+USE_EARLY_ACTIVATIONS: bool = True
+"""Whether a worker that serves the workflow of a task executes the next activation before it reports the task."""
+
+PREVIEW_SECONDS: float = 1
+"""Maximum duration of such a task. A longer one gains little, and its run is more likely to have changed."""
+
+EARLY_WAIT_SECONDS: float = 0.25
+"""How long its report waits for the activation."""
+
 USE_EXTENSION: bool = True
 """Whether workers and clients use the extension, if it is installed and the connection needs no TLS."""
 

@@ -22,8 +22,8 @@ from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse, Rep
 from littlehorse.model.task_run_pb2 import TaskRun
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch
-from littlehorse.worker.calling.activations import ActivationHost
-from littlehorse.worker.execution import run_activation, run_task, send_report
+from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, preview_of
+from littlehorse.worker.execution import add_activation, run_activation, run_task, send_report
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
 from littlehorse.worker.progress import ProgressSender
@@ -79,7 +79,7 @@ class LHConnection:
         self._watch = AttemptWatch(server, config, f"watch {task.task_name}", self._running, others)
         self._is_handing_back = self._is_closed = False
         self._executor: ThreadPoolExecutor | None = None
-        self._activations = ActivationHost(config, self._servers, task.hooks) if task.activate else None
+        self._activations = ActivationHost(task.activate, config, self._servers, task.hooks) if task.activate else None
         self._client: LittleHorseAsyncStub | None = None
         self._transport: Transport | None = None
         self._session_transport: SessionTransport | None = None
@@ -158,7 +158,8 @@ class LHConnection:
             if self._executor is not None:
                 self._executor.shutdown(wait=False, cancel_futures=True)
             if self._activations is not None:
-                self._activations.threads.shutdown(wait=False, cancel_futures=True)
+                self._end_early_activations()
+                self._activations.threads.close()
 
     def _open_transport(self, client: LittleHorseAsyncStub, progress: ProgressSender) -> Transport:
         """Returns the transport, and lets watches, progress and heartbeats share its session."""
@@ -173,6 +174,8 @@ class LHConnection:
         if not settings.USE_SESSION or has_own_channels(self._config):
             return contract
         session = self._watch.session = progress.session = WorkerSession.acquire(self.server, self._config)
+        if self._activations is not None and not self._is_stopping:
+            session.activation_hosts[self._task.task_name] = self._activations
         if self._heartbeat_timeout:
             self._heartbeats = Heartbeats(session, self._watch, self._heartbeat_timeout)
         self._session_transport = SessionTransport(session, contract, *parts, self._heartbeat_timeout)
@@ -186,6 +189,12 @@ class LHConnection:
         self.running = False
         self._slots.close()
         self._stopped.set()
+        self._end_early_activations()
+
+    def _end_early_activations(self) -> None:
+        hosts = self._watch.session.activation_hosts if self._watch.session else {}
+        if self._activations is not None and hosts.get(self._task.task_name) is self._activations:
+            del hosts[self._task.task_name]
 
     def running_task(self, work: object) -> ScheduledTask | None:
         """Returns the attempt whose function runs in this asyncio task; None if it is not one of this connection."""
@@ -254,7 +263,12 @@ class LHConnection:
         attempt = RunningAttempt(response.result, self._progress, self._watch)
         if self._is_handing_back:
             attempt.cancel(Cancellation.SHUTDOWN)
-        work = asyncio.create_task(self._work_on(attempt, is_extra=len(self._running) >= self._concurrency))
+        session, preview = self._watch.session, None
+        if session and session.activation_hosts and self._task.has_checked_result and settings.USE_EARLY_ACTIVATIONS:
+            preview = preview_of(attempt, session.activation_hosts)
+        work = asyncio.create_task(self._work_on(attempt, len(self._running) >= self._concurrency, preview))
+        if preview is not None:
+            work.add_done_callback(lambda _: preview.discard())
         self._work.add(work)  # asyncio holds only weak references to its tasks
         self._running[work] = attempt
         self._watch.on_received(attempt, polled)
@@ -268,7 +282,7 @@ class LHConnection:
         if self._heartbeats is not None:
             self._heartbeats.remove(work)
 
-    async def _work_on(self, attempt: RunningAttempt, is_extra: bool) -> None:
+    async def _work_on(self, attempt: RunningAttempt, is_extra: bool, preview: ActivationPreview | None) -> None:
         """Executes a task and reports the result. Its slot is released before the report is sent."""
         assert self._client is not None  # the client has delivered the task
         work = attempt.work = asyncio.current_task()
@@ -282,7 +296,7 @@ class LHConnection:
             if self._watch.needs_confirmation(attempt):
                 await attempt.confirm()
             if self._activations is not None and len(attempt.task.variables) > len(self._task.task_def.input_vars):
-                report = await run_activation(self._task, attempt, self._activations)
+                report = await run_activation(attempt, self._activations)
             else:
                 report = await run_task(self._task, attempt, self._client, self._threads)
         except GeneratorExit:  # the event loop was closed
@@ -301,6 +315,8 @@ class LHConnection:
             work.uncancel()
         await attempt.flush_progress()  # followers get the progress before the result
         if report is not None:
+            if preview is not None:
+                await add_activation(attempt, report, preview)
             await send_report(attempt, report, send)
 
     async def _hand_back_attempt(self, attempt: RunningAttempt, report: ReportTaskRun) -> None:

@@ -9,7 +9,6 @@ import time
 import traceback
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
-from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -26,7 +25,7 @@ from littlehorse.model.type_definition_pb2 import TypeDefinition
 from littlehorse.utils import sendable
 from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.calling.activations import ActivationHost, CannotExecute
+from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute
 from littlehorse.worker.calling.exception_details import describe, without_native_values
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.context import WorkerContext
@@ -75,15 +74,13 @@ async def run_task(
     return report
 
 
-async def run_activation(task: LHTask, attempt: RunningAttempt, host: ActivationHost) -> ReportTaskRun:
+async def run_activation(attempt: RunningAttempt, host: ActivationHost) -> ReportTaskRun:
     """Does the same for an activation. After an error, the server offers it to workers again (03/E-1108)."""
-    assert task.activate is not None
     scheduled_task, report = attempt.task, new_report(attempt.task)
     current_task.set(scheduled_task)
     attempt.begin()
     try:
-        with continue_trace(headers) if (headers := task_headers(scheduled_task)) else nullcontext():
-            report.output.bytes = await task.activate(host.call_for(scheduled_task))
+        report.output.bytes = await host.function(host.call_for(scheduled_task))
         report.status = TaskStatus.TASK_SUCCESS
     except CannotExecute as error:
         host.warn(scheduled_task, str(error))
@@ -92,6 +89,14 @@ async def run_activation(task: LHTask, attempt: RunningAttempt, host: Activation
     except Exception:  # every error must be reported
         return _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR)
     return report
+
+
+async def add_activation(attempt: RunningAttempt, report: ReportTaskRun, preview: ActivationPreview) -> None:
+    """Adds the activation that follows an attempt to its report, if possible."""
+    try:
+        await preview.add_to(report)
+    except Exception:  # nothing must keep the result of a task from the server
+        _log.about(attempt.task).exception("its workflow cannot continue early")
 
 
 async def _execute(

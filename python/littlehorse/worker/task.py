@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from inspect import Parameter, Signature
@@ -19,6 +19,7 @@ from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.utils import to_type, unwrap_annotation
 from littlehorse.values.converter.type_hints import type_definition, value_writer
 from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling.activations import ActivationFunction
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.task_function import TaskFunction
@@ -70,8 +71,12 @@ class LHTask:
         # `littlehorse.durable.task` sets a writer that also checks each result.
         writer = getattr(callable, "_lh_result_writer", None) or partial(value_writer, signature.return_annotation)
         self._write_result: Callable[[Any], VariableValue] = writer(task_def.return_type.return_type)
-        self.activate: Callable[..., Awaitable[bytes]] | None = getattr(callable, "_lh_activate", None)
+        self.activate: ActivationFunction | None = getattr(callable, "_lh_activate", None)
         """Executes an activation of a Python workflow, whose task has a further input (03/E-1102)."""
+        self.has_checked_result = hasattr(callable, "_lh_result_writer") and not _has_struct(
+            task_def.return_type.return_type
+        )
+        """Whether its results are certain to fit the TaskDef, and the server completes nothing in them."""
         self.hooks = hooks
         self._function = TaskFunction(callable, parameters, hooks, processes)
         remember_task(task_def.id.name, KnownTask(callable, min(len(inputs), len(task_def.input_vars))))
@@ -135,6 +140,15 @@ def check_declaration(function: Callable[..., Any], task_def: TaskDef) -> None:
         raise TaskSchemaMismatchException(
             f"The result is {type_text(declared.return_type)} there and {type_text(expected)} here"
         )
+
+
+def _has_struct(definition: TypeDefinition) -> bool:
+    kind = definition.WhichOneof("defined_type")
+    if kind == "inline_array_def":
+        return _has_struct(definition.inline_array_def.array_type)
+    if kind == "inline_map_def":
+        return _has_struct(definition.inline_map_def.value_type)
+    return kind not in (None, "primitive_type")
 
 
 def _check_parameters(parameters: list[Parameter]) -> None:

@@ -78,14 +78,14 @@ const TASKS_AFTER_ACTIVATION_MAX: usize = 8;
 pub fn chosen_after(spec: &CompiledWfSpec, thread: &str, from: &str) -> BTreeSet<String> {
     let nodes = spec.thread(thread).filter(|_| from == extensions::ACTIVATION_NODE).map(|thread| &thread.nodes);
     let tasks = nodes.into_iter().flatten().filter(|(name, _)| *name != from).filter_map(|(_, node)| task_def(node));
-    Some(tasks.collect::<BTreeSet<_>>()).filter(|all| all.len() <= TASKS_AFTER_ACTIVATION_MAX).unwrap_or_default()
+    let all: BTreeSet<_> = tasks.map(str::to_owned).collect();
+    if all.len() <= TASKS_AFTER_ACTIVATION_MAX { all } else { BTreeSet::new() }
 }
 
-fn task_def(node: &pb::Node) -> Option<String> {
+/// Returns the name of the TaskDef of a TASK node, unless it is dynamic.
+pub fn task_def(node: &pb::Node) -> Option<&str> {
     match &node.node {
-        Some(Node::Task(pb::TaskNode { task_to_execute: Some(TaskToExecute::TaskDefId(id)), .. })) => {
-            Some(id.name.clone())
-        }
+        Some(Node::Task(pb::TaskNode { task_to_execute: Some(TaskToExecute::TaskDefId(id)), .. })) => Some(&id.name),
         _ => None,
     }
 }
@@ -96,7 +96,7 @@ pub fn activation_after(spec: &CompiledWfSpec, thread: &str, from: &str) -> Opti
     if node.outgoing_edges.iter().any(|edge| !activation::is_drawn_only(edge)) {
         return None;
     }
-    task_def(spec.node(thread, extensions::ACTIVATION_NODE)?)
+    task_def(spec.node(thread, extensions::ACTIVATION_NODE)?).map(str::to_owned)
 }
 
 /// Returns the sinks of a node's edges, as thread and node.

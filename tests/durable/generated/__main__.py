@@ -32,7 +32,7 @@ def main() -> int:
     parser.add_argument("--first", type=int, default=0, help="the first seed")
     parser.add_argument("--shrink", type=int, default=1, help="number of programs to shrink for each kind of fault")
     parser.add_argument("--processes", type=int, default=1)
-    parser.add_argument("--server", action="store_true", help="use real servers; odd seeds get no shortcuts")
+    parser.add_argument("--server", action="store_true", help="use real servers, with and without each fast path")
     parser.add_argument(
         "--disturb", type=int, default=0, metavar="N", help="restart every Nth server, and kill a worker"
     )

@@ -45,7 +45,10 @@ def _deployment(workflow: Any) -> Deployment:
 async def compare(
     programs: Sequence[Program], config: LHConfig, disturbed: ServerProcess | None = None
 ) -> list[Finding]:
-    """Returns a finding for each program. With `disturbed`, that server restarts, and a worker is killed."""
+    """Returns a finding for each program. With `disturbed`, that server restarts, and a worker is killed.
+
+    Half of the seeds get early activations.
+    """
     numbers = [2 * next(comparison.numbers) + program.seed % 2 for program in programs]
     source = "\n".join(str(it.tree).replace(NUMBER, str(number)) for it, number in zip(programs, numbers, strict=True))
     findings: dict[int, Finding] = {}
@@ -68,8 +71,10 @@ async def compare(
         async with Workers(served, config), AsyncClient(config) as client, asyncio.TaskGroup() as group:
             if disturbed is not None:
                 group.create_task(_disturb(disturbed, module, lambda: len(findings) / len(programs)))
-            for index in (each for each in range(len(programs)) if each not in findings):
-                group.create_task(check(index))
+            for is_early in (True, False):
+                chosen = [at for at, it in enumerate(programs) if at not in findings and (it.seed % 4 < 2) == is_early]
+                with mock.patch("littlehorse.worker.USE_EARLY_ACTIVATIONS", is_early):
+                    await asyncio.gather(*map(check, chosen))
     return [findings[index] for index in range(len(programs))]
 
 

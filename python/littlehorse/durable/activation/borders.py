@@ -55,8 +55,11 @@ from littlehorse.values.passing.unions import members_of
 _LAST_MILLISECOND = 253_402_300_799_000
 """The end of the year 9999, which stands for any later time."""
 
+_CASES: dict[Any, type] = {"int": int, "str": str, "bool": bool}
+"""The values of the contract that need no conversion for these annotations."""
+
 _passage = functools.lru_cache(maxsize=4096)(Passage)
-_writer = functools.lru_cache(maxsize=4096)(lambda annotation: value_writer(annotation, type_definition(annotation)))
+writer_of = functools.lru_cache(maxsize=4096)(lambda annotation: value_writer(annotation, type_definition(annotation)))
 _reader = functools.lru_cache(maxsize=4096)(value_reader)
 
 
@@ -97,7 +100,9 @@ def read_value(value: VariableValue, annotation: Any, what: str, is_masked: bool
     """Returns an input or a result as a value of its annotation. Raises Fault."""
     if annotation in (None, NoneType):
         return None
-    if value.HasField("int") and float in members_of(annotation):  # the result of a child keeps its class
+    if (case := value.WhichOneof("value")) in _CASES and _CASES[case] is annotation:
+        return getattr(value, case)
+    if case == "int" and float in members_of(annotation):  # the result of a child keeps its class
         return value.int
     with _Converting(f"{what} is not a valid {getattr(annotation, '__name__', annotation)}", is_masked):
         context = contextvars.copy_context()
@@ -241,7 +246,7 @@ class Borders:
             )
             with _Converting(f"{what} cannot be stored", is_masked):
                 # Another program may read the contract's values in any way, so nothing counts as a loss.
-                write = _writer(annotation) if is_external else _passage(annotation, what).send
+                write = writer_of(annotation) if is_external else _passage(annotation, what).send
                 inputs[stored] = argument(write(value), is_masked)
         return inputs
 

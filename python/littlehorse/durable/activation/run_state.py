@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import os
 import random
 import zlib
@@ -32,11 +33,15 @@ _CHAIN_BYTES_MIN = 8 << 10
 """Size of the changes up to which a small state is not written whole again."""
 _CHANGE_BYTES = 512
 """What a change counts beside its rows, because a worker that loads the run must fetch each one."""
+_CLOCK_LEAD_MS_MAX = 1_000
+"""How far that clock can be ahead of the server's. A larger difference means that a test has set the time back."""
 
 _ids = random.Random()
 """Unlike `os.urandom`, it does not give up the interpreter's lock, which a busy worker would be slow to return."""
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_ids.seed)
+
+_log = logging.getLogger("littlehorse.workflow")
 
 _encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 
@@ -89,7 +94,8 @@ class RunState:
             try:
                 if not loading.update(self.heap, rows):
                     return False
-            except Exception:  # a row may have been garbage when the run was loaded; loading reports any damage
+            except Exception as error:  # a row may have been garbage when the run was loaded; loading reports damage
+                _log.debug("A run is loaded again, because a change does not apply to it (%s)", type(error).__name__)
                 return False
             self.chain_bytes += _CHANGE_BYTES + size
             self.reach = {name: known for name, known in self.reach.items() if known.isdisjoint(rows)}
@@ -98,6 +104,15 @@ class RunState:
 
     def _adopt(self, change: StateChange, header: dict[str, Any]) -> None:
         self.id, self.heap.count, self.notes = change.id, header["count"], header["notes"]
+
+    def set_clock(self, now_ms: int) -> None:
+        """Records the time of an early activation, which comes from the clock of its worker."""
+        self.notes["clock"] = self.time_of(now_ms)
+
+    def time_of(self, now_ms: int) -> int:
+        """Returns the time of an activation. It does not go back if the clock of a worker was a little ahead."""
+        latest: int = self.notes.get("clock", 0)
+        return latest if 0 < latest - now_ms <= _CLOCK_LEAD_MS_MAX else now_ms
 
     def write(self) -> Rows:
         """Returns the rows that the activation has changed."""

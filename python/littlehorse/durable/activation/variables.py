@@ -5,8 +5,10 @@ from __future__ import annotations
 import collections
 import contextlib
 import enum
+import functools
 import gc
 import json
+import logging
 import math
 import sys
 from datetime import datetime
@@ -15,8 +17,9 @@ from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
-from littlehorse.durable.activation.borders import json_value, read_value
+from littlehorse.durable.activation.borders import json_value, read_value, writer_of
 from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked
@@ -25,7 +28,6 @@ from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.json_values import to_json_step
-from littlehorse.values.converter.type_hints import type_definition, value_writer
 from littlehorse.values.passing.annotations import annotation_of, type_of_value
 from littlehorse.values.passing.passage import is_checked
 from littlehorse.worker.calling.exception_data import is_record, text_of
@@ -46,6 +48,7 @@ _BYTES_MAX = 12 << 20
 """Size of the variables of one activation from which further ones are only described."""
 
 _DEPTH_MAX = 32
+_COLLECTIONS = (list, tuple, collections.deque, set, frozenset)
 _ERRORS = (SerdeException, TypeError, ValueError, RecursionError)
 
 
@@ -54,6 +57,19 @@ _PARTS_MAX = 400_000
 
 _DESCRIBED = ("_littlehorse_library", "littlehorse.durable", "logging", "random", "asyncio", "contextlib")
 """The packages whose objects are only named, because their attributes say nothing to people."""
+
+
+_encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, check_circular=False).encode
+"""Writes JSON as the server does, so that a value that it already has is recognised."""
+
+_log = logging.getLogger("littlehorse.workflow")
+
+
+@functools.lru_cache(maxsize=256)
+def _log_description(cls: str, error: str, is_data: bool) -> None:
+    """Logs once why variables show only the class of a value. The text of the error could quote a masked one."""
+    text = "Variables show a value only as <%s>, because its conversion to JSON has raised %s"
+    _log.log(logging.WARNING if is_data else logging.DEBUG, text, cls, error)
 
 
 class _Rendering:
@@ -75,8 +91,11 @@ class _Rendering:
             return "..."
         around += (id(value),)
         if issubclass(cls, dict):
-            return {str(self._key(key, around)): self.data(item, around) for key, item in dict.items(value)}
-        for base in (list, tuple, collections.deque, set, frozenset):
+            return {
+                key if type(key) is str else str(self._key(key, around)): self.data(item, around)
+                for key, item in dict.items(value)
+            }
+        for base in _COLLECTIONS if issubclass(cls, _COLLECTIONS) else ():
             if issubclass(cls, base):
                 items = [self.data(item, around) for item in base.__iter__(value)]
                 return sorted(items, key=repr) if base in (set, frozenset) else items
@@ -99,7 +118,8 @@ class _Rendering:
                 return base.__getnewargs__(value)[0]
         try:
             data = to_json_step(value)
-        except Exception:  # it has no attributes, or the serializer of a model has failed
+        except Exception as error:  # it has no attributes, or the serializer of a model has failed
+            _log_description(cls.__name__, type(error).__name__, is_record(cls))
             return f"<{cls.__name__}>"
         is_plain = isinstance(data, dict) and not is_record(cls)
         return {name: each for name, each in data.items() if not name.startswith("_")} if is_plain else data
@@ -118,14 +138,24 @@ def _described(value: Any, reason: str) -> VariableValue:
     return VariableValue(str=f"<{type(value).__name__}, {reason}>")
 
 
+@functools.lru_cache(maxsize=256)
+def _declarations(program: Program) -> tuple[dict[str, Any], frozenset[str]]:
+    """Returns the annotations of the variables, and the names of the parameters."""
+    parameters = {it[0]: it[3] for it in program.signature.parameters}
+    return program.types | parameters, frozenset(parameters)
+
+
 class Variables:
     """The Variables of one run."""
 
     def __init__(self, state: RunState, masks: Masks) -> None:
         self._state, self._masks, self._facts = state, masks, state.program.facts
-        self._annotations = state.program.types | {it[0]: it[3] for it in state.program.signature.parameters}
-        self._parameters = {each[0] for each in state.program.signature.parameters}
+        self._annotations, self._parameters = _declarations(state.program)
         self._bound: set[str] = set()
+        self._received: dict[str, VariableValue] = {}
+        """The values that the server has, as far as this activation has got them without a mask."""
+        self._shown: dict[str, tuple[Any, VariableValue]] = {}
+        """What `value_of` has returned. No code of the workflow runs after that."""
 
     def annotation_of(self, name: str) -> Any:
         """Returns the annotation by which a variable is read."""
@@ -145,6 +175,7 @@ class Variables:
             self._masks.on_variable(name, variable.value)
         else:
             self._masks.on_public(variable.value)
+            self._received[name] = variable.value
         return value
 
     def changed(
@@ -180,7 +211,8 @@ class Variables:
                 shown = _described(value, "too large to show")
             total += shown.ByteSize()
             is_masked = self._masks.hides_variable(name, value)
-            found.append(ActivationVariable(name=stored, value=shown, is_masked=is_masked))
+            if is_masked or rows is None or shown != self._received.get(name):
+                found.append(ActivationVariable(name=stored, value=shown, is_masked=is_masked))
         notes |= {key: each for key, each in (("withheld", sorted(withheld)), ("debt", debt)) if each}
         return found
 
@@ -205,15 +237,25 @@ class Variables:
 
     def value_of(self, name: str, value: Any) -> VariableValue:
         """Returns a variable as the server gets it."""
+        shown = self._shown.get(name)
+        if shown is None or shown[0] is not value:
+            shown = self._shown[name] = value, self._render(name, value)
+        return shown[1]
+
+    def _render(self, name: str, value: Any) -> VariableValue:
         annotation = self.annotation_of(name)
         # JSON would change these results of tasks.
         is_native = type(value) in (bytes, datetime) or (type(value) is dict and type(next(iter(value), "")) is int)
         if value is not None and (name in self._parameters or (is_native and name in self._facts["results"])):
             with contextlib.suppress(*_ERRORS):  # the workflow has assigned something else
-                return value_writer(annotation, type_definition(annotation))(value)
+                return writer_of(annotation)(value)
         fault = scope.fault
         try:
-            return json_value(_Rendering().data(value))
-        except (*_ERRORS, Fault):  # a text has surrogates, or code of the workflow has read what it lacks
+            data = _Rendering().data(value)
+            if type(data) is dict:
+                return VariableValue(json_obj=_encode(data))
+            return VariableValue(json_arr=_encode(data)) if type(data) is list else json_value(data)
+        except (*_ERRORS, Fault) as error:  # a text has surrogates, or code of the workflow has read what it lacks
+            _log_description(type(value).__name__, type(error).__name__, True)
             scope.fault = fault
             return VariableValue(str=f"<{type(value).__name__}>")

@@ -42,6 +42,11 @@ class Versions:
             version = f"version {id.major_version}.{id.revision} of {id.name}"
             raise CannotExecute(f"This worker cannot execute {version}: {error}") from error
 
+    async def own_program(self, call: ActivationCall, header: str) -> Program | None:
+        """Returns the program of a version if it is exactly the worker's own. Raises CannotExecute."""
+        is_own = header == self._own.bundle.header
+        return await self.program(call, call.task.source.wf_spec_id, header) if is_own else None
+
     def forget(self, program: Program) -> None:
         """Drops a program, so that the next activation loads it again."""
         with self._changing:

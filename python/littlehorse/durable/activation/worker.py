@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
 from littlehorse.connection.client_settings import CODE_KEY
 from littlehorse.durable import compat
+from littlehorse.durable.activation.early import Preview, Previews
 from littlehorse.durable.activation.execution import activate
 from littlehorse.durable.activation.program import OwnCode, Program
 from littlehorse.durable.activation.run_state import RunState
@@ -19,6 +20,7 @@ from littlehorse.durable.activation.trust import Trust
 from littlehorse.durable.activation.versions import Versions
 from littlehorse.durable.migration.rows import migrate, refusal
 from littlehorse.durable.state.loading import DamagedRows
+from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
 
 if TYPE_CHECKING:
@@ -65,24 +67,56 @@ class Activations:
     """Executes the activations of one workflow, in any of its versions."""
 
     def __init__(self, own: OwnCode) -> None:
-        self.versions, self._cache = Versions(own), _Cache()
+        self.versions, self.cache, self._previews = Versions(own), _Cache(), Previews(self)
 
     async def __call__(self, call: ActivationCall) -> bytes:
         """Returns the output of the report. Raises CannotExecute, after which the server offers the task again."""
         task = call.task
         request = ActivationRequest.FromString(task.variables[-1].value.bytes)
-        program = await self.versions.program(call, task.source.wf_spec_id, task.variables[0].value.str)
-        key = task.task_run_id.wf_run_id.SerializeToString()
-        state = await self.state(call, program, request, self._cache.take(key))
-        if request.HasField("migration"):
-            return await report_of(call, await self._migrate(call, state, request))
-        result = await call.in_hooks(activate, state, request)
+        if (late := self._previews.take_late(call.run_key, request)) is not None:
+            state, result = late.state, await late.result
+        else:
+            program = await self.versions.program(call, task.source.wf_spec_id, task.variables[0].value.str)
+            state = await self.state(call, program, request, self.cache.take(call.run_key))
+            if request.HasField("migration"):
+                return await report_of(call, await self._migrate(call, state, request))
+            result = await self.start(call, state, request)
+        self.keep(call, state, request, result)
+        return await report_of(call, result)
+
+    def preview(self, call: ActivationCall, attempt: RunningAttempt) -> Preview:
+        """Registers the activation that would follow an attempt."""
+        return Preview(self._previews, call, attempt)
+
+    def start(
+        self, call: ActivationCall, state: RunState, request: ActivationRequest
+    ) -> asyncio.Future[ActivationResult]:
+        """Begins an activation. `keep` must follow."""
+        return call.in_hooks(activate, state, request)
+
+    def keep(self, call: ActivationCall, state: RunState, request: ActivationRequest, result: ActivationResult) -> None:
+        """Signs the rows of a result, and keeps the state for the next activation."""
         if state.is_program_changed:
-            self.versions.forget(program)
+            self.versions.forget(state.program)
         elif result.HasField("change"):
             _trust(call).sign_rows(state.program.bundle.code_digest, result.change)
-            self._cache.put(key, state)
-        return await report_of(call, result)
+            self.cache.put(call.run_key, state)
+            self._previews.on_activated(call.run_key, request.state, state.id)
+
+    async def local_state(self, call: ActivationCall, program: Program, request: ActivationRequest) -> RunState | None:
+        """Like `state`, but returns None if rows would have to be read from the server."""
+        kept = self.cache.take(call.run_key)
+        if not request.state or (request.changes and not request.HasField("older")):
+            return await self.state(call, program, request, kept)
+        if kept is None or kept.program is not program:
+            return None
+        if kept.id == request.state:
+            return kept
+        if any(change.base == kept.id for change in request.changes):
+            changes = await read_changes(call, request, kept.id)
+            return await call.in_thread(self._build, _trust(call), program, changes, kept)
+        self.cache.put(call.run_key, kept)
+        return None
 
     async def _migrate(self, call: ActivationCall, state: RunState, request: ActivationRequest) -> ActivationResult:
         try:

@@ -16,10 +16,14 @@ from collections.abc import Callable, Iterable, Iterator
 from types import CellType, FunctionType, MethodType
 from typing import Any
 
+from littlehorse.durable.machine.frames import Coroutine
+from littlehorse.durable.machine.futures import Task
+from littlehorse.durable.machine.loop import Loop
+from littlehorse.durable.machine.operations import Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked, reports_receiver
 from littlehorse.durable.state.shapes import LEAVES, NotStorable, Shape
-from littlehorse.durable.state.table import Table
+from littlehorse.durable.state.table import RUNTIME_NAMES, Table
 
 Rows = dict[int, list[Any]]
 
@@ -32,6 +36,11 @@ _INLINE_TEXT_MAX = 256
 _INLINE_ITEMS_MAX = 16
 _SCALARS = frozenset((type(None), bool, float))
 _ATOMS = _SCALARS | {int, str}
+
+_CONSTANT_PARTS = {id(()): ["tuple"]} | {key: ["@", name] for key, name in RUNTIME_NAMES.items()}
+"""The parts for the empty tuple and the objects of the machine, by their ids."""
+_NAMELESS = frozenset((CellType, Loop, Task, Operation, Coroutine))
+"""Classes of which every run has instances, and a table has none."""
 
 
 class Lost:
@@ -170,9 +179,9 @@ class Heap:
 
     def _changed_row(self, entry: Entry) -> list[Any] | None:
         old, new = entry.parts, entry.shape.parts(entry.value)
-        shorter = min(len(old), len(new))
         if len(old) == len(new) and all(map(operator.is_, old, new)):
             return None
+        shorter = min(len(old), len(new))
         start = _common_length(old, new, shorter)
         if len(old) == len(new) and all(map(_is_same, old[start:], new[start:])):
             return None
@@ -204,10 +213,10 @@ class Heap:
         return self._row([PATCH, start, min(stop, length)], parts[start:stop]) if is_changed else None
 
     def _row(self, start: list[Any], parts: list[Any]) -> list[Any]:
-        return start + [
-            it if type(it) in _SCALARS or (type(it) is str and len(it) <= _INLINE_TEXT_MAX) else self.encode(it)
-            for it in parts
-        ]
+        for it in parts:
+            is_plain = len(it) <= _INLINE_TEXT_MAX if type(it) is str else type(it) in _SCALARS
+            start.append(it if is_plain else self.encode(it))
+        return start
 
     def _write_new(self, rows: Rows) -> Rows:
         while self._new:
@@ -229,13 +238,13 @@ class Heap:
             self.table.name_of(value)  # raises for a class that rows cannot name
         entry.shape = shape = self.table.shape_for(value)
         entry.parts = shape.parts(value)
-        if entry.parts and entry.parts[0] is type(value):
+        if entry.parts and entry.parts[0] is type(value) and type(value) not in _NAMELESS:
             self.table.name_of(type(value))
         return self._row([shape.tag], entry.parts)
 
     def _register(self, value: Any) -> Entry:
         self.count += 1
-        self.add(entry := Entry(self.count, value, LOST_SHAPE))
+        entry = self.by_id[id(value)] = self.by_number[self.count] = Entry(self.count, value, LOST_SHAPE)
         self._new.append(entry)
         return entry
 
@@ -243,18 +252,22 @@ class Heap:
         """Returns the part that stands for a value."""
         cls = type(value)
         if (
-            (cls is str and len(value) <= _INLINE_TEXT_MAX)
-            or (cls is int and value.bit_length() < 64)
+            (cls is int and value.bit_length() < 64)
             or cls in _SCALARS
+            or (cls is str and len(value) <= _INLINE_TEXT_MAX)
         ):
             return value
         if (entry := self.by_id.get(id(value))) is not None:
             return [entry.number]
+        if (part := _CONSTANT_PARTS.get(id(value))) is not None:
+            return part
+        if cls in _NAMELESS:
+            return [self._register(value).number]
         try:
             if cls is not type and _is_inline(value):
                 shape = self.table.shape_of(cls)
                 return [shape.tag, *map(self._encode_inline, shape.parts(value))]
-            if cls is not CellType and (name := self.table.name_of(value)) is not None:
+            if (name := self.table.name_of(value)) is not None:
                 return ["@", name]
         except NotStorable:
             pass  # its row says so

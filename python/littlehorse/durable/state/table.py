@@ -64,12 +64,12 @@ _FIRST_TOKENS = contextvars.ContextVar[dict[Any, Any]]("first_tokens")
 """In a context that was loaded, the tokens that unset its variables."""
 
 _RUNTIME["rt:decimal"] = _decimal_variable()
-_RUNTIME_NAMES = {id(value): name for name, value in _RUNTIME.items()}
+RUNTIME_NAMES = {id(value): name for name, value in _RUNTIME.items()}
 
 
 def runtime_name(value: Any) -> str | None:
     """Returns the name of an object of the machine."""
-    return "rt:scope" if value is runtime.scope else _RUNTIME_NAMES.get(id(value))
+    return "rt:scope" if value is runtime.scope else RUNTIME_NAMES.get(id(value))
 
 
 class Table:
@@ -114,7 +114,7 @@ class Table:
 
     def name_of(self, value: Any) -> str | None:
         """Returns the name of an object that is not stored by value. Raises NotStorable for other classes."""
-        name = _RUNTIME_NAMES.get(id(value)) or self.own_name(value)
+        name = RUNTIME_NAMES.get(id(value)) or self.own_name(value)
         if name is not None or not isinstance(value, type) or is_local_class(value):
             return name
         name = f"class:{value.__module__}:{value.__qualname__}"

@@ -188,7 +188,7 @@ class _Builder:
 
 def unwrapped(annotation: Any) -> Any:
     """Returns the type inside Annotated, Optional, NewType, type aliases and field qualifiers."""
-    while True:
+    while type(annotation) is not type:
         plain = unwrap_annotation(annotation)
         if isinstance(plain, typing.NewType):
             plain = plain.__supertype__
@@ -199,8 +199,9 @@ def unwrapped(annotation: Any) -> Any:
         elif isinstance(plain, TypeVar):
             plain = plain.__bound__ or Any
         if plain is annotation:
-            return plain
+            break
         annotation = plain
+    return annotation
 
 
 def _literal(values: tuple[Any, ...]) -> TypeCodec:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import dataclasses
+import functools
 import json
 import math
 import re
@@ -121,17 +122,25 @@ def is_record(value: Any) -> bool:
 
 def to_json_step(value: Any) -> Any:
     """Converts a value by one step towards a type that JSON supports. Raises TypeError if it cannot be converted."""
+    return _step_of(value.__class__)(value)
+
+
+@functools.lru_cache(maxsize=1024)
+def _step_of(cls: type) -> Callable[[Any], Any]:
     for kind, write in _JSON_WRITERS:
-        if isinstance(value, kind):
-            return write(value)
-    if not isinstance(value, type):
-        if is_pydantic_model(type(value)):
-            return value.model_dump(mode="json", round_trip=True)
-        if dataclasses.is_dataclass(value):
-            return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-        attributes = getattr(value, "__dict__", None)
-        if isinstance(attributes, dict):
-            return attributes
+        if issubclass(cls, kind):
+            return write
+    if is_pydantic_model(cls):
+        return lambda value: value.model_dump(mode="json", round_trip=True)
+    if dataclasses.is_dataclass(cls):
+        names = [field.name for field in dataclasses.fields(cls)]
+        return lambda value: {name: getattr(value, name) for name in names}
+    return _attributes
+
+
+def _attributes(value: Any) -> dict[str, Any]:
+    if not isinstance(value, type) and isinstance(attributes := getattr(value, "__dict__", None), dict):
+        return attributes
     raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
 
 
@@ -155,9 +164,14 @@ def to_json_value(value: Any) -> Any:
     return to_json_value(to_json_step(value))
 
 
+@functools.lru_cache(maxsize=16)
+def _encoder(default: Callable[[Any], Any] | None) -> Callable[[Any], str]:
+    return json.JSONEncoder(default=default, ensure_ascii=False).encode
+
+
 def dump_json(data: Any, default: Callable[[Any], Any] | None = None) -> str:
     """Returns JSON text that UTF-8 can encode. Only surrogates are escaped, as an escape has six bytes or twelve."""
-    text = json.dumps(data, default=default, ensure_ascii=False)
+    text = _encoder(default)(data)
     return text if text.isascii() else text.encode(errors="backslashreplace").decode()
 
 

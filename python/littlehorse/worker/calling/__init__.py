@@ -1,7 +1,8 @@
 """Calls the functions of tasks.
 
 * `task_function.py` selects the event loop, a thread or a process.
-* `activations.py` gives the activations of Python workflows their threads and calls.
+* `activations.py` gives the activations of Python workflows their calls and previews, and `activation_threads.py` their
+  threads.
 * `hooks.py` runs the application's hooks around a function.
 * `exception_details.py` and `exception_data.py` describe an exception, so that a workflow can catch it.
 * `processes.py` is the pool of processes, and `pool_process.py` runs in each of them.

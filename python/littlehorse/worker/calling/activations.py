@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import grpc
 from google.protobuf.message import Message
+from google.protobuf.unknown_fields import UnknownFieldSet
+from google.protobuf.wrappers_pb2 import BytesValue
 
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.config import LHConfig
-from littlehorse.logs import Log
-from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.connection.trace_context import continue_trace, task_headers
+from littlehorse.logs import Log, current_task
+from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
+from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling.activation_threads import ActivationThreads
 from littlehorse.worker.calling.hooks import Hook, call_with_hooks
 from littlehorse.worker.failover import first_response
 
@@ -25,8 +29,8 @@ T = TypeVar("T")
 
 _log = Log("worker", former="LHTaskWorker")
 
-THREADS_MAX = 256
-"""Threads for the activations of a connection. Its slots limit those in use, but code that never ends keeps its own."""
+_PREVIEW_FIELD, _EARLY_ACTIVATION_TAG = 1060, b"\xa2\x42"
+"""The field that the server adds to tasks, and the tag of the same one in reports (rust/lh_proto/build.rs)."""
 
 WARNING_SECONDS = 60
 """Time before a worker logs the same reason again. Thousands of runs may wait for it."""
@@ -44,6 +48,11 @@ class ActivationCall:
     config: LHConfig
     host: ActivationHost
 
+    @property
+    def run_key(self) -> bytes:
+        """Identifies its run."""
+        return self.task.task_run_id.wf_run_id.SerializeToString()
+
     async def rpc(self, name: str, request: Message) -> Any:
         """Calls an administrative RPC that is safe to repeat. Raises CannotExecute."""
         from littlehorse.connection.admin.client import rpc_on  # most workers need no administrative messages
@@ -57,23 +66,68 @@ class ActivationCall:
         except grpc.RpcError as error:
             raise CannotExecute(f"{name} has failed with {error.code().name}: {error.details()}") from error
 
-    async def in_thread(self, function: Callable[..., T], *arguments: Any) -> T:
+    def in_thread(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         """Calls a function in a thread. After a cancellation it continues, but its result is never reported."""
-        loop, variables = asyncio.get_running_loop(), contextvars.copy_context()
-        return await loop.run_in_executor(self.host.threads, partial(variables.run, function, *arguments))
+        return self.host.threads.start(function, *arguments)
 
-    async def in_hooks(self, function: Callable[..., T], *arguments: Any) -> T:
-        """Does the same inside the hooks of the application."""
-        result: T = await self.in_thread(call_with_hooks, self.host.hooks, self.task, partial(function, *arguments))
-        return result
+    def in_hooks(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
+        """Does the same inside the hooks of the application, and in the trace of the run."""
+        return self.in_thread(self._call_in_hooks, partial(function, *arguments))
+
+    def _call_in_hooks(self, call: Callable[[], Any]) -> Any:
+        current_task.set(self.task)
+        with continue_trace(headers) if (headers := task_headers(self.task)) else nullcontext():
+            return call_with_hooks(self.host.hooks, self.task, call) if self.host.hooks else call()
+
+
+class ActivationPreview(Protocol):
+    """The activation that would follow a running attempt (03/E-1180)."""
+
+    async def add_to(self, report: ReportTaskRun) -> None:
+        """Executes it and adds its result, if the server will probably accept that. The report must be sent at once."""
+
+    def discard(self) -> None:
+        """Must be called when the attempt has ended."""
+
+
+class ActivationFunction(Protocol):
+    """Executes the activations of a workflow."""
+
+    async def __call__(self, call: ActivationCall) -> bytes:
+        """Returns the output of the report. Raises CannotExecute, after which the server offers the task again."""
+
+    def preview(self, call: ActivationCall, attempt: RunningAttempt) -> ActivationPreview:
+        """Registers the activation that would follow an attempt."""
+
+
+def preview_of(attempt: RunningAttempt, hosts: Mapping[str, ActivationHost]) -> ActivationPreview | None:
+    """Returns the preview that a task carries, if one of these hosts serves its TaskDef."""
+    fields: Any = UnknownFieldSet(attempt.task)
+    for each in fields:
+        if each.field_number == _PREVIEW_FIELD:
+            task = ScheduledTask.FromString(each.data)
+            if (host := hosts.get(task.task_def_id.name)) is not None:
+                return host.function.preview(host.call_for(task), attempt)
+    return None
+
+
+def add_early_activation(report: ReportTaskRun, activation: bytes) -> None:
+    """Appends a serialized `EarlyActivation` to a report."""
+    report.MergeFromString(_EARLY_ACTIVATION_TAG + BytesValue(value=activation).SerializeToString()[1:])
 
 
 class ActivationHost:
     """What the activations of one connection share. `servers` returns their addresses, the preferred one first."""
 
-    def __init__(self, config: LHConfig, servers: Callable[[], Sequence[str]], hooks: Sequence[Hook] = ()) -> None:
-        self.servers, self.hooks, self._config = servers, hooks, config
-        self.threads = ThreadPoolExecutor(THREADS_MAX, thread_name_prefix="lh-activation")
+    def __init__(
+        self,
+        function: ActivationFunction,
+        config: LHConfig,
+        servers: Callable[[], Sequence[str]],
+        hooks: Sequence[Hook],
+    ) -> None:
+        self.function, self.servers, self.hooks, self._config = function, servers, hooks, config
+        self.threads = ActivationThreads()
         self._logged_until: dict[str, float] = {}
 
     def call_for(self, task: ScheduledTask) -> ActivationCall:

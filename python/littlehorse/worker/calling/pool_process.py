@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import copyreg
+import decimal
 import multiprocessing
 import os
 import pickle
@@ -60,7 +61,7 @@ def pack_request(call: Callable[[], Any], hooks: Sequence[Hook], task: Scheduled
 
 def _run(call: Callable[[], Any], hooks: Sequence[Hook], task: ScheduledTask, trace: dict[str, str]) -> Any:
     current_task.set(task)
-    with continue_trace(trace):
+    with continue_trace(trace), decimal.localcontext():
         return call_with_hooks(hooks, task, call)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import decimal
 import inspect
 import types
 from collections.abc import Awaitable, Callable, Generator, Sequence
@@ -45,7 +46,8 @@ class TaskFunction:
         return self._call(arguments, threads, attempt)
 
     async def _call(self, arguments: list[Any], threads: Callable[[], Executor], attempt: RunningAttempt) -> Any:
-        work = attempt.work
+        work, shared_context = attempt.work, decimal.getcontext()
+        decimal.setcontext(shared_context.copy())  # all copies of the context variables have the same object
         try:
             if self.is_coroutine_function:
                 if attempt.is_overdue():
@@ -66,6 +68,7 @@ class TaskFunction:
             return await _within_lease(result, attempt)
         finally:
             attempt.work = None  # a function that has ended must not be handed back because its hooks were interrupted
+            decimal.setcontext(shared_context)
 
     def _call_in_thread(self, arguments: list[Any], attempt: RunningAttempt, loop: asyncio.AbstractEventLoop) -> Any:
         call = partial(_call_plain, self._function, arguments)

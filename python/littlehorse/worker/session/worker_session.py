@@ -27,6 +27,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     WorkerSessionResponse,
 )
 from littlehorse.model.service_pb2 import PollTaskRequest, PollTaskResponse
+from littlehorse.worker.calling.activations import ActivationHost
 from littlehorse.worker.session.pipe import Pipe, SessionError, open_pipe
 
 CallKind = Literal["report", "progress", "watch"]
@@ -68,12 +69,14 @@ class WorkerSession:
         is_open: Whether the server has accepted the present stream.
         responses: Number of responses so far.
         receipt_listeners: Functions that get the receipts of heartbeats, in any thread.
+        activation_hosts: The connections that execute activations, by their TaskDefs.
     """
 
     def __init__(self, server: str, config: LHConfig) -> None:
         self.is_open = False
         self.responses = 0
         self.receipt_listeners: list[ReceiptListener] = []
+        self.activation_hosts: dict[str, ActivationHost] = {}
         self._server = server
         self._config = config
         self._loop = asyncio.get_running_loop()

@@ -108,6 +108,7 @@ struct WaitingPoll {
     /// The workflow whose built-in steps it asks for; empty for any other poll.
     workflow: String,
     heartbeat_timeout_ms: u32,
+    takes_preview: bool,
     /// Bytes that the poll uses.
     bytes: usize,
     /// Origin of a poll of another server.
@@ -464,6 +465,7 @@ impl PollService for Dispatcher {
             task_worker_version: request.task_worker_version,
             workflow,
             heartbeat_timeout_ms,
+            takes_preview: request.takes_preview,
             bytes,
             forwarded_from: None,
         };

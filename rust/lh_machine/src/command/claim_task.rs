@@ -58,7 +58,12 @@ impl CommandBehavior for internal::ClaimTask {
             {
                 claimed = claim(&mut run, &entry, sequence, stamp.now_ms, self);
             }
-            if claimed.is_some() {
+            if let Some(task) = &mut claimed {
+                if self.takes_preview && entry.reminder.is_none() {
+                    let at = task_run_ref(&entry).node_run;
+                    let preview = run::activation::early::preview(&run, at, stamp.now_ms, &state.definitions);
+                    task.activation_preview = preview.as_ref().map(prost::Message::encode_to_vec).unwrap_or_default();
+                }
                 if MachineVersion::from_stamp(stamp).records_metrics() {
                     let metrics = state.metrics.task(tenant, task_def);
                     record(&mut metrics.taskattempt_scheduled_to_running, stamp.now_ms - entry.scheduled_ms);

@@ -34,7 +34,10 @@ impl CommandBehavior for pb::ReportTaskRun {
         let Some(id) = &self.task_run_id else { return Vec::new() };
         let run = id.wf_run_id.as_ref().and_then(|wf_run_id| state.run(&key::run(tenant, wf_run_id)));
         match (run, TaskRunRef::parse(&id.task_guid)) {
-            (Some(run), Some(at)) => edge::next_queues(run, at.node_run),
+            (Some(run), Some(at)) => match activation::early::of_report(self) {
+                Some(early) => activation::early::fed_queues(run, &early),
+                None => edge::next_queues(run, at.node_run),
+            },
             _ => Vec::new(),
         }
     }
@@ -55,7 +58,7 @@ impl CommandBehavior for pb::ReportTaskRun {
         }
         let Some(mut run) = state.take_run(&run_key) else { return Err(unknown()) };
         let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
-        run.add_grown_bytes(prost::Message::encoded_len(self));
+        run.add_grown_bytes(prost::Message::encoded_len(self) - self.early_activation.len());
         let result = match run.nodes.get(&at.node_run).is_some_and(|record| record.activation.is_some()) {
             true => take_activation_result(&mut run, at, result),
             false => result,
@@ -66,6 +69,7 @@ impl CommandBehavior for pb::ReportTaskRun {
         let run = advance::advance_after_task(run, at, &mut context);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
+        activation::early::take(state, stamp, (&run_key, at), self, effects);
         Ok(Reply::Done)
     }
 }

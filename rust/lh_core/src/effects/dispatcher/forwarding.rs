@@ -168,13 +168,18 @@ impl Dispatcher {
             forwarded.extend(claims.into_iter().map(|claim| (shard, claim)));
         }
         drop(guard);
-        for (shard, ClaimTask { task_def_name, poll_id, client_id, task_worker_version, heartbeat_timeout_ms, .. }) in
-            forwarded
-        {
+        for (shard, claim) in forwarded {
+            let ClaimTask { task_def_name, poll_id, client_id, task_worker_version, takes_preview, .. } = claim;
             let task_def_id = Some(pb::TaskDefId { name: task_def_name });
-            let poll = pb::PollTaskRequest { task_def_id, client_id, task_worker_version, ..Default::default() };
+            let poll = pb::PollTaskRequest {
+                task_def_id,
+                client_id,
+                task_worker_version,
+                takes_preview,
+                ..Default::default()
+            };
             let mut forwarded_poll = ForwardedPoll::new(shard, poll_id, self.forward_results.sender.clone());
-            forwarded_poll.heartbeat_timeout_ms = heartbeat_timeout_ms;
+            forwarded_poll.heartbeat_timeout_ms = claim.heartbeat_timeout_ms;
             // The local replica of the shard knows its leader. If the replica has stopped, the poll is returned.
             self.shards.send(shard, ShardMessage::ForwardPoll { tenant: tenant.to_owned(), poll, forwarded_poll });
         }
@@ -211,7 +216,7 @@ impl Dispatcher {
         state.last_number += 1;
         let number = state.last_number;
         let queue = state.queues.entry(tenant).or_default().entry(task_def).or_default();
-        let pb::PollTaskRequest { client_id, task_worker_version, .. } = poll;
+        let pb::PollTaskRequest { client_id, task_worker_version, takes_preview, .. } = poll;
         let heartbeat_timeout_ms = forwarded_poll.heartbeat_timeout_ms;
         let origin = Some(Box::new(ForwardOrigin { shard, poll: forwarded_poll }));
         // The memory of the poll is limited by the server where its worker polls, and by the number of local tasks.
@@ -223,6 +228,7 @@ impl Dispatcher {
                 task_worker_version,
                 workflow: String::new(),
                 heartbeat_timeout_ms,
+                takes_preview,
                 bytes: 0,
                 forwarded_from: origin,
             },

@@ -215,7 +215,8 @@ impl PollBody {
                         return Err(status::invalid(format!("A poll has {} bytes at most", limits::MAX_POLL_BYTES)));
                     }
                     self.metrics.polls.received.fetch_add(1, Relaxed);
-                    let request: pb::PollTaskRequest = decode("PollTask", message)?;
+                    // Only a session checks the right to a preview.
+                    let request = pb::PollTaskRequest { takes_preview: false, ..decode("PollTask", message)? };
                     // A poll for an unknown TaskDef waits like any other (TW-34e); one with an empty name could never
                     // be served.
                     required_task_def(request.task_def_id.as_ref(), "task_def_id")?;

@@ -5,11 +5,13 @@ use lh_machine::{
     admin::{ExceptionDetails, ReportExtension},
     internal::{DescribeFailure, FailureCause, command},
     pb::{self, TaskStatus},
+    run::activation::early,
 };
 use tonic::{Code, Status};
 
 use crate::frontend::{
     Caller, Frontend,
+    caller::quotas::ChangeKind,
     connection::frames::EncodedFrames,
     hot::decode,
     ids::{required_text, required_wf_run_id},
@@ -28,7 +30,7 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
 pub(super) async fn propose(
     frontend: &Frontend,
     caller: &Caller,
-    report: pb::ReportTaskRun,
+    mut report: pb::ReportTaskRun,
     request: Bytes,
 ) -> Result<(), Status> {
     let task_run_id = report.task_run_id.as_ref();
@@ -37,6 +39,9 @@ pub(super) async fn propose(
     required_text(task_run_id.map_or("", |id| &id.task_guid), "task_run_id.task_guid")?;
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     frontend.check_task_def_of(&shard, caller, task_run_id).await?;
+    if !report.early_activation.is_empty() && !admits_early_activation(frontend, caller, &report) {
+        report.early_activation.clear();
+    }
     if let Some(description) = description(&report, request) {
         let outcome = frontend.propose(&shard, caller, command::Kind::DescribeFailure(description)).await;
         // A cluster with servers of earlier releases rejects the command, and needs only the report.
@@ -50,6 +55,14 @@ pub(super) async fn propose(
     outcome?;
     frontend.outstanding_tasks.on_report_accepted();
     Ok(())
+}
+
+/// Returns whether the caller may also report the activation in its report, and charges its quota for that (03/E-1181).
+fn admits_early_activation(frontend: &Frontend, caller: &Caller, report: &pb::ReportTaskRun) -> bool {
+    let is_allowed = caller.task_run_filter.as_ref().is_none_or(|filter| {
+        early::of_report(report).is_some_and(|early| filter.check_task_def(early.task_def_name).is_ok())
+    });
+    is_allowed && frontend.quota_reporter.charge(caller, ChangeKind::TaskReport).is_ok()
 }
 
 /// Returns the exception that our workers append to the report of a failure (04/TW-57b).

@@ -8,11 +8,13 @@
 //! `arguments` combines a step with its node · `control` cancels and corrects · `rescue` returns to a savepoint ·
 //! `retries` starts operations again · `rerun` restores an earlier moment · `migration` moves to another version ·
 //! `staging` takes large rows before the result · `resumption` orders what has happened during a stop ·
-//! `renewal` continues a run as new · `node_request` executes what a run requests of another one.
+//! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
+//! `early` takes an activation together with the report that causes it.
 
 pub mod arguments;
 pub mod commit;
 pub mod control;
+pub mod early;
 pub mod migration;
 pub(crate) mod node_request;
 pub mod outcomes;

@@ -24,9 +24,18 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
     if activations.current.map(node_ref_of) != Some(node_ref) {
         return;
     }
+    let mut request = without_changes(run, activations, node_ref.thread, now_ms);
+    super::migration::add_to(&mut request, run);
+    add_changes(&mut request, run, activations.state.as_ref());
+    record_delivery(run, node_ref, &request);
+    task.variables.push(to_input(&request));
+}
+
+/// Returns the request for an activation in a thread, without rows.
+pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32, now_ms: i64) -> ActivationRequest {
     let mut request = ActivationRequest {
         state: activations.state.as_ref().map(|state| state.id.clone()).unwrap_or_default(),
-        branch: branch(run, node_ref.thread).map_or(0, |branch| branch.id),
+        branch: branch(run, thread).map_or(0, |branch| branch.id),
         now_ms,
         run_id: crate::key::path(&run.id()).join("_"),
         is_rescued: activations.is_rescued,
@@ -34,16 +43,23 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
         ..Default::default()
     };
     add_values(&mut request, run, activations);
-    super::migration::add_to(&mut request, run);
-    add_changes(&mut request, run, activations.state.as_ref());
+    request
+}
+
+/// Records what a request gives to the activation at a NodeRun.
+pub(super) fn record_delivery(run: &mut Run, node_ref: NodeRunRef, request: &ActivationRequest) {
     if let Some(record) = run.nodes.get_mut(&node_ref) {
         let variables = request.variables.iter().map(|variable| variable.name.clone()).collect();
         let (outcomes, is_migration) = (request.outcomes.len() as u32, request.migration.is_some());
         record.activation =
             Some(Box::new(ActivationRecord { outcomes, variables, is_migration, ..Default::default() }));
     }
+}
+
+/// Returns a request as the last input of a task.
+pub(super) fn to_input(request: &ActivationRequest) -> pb::VarNameAndVal {
     let value = Some(value::of(Value::Bytes(request.encode_to_vec())));
-    task.variables.push(pb::VarNameAndVal { var_name: "activation".to_owned(), value, masked: true });
+    pb::VarNameAndVal { var_name: "activation".to_owned(), value, masked: true }
 }
 
 /// Returns a variable as an activation gets it.
@@ -80,7 +96,7 @@ fn add_values(request: &mut ActivationRequest, run: &Run, activations: &Activati
 }
 
 /// Adds the latest changes that are small and in the record of the run.
-fn add_changes<'a>(request: &mut ActivationRequest, run: &'a Run, mut next: Option<&'a StoredState>) {
+pub(super) fn add_changes<'a>(request: &mut ActivationRequest, run: &'a Run, mut next: Option<&'a StoredState>) {
     let mut total = 0;
     while let Some(state) = next {
         let at = node_ref_of(state.activation.unwrap_or_default());

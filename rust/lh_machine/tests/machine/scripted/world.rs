@@ -140,7 +140,7 @@ impl World {
                 client_id: format!("worker-{}", words[2]),
                 task_worker_version: None,
                 takes_oldest: words.get(3) == Some(&"oldest"),
-                heartbeat_timeout_ms: 0,
+                ..Default::default()
             }),
             "unclaim" => Kind::UnclaimTask(internal::UnclaimTask {
                 task_run_id: Some(task_run_id(words[1], words[2])),
@@ -351,6 +351,7 @@ fn report(words: &[&str]) -> pb::ReportTaskRun {
         status,
         result,
         log_output: option("log").map(language::literal),
+        ..Default::default()
     }
 }
 

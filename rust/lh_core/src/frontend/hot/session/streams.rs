@@ -9,6 +9,7 @@ use std::{
 
 use lh_machine::{
     admin::{PollStreamRequest, PollStreamResponse, SessionStatus, WorkerSessionResponse, poll_stream_request::End},
+    extensions::COMPUTING_TASK,
     pb,
 };
 use prost::Message;
@@ -36,6 +37,8 @@ pub struct SessionStreams {
     last_served: u64,
     /// No credits become polls before it ends, because task reports have overdrawn a quota.
     quota_pause: Option<Pin<Box<Sleep>>>,
+    /// Whether it has opened a stream for activations, so that its tasks get previews (03/E-1180).
+    serves_workflows: bool,
 }
 
 struct SessionStream {
@@ -57,7 +60,7 @@ struct SessionStream {
 impl SessionStreams {
     /// Creates the empty set of a session.
     pub(super) fn new(origin: Arc<SessionOrigin>) -> Self {
-        Self { origin, streams: BTreeMap::new(), last_served: 0, quota_pause: None }
+        Self { origin, streams: BTreeMap::new(), last_served: 0, quota_pause: None, serves_workflows: false }
     }
 
     /// Returns whether no stream is open.
@@ -76,6 +79,7 @@ impl SessionStreams {
                 let most = limits::MAX_SESSION_STREAMS;
                 return Err(Status::resource_exhausted(format!("A session has {most} poll streams at most")));
             }
+            self.serves_workflows |= poll.task_def_id.as_ref().is_some_and(|id| id.name.ends_with(COMPUTING_TASK));
             self.streams.insert(number, SessionStream::open(self.origin.clone(), poll, request.heartbeat_timeout_ms));
         }
         if request.end() == End::Cancel {
@@ -114,7 +118,8 @@ impl SessionStreams {
         response: &mut WorkerSessionResponse,
     ) {
         if self.streams.values().any(|stream| stream.credits > 0) && self.poll_quota_pause(context).is_ready() {
-            self.streams.values_mut().for_each(SessionStream::enqueue_polls);
+            let serves_workflows = self.serves_workflows;
+            self.streams.values_mut().for_each(|stream| stream.enqueue_polls(serves_workflows));
         }
         let has_news = |stream: &SessionStream| stream.held_delivery.is_some() || stream.refusal.is_some();
         let mut numbers: Vec<u64> = self.streams.iter().filter(|(_, it)| has_news(it)).map(|(it, _)| *it).collect();
@@ -180,7 +185,8 @@ impl SessionStream {
         }
     }
 
-    fn enqueue_polls(&mut self) {
+    fn enqueue_polls(&mut self, takes_preview: bool) {
+        self.poll.takes_preview = takes_preview;
         let frontend = &self.origin.frontend;
         while self.credits > 0 && self.refusal.is_none() {
             self.credits -= 1;
@@ -197,7 +203,8 @@ impl SessionStream {
         let (mut responses, mut end) = (Vec::new(), self.refusal.take().map(Err));
         while end.is_none() && *space > 0 {
             match self.held_delivery.take().or_else(|| self.deliveries.try_recv().ok()) {
-                Some(Delivery::Task { task, .. }) => {
+                Some(Delivery::Task { mut task, .. }) => {
+                    remove_forbidden_preview(&self.origin, &mut task);
                     let (id, outstanding) = (task.task_run_id.as_ref(), &frontend.outstanding_tasks);
                     outstanding.on_delivered(outstanding.attempt_id(id, task.attempt_number));
                     if self.heartbeat_timeout_ms > 0 {
@@ -235,6 +242,16 @@ fn check(origin: &SessionOrigin, poll: &pb::PollTaskRequest, heartbeat_timeout_m
         return Err(status::invalid(format!("A heartbeat timeout has {least} to {most} ms, or 0 for none")));
     }
     Ok(())
+}
+
+/// Removes the preview of an activation whose TaskDef the caller may not run, because it has the run's state.
+fn remove_forbidden_preview(origin: &SessionOrigin, task: &mut pb::ScheduledTask) {
+    if let Some(filter) = origin.caller.task_run_filter.as_ref().filter(|_| !task.activation_preview.is_empty()) {
+        let task_def = pb::ScheduledTask::decode(task.activation_preview.as_slice()).ok().and_then(|it| it.task_def_id);
+        if task_def.is_none_or(|id| filter.check_task_def(id.name).is_err()) {
+            task.activation_preview.clear();
+        }
+    }
 }
 
 impl Drop for SessionStream {

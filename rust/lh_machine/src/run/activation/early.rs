@@ -1,0 +1,157 @@
+//! Lets the worker of a task execute the activation that follows it, and report both together (03/E-1180 to E-1182).
+//!
+//! The task carries a *preview* of that activation. The report carries the result of the *early activation* with the
+//! request that its worker has assumed. If the real request is the same, the activation is claimed and reported at once.
+
+use prost::Message;
+
+use super::{SPARE_BRANCH, is_awaited, is_drawn_only, node_ref_of, outcomes, request};
+use crate::{
+    Effects, Stamp, State,
+    admin::{ActivationRequest, EarlyActivation, OperationOutcome, operation_outcome::Kind},
+    command::CommandBehavior,
+    extensions::ACTIVATION_NODE,
+    next_tasks,
+    node::task,
+    pb::{self, TaskStatus, node::Node, variable_assignment::Source},
+    run::{NodeRunRef, Run, TaskRunRef, migration::whole, timestamp},
+    state::{Definitions, metric_windows::record},
+    step_queues, trace,
+    value::{self, ingress},
+};
+
+/// Maximum number of the branches of a run with previews. With more, one activation for many outcomes costs less.
+const BRANCHES_MAX: usize = 9;
+
+/// Maximum size of the request in a preview, in bytes. The worker may not use it.
+const PREVIEW_BYTES_MAX: usize = 32 << 10;
+
+/// Minimum timeout of a task with a preview, in seconds. Its report waits for the activation.
+const TIMEOUT_SECONDS_MIN: i32 = 5;
+
+/// Maximum difference between the time of an early activation and that of its report, in milliseconds.
+const CLOCK_DIFFERENCE_MS_MAX: u64 = 5_000;
+
+/// Returns the task of the activation that would follow the success of a claimed task now, if one would. Its outcome has
+/// no value.
+pub fn preview(run: &Run, node_ref: NodeRunRef, now_ms: i64, definitions: &Definitions) -> Option<pb::ScheduledTask> {
+    let activations = run.history.activations.as_deref().filter(|_| is_awaited(run, node_ref))?;
+    let has_shortcuts = run.node_of(node_ref)?.outgoing_edges.iter().any(|edge| !is_drawn_only(edge));
+    let is_quiet = activations.current.is_none()
+        && activations.inbox.is_empty()
+        && activations.failure.is_none()
+        && !activations.is_rescued
+        && !activations.threads.contains_key(&SPARE_BRANCH)
+        && run.history.cancellation.is_none()
+        && whole::pending(run).is_none();
+    if !is_quiet || activations.threads.len() > BRANCHES_MAX || has_shortcuts && outcomes::may_continue(run, node_ref) {
+        return None;
+    }
+    let record = run.nodes.get(&node_ref)?;
+    let (task_run, task_state) = (record.task_run.as_ref()?, record.task_state.as_ref()?);
+    let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, ACTIVATION_NODE)?;
+    let (Some(Node::Task(task_node)), Some(name)) = (&node.node, next_tasks::task_def(node)) else { return None };
+    let Some(Source::LiteralValue(header)) = &task_node.variables.first()?.source else { return None };
+    if task_run.timeout_seconds < TIMEOUT_SECONDS_MIN || is_limited(run, name, definitions) {
+        return None;
+    }
+    let mut request = request::without_changes(run, activations, node_ref.thread, now_ms);
+    let is_masked = task::is_masked(task_state);
+    request.outcomes.push(OperationOutcome { is_masked, ..outcomes::outcome(run, node_ref, Kind::Finished) });
+    request::add_changes(&mut request, run, activations.state.as_ref());
+    if request.variables.len() < activations.written.len() || request.encoded_len() > PREVIEW_BYTES_MAX {
+        return None;
+    }
+    let header = pb::VarNameAndVal { value: Some(header.clone()), ..Default::default() };
+    let mut preview = pb::ScheduledTask {
+        task_run_id: Some(pb::TaskRunId { wf_run_id: Some(run.id()), ..Default::default() }),
+        task_def_id: Some(pb::TaskDefId { name: name.to_owned() }),
+        variables: vec![header, request::to_input(&request)],
+        source: Some(pb::TaskRunSource { wf_spec_id: Some(run.spec.id.clone()), task_run_source: None }),
+        ..Default::default()
+    };
+    trace::add_context(run, NodeRunRef::new(node_ref.thread, node_ref.position + 1), &mut preview);
+    Some(preview)
+}
+
+fn is_limited(run: &Run, task_def: &str, definitions: &Definitions) -> bool {
+    definitions.limits().of_attempt(&run.tenant, task_def, &run.spec.id.name).is_some()
+}
+
+/// Returns the early activation of a report, if it has a readable one.
+pub fn of_report(report: &pb::ReportTaskRun) -> Option<EarlyActivation> {
+    Some(report.early_activation.as_slice()).filter(|it| !it.is_empty()).and_then(|it| EarlyActivation::decode(it).ok())
+}
+
+/// Returns the queues of the tasks that an early activation starts.
+pub fn fed_queues<'a>(run: &'a Run, early: &EarlyActivation) -> Vec<(&'a str, &'a str)> {
+    let nodes = early.next_nodes.iter().filter_map(|it| run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, it));
+    nodes.filter_map(next_tasks::task_def).map(|name| (&*run.tenant, name)).collect()
+}
+
+/// Claims and reports the activation that the report of the task at `reported` has just scheduled, if its worker has
+/// assumed the right request. Otherwise, the activation stays in its queue.
+pub fn take(
+    state: &mut State,
+    stamp: &Stamp,
+    (run_key, reported): (&[u8], TaskRunRef),
+    report: &pb::ReportTaskRun,
+    effects: &mut Effects,
+) {
+    let (Some(mut early), Some(run)) = (of_report(report), state.run(run_key)) else { return };
+    let Some((node_ref, request)) = confirm(run, (report, reported), &mut early, stamp.now_ms, &state.definitions)
+    else {
+        return;
+    };
+    let Some(mut run) = state.take_run(run_key) else { return };
+    let worker = run.task(reported).and_then(|task_run| task_run.attempts.last());
+    let worker = worker.map(|it| (it.task_worker_id.clone(), it.task_worker_version.clone())).unwrap_or_default();
+    let tenant = run.tenant.clone();
+    let mut own = pb::ReportTaskRun::default();
+    if let Some((task_run, task_state)) = run.task_mut(TaskRunRef::node(node_ref)) {
+        let sequence = std::mem::take(&mut task_state.queue_sequence);
+        state.remove_from_queue(&tenant, &step_queues::of_attempt(task_run, task_state), sequence);
+        record(&mut state.metrics.task(&tenant, &early.task_def_name).taskattempt_scheduled_to_running, 0);
+        task_run.set_status(TaskStatus::TaskRunning);
+        for attempt in &mut task_run.attempts {
+            attempt.set_status(TaskStatus::TaskRunning);
+            attempt.start_time = Some(timestamp(stamp.now_ms));
+            (attempt.task_worker_id, attempt.task_worker_version) = worker.clone();
+        }
+        own.task_run_id.clone_from(&task_run.id);
+    }
+    request::record_delivery(&mut run, node_ref, &request);
+    state.put_run(run);
+    own.set_status(TaskStatus::TaskSuccess);
+    own.result = Some(pb::report_task_run::Result::Output(value::of(pb::variable_value::Value::Bytes(early.result))));
+    let outcome = own.apply(state, stamp, &tenant, effects);
+    debug_assert!(outcome.is_ok(), "the attempt was just claimed");
+}
+
+/// Returns the queued activation of a run with its request, if that is the assumed one and has only the reported output.
+fn confirm(
+    run: &Run,
+    (report, reported): (&pb::ReportTaskRun, TaskRunRef),
+    early: &mut EarlyActivation,
+    now_ms: i64,
+    definitions: &Definitions,
+) -> Option<(NodeRunRef, ActivationRequest)> {
+    let activations = run.history.activations.as_deref()?;
+    let node_ref = node_ref_of(activations.current?);
+    let record = run.nodes.get(&node_ref)?;
+    let (task_run, task_state) = (record.task_run.as_ref()?, record.task_state.as_ref()?);
+    let is_queued = task_run.status() == TaskStatus::TaskScheduled && task_state.queue_sequence != 0;
+    let is_free = is_queued && task_run.attempts.len() == 1 && !is_limited(run, &early.task_def_name, definitions);
+    if !is_free || task::task_def_name(task_run) != early.task_def_name || whole::pending(run).is_some() {
+        return None;
+    }
+    let assumed = early.request.take().filter(|it| it.now_ms.abs_diff(now_ms) <= CLOCK_DIFFERENCE_MS_MAX)?;
+    let mut request = request::without_changes(run, activations, node_ref.thread, assumed.now_ms);
+    let [outcome] = request.outcomes.as_mut_slice() else { return None };
+    let Some(pb::report_task_run::Result::Output(output)) = &report.result else { return None };
+    let return_type = run.nodes.get(&reported.node_run)?.task_state.as_ref()?.return_type.as_ref();
+    let canonical = || ingress::task_output(return_type, output.clone(), &definitions.of(&run.tenant));
+    let is_reported = outcome.value.take().is_some_and(|it| it == *output || canonical() == Ok(it))
+        && NodeRunRef::new(outcome.thread_run_number, outcome.position) == reported.node_run;
+    (is_reported && activations.inbox.len() == 1 && request == assumed).then_some((node_ref, request))
+}

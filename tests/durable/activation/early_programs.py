@@ -1,0 +1,112 @@
+"""Workflows whose code between awaits records that it has run. That also keeps shortcuts from executing it."""
+
+import asyncio
+import threading
+import time
+from dataclasses import dataclass
+from typing import Any
+
+from littlehorse.durable import receive, task, workflow
+
+SECONDS = 60
+seen: list[Any] = []
+has_begun, may_end = threading.Event(), threading.Event()
+
+
+def see(what: Any) -> None:
+    seen.append(what)
+
+
+def see_slowly(what: Any) -> None:
+    seen.append(what)
+    has_begun.set()
+    may_end.wait(SECONDS)
+
+
+@dataclass
+class Parcel:
+    number: int
+    weights: list[float]
+
+
+@task
+async def pack(number: int) -> Parcel:
+    return Parcel(number, [number / 3, 1e22])
+
+
+@task
+def double(number: int) -> int:
+    return 2 * number
+
+
+@task
+def held(number: int) -> int:
+    has_begun.set()
+    may_end.wait(SECONDS)
+    return number
+
+
+@task
+async def nested() -> dict[str, Any]:
+    value: dict[str, Any] = {}
+    for _ in range(70):
+        value = {"in": value}
+    return value
+
+
+@task
+async def clock() -> float:
+    return time.time()
+
+
+@workflow
+async def rounds(count: int) -> int:
+    total = 0
+    for number in range(count):
+        parcel = await pack(number)
+        see(parcel)
+        total += parcel.number
+    return total
+
+
+@workflow
+async def pairs(count: int) -> int:
+    total = 0
+    for number in range(count):
+        parcel, doubled = await asyncio.gather(pack(number), double(number))
+        see(doubled)
+        total += parcel.number + doubled
+    return total
+
+
+@workflow
+async def interrupted(factor: int) -> int:
+    number = await held(7)
+    see(factor)
+    return await double(number * factor)
+
+
+@workflow
+async def raced() -> str:
+    work, event = asyncio.create_task(held(1)), asyncio.create_task(receive("abort"))
+    await asyncio.wait([work, event], return_when=asyncio.FIRST_COMPLETED)
+    see(winner := "event" if event.done() else "task")
+    return winner
+
+
+@workflow
+async def too_deep() -> None:
+    see(await nested())
+
+
+@workflow
+async def slow() -> int:
+    see_slowly(number := await double(1))
+    return number
+
+
+@workflow
+async def timed() -> bool:
+    before = await clock()
+    see(before)
+    return time.time() > before - 0.002

@@ -1,0 +1,223 @@
+"""The worker of a task executes the next activation early, and reports both together."""
+
+import re
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+from anyio.from_thread import start_blocking_portal
+from google.protobuf.unknown_fields import UnknownFieldSet
+
+from littlehorse.cli.commands.identity import _acls
+from littlehorse.client import Client, Run
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, EarlyActivation
+from littlehorse.definitions.spec_extensions import RETURN_NODE
+from littlehorse.durable.deployment import Deployment
+from littlehorse.model import (
+    ListNodeRunsRequest,
+    ListTaskRunsRequest,
+    ListVariablesRequest,
+    Node,
+    ReportTaskRun,
+    RunWfRequest,
+    ScheduledTask,
+    ServerACLs,
+    TaskStatus,
+    WfRunId,
+)
+from littlehorse.worker import Workers
+from littlehorse.worker.calling.activations import add_early_activation
+from littlehorse.worker.task_definition import put_task_def_request
+from tests.durable.activation import early_programs as programs
+from tests.durable.activation.early_programs import SECONDS, has_begun, may_end, seen
+from tests.sdk.worker.session.by_hand import session
+from tests.security.callers import Callers
+from tests.security.conftest import no_client_settings, provider, server
+from tests.support.driver import ANY_PORTS, ServerProcess, eventually
+
+__all__ = ["no_client_settings", "provider", "server"]
+
+WORKFLOWS = [getattr(programs, it) for it in ("rounds", "pairs", "interrupted", "raced", "too_deep", "slow", "timed")]
+
+
+def config_of(server: ServerProcess) -> LHConfig:
+    config, (host, _, port) = LHConfig(), server.address.rpartition(":")
+    config.load({"LHC_API_HOST": host, "LHC_API_PORT": port})
+    return config
+
+
+@dataclass
+class Served:
+    client: Client
+    stub: Any
+    metrics_url: str
+
+    def counts(self) -> list[int]:
+        """Returns the numbers of the reports that workers have sent, and of the entries in the log of the runs."""
+        with urllib.request.urlopen(self.metrics_url, timeout=SECONDS) as response:
+            text = response.read().decode()
+        patterns = 'received_messages_total{.*"ReportTask"', 'lh_shard_applied_index{.*shard="0"'
+        return [int(sum(map(float, re.findall(it + r".*} (\S+)", text)))) for it in patterns]
+
+    def history(self, run: Run[Any]) -> list[Any]:
+        """Returns what the run has stored, apart from ids and times."""
+        id = WfRunId(id=run.id)
+        nodes = self.stub.ListNodeRuns(ListNodeRunsRequest(wf_run_id=id)).results
+        tasks = self.stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=id)).results
+        variables = self.stub.ListVariables(ListVariablesRequest(wf_run_id=id)).results
+        attempts = [(task, it) for task in tasks for it in task.attempts]
+        return [
+            [(it.id.thread_run_number, it.id.position, it.node_name, it.status) for it in nodes],
+            sorted(f"{task.input_variables}{it.status}{it.output}{it.task_worker_id}" for task, it in attempts),
+            [(it.id.name, it.value) for it in variables],
+        ]
+
+
+@pytest.fixture(scope="module")
+def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
+    process = ServerProcess(tmp_path_factory.mktemp("early") / "data", "--shards", "1")
+    process.environment |= ANY_PORTS
+    process.start()
+    try:
+        url = eventually(lambda: re.search(r"probes and metrics are at (\S+)", process.log()), "metrics are served")[1]
+        config, deployment = config_of(process), Deployment(WORKFLOWS)
+        deployment.register(config)
+        workers = Workers(deployment.task_functions(), config_of(process))
+        with start_blocking_portal() as portal, portal.wrap_async_context_manager(workers), Client(config) as client:
+            portal.call(workers.ready)
+            for workflow in (programs.rounds, programs.pairs):  # all connections poll after these
+                client.start(workflow, 1).result(timeout=SECONDS)
+            yield Served(client, config.stub(), f"{url.rstrip('/')}/metrics")
+    finally:
+        process.kill()
+
+
+@pytest.fixture(autouse=True)
+def patient_worker(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Keeps a slow machine from deciding whether an activation is early."""
+    monkeypatch.setattr("littlehorse.worker.PREVIEW_SECONDS", SECONDS)
+    monkeypatch.setattr("littlehorse.worker.EARLY_WAIT_SECONDS", 4)
+    for each in (seen, has_begun, may_end):
+        each.clear()
+    yield
+    may_end.set()
+
+
+def test_a_task_takes_one_message_and_one_log_entry(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1180, E-1181: the entry also has the next claims, and the run is the same as with two trips."""
+
+    def measure(workflow: Any, count: int) -> tuple[int, int, list[Any]]:
+        seen.clear()
+        before, run = served.counts(), served.client.start(workflow, count)
+        result = run.result(timeout=SECONDS)
+        reports, entries = (now - then for now, then in zip(served.counts(), before, strict=True))
+        return reports, entries, [result, list(seen), served.history(run)]
+
+    reports, entries, early = measure(programs.rounds, 20)
+    assert reports == 20
+    assert entries <= 20 + 4  # the start, and polls that arrive too late for their batch
+    reports, entries, gathered = measure(programs.pairs, 10)
+    assert reports == 20 + 1  # no task precedes the first activation
+    assert entries <= 21 + 4
+    monkeypatch.setattr("littlehorse.worker.USE_EARLY_ACTIVATIONS", False)
+    reports, entries, ordinary = measure(programs.rounds, 20)
+    assert (reports, ordinary) == (40, early)
+    assert entries >= 40
+    assert measure(programs.pairs, 10)[2][:2] == gathered[:2]
+
+
+def stop_and_resume(run: Run[int]) -> None:
+    run.stop()
+    may_end.set()
+    eventually(lambda: run.status() == "HALTED", "the task has ended")
+    run.resume()
+
+
+@pytest.mark.parametrize(
+    ("change", "result"),
+    [(lambda run: run.set_variable("factor", 3), 42), (stop_and_resume, 28), (lambda run: run.cancel(), None)],
+    ids=["correction", "stop", "cancellation"],
+)
+def test_a_change_during_the_task_counts(served: Served, change: Callable[..., Any], result: int | None) -> None:
+    """03/E-1181: the server takes only the report."""
+    run = served.client.start(programs.interrupted, 2)
+    assert has_begun.wait(SECONDS)
+    change(run)
+    may_end.set()
+    if result is None:
+        run.wait(SECONDS)
+        assert not [it for it in served.history(run)[0] if "double" in it[2]]
+    else:
+        assert run.result(timeout=SECONDS) == result
+
+
+def test_code_sees_no_outcome_that_the_run_may_not_get(served: Served) -> None:
+    """03/E-1183: one that an event could overtake, and one that the server refuses."""
+    may_end.set()
+    before = served.counts()[0]
+    assert served.client.start(programs.raced).result(timeout=SECONDS) == "task"
+    assert served.counts()[0] - before >= 3  # the first activation, the task, and its activation
+    assert served.client.start(programs.too_deep).wait(SECONDS) == "ERROR"
+    assert seen == ["task"]
+
+
+def test_a_slow_activation_delays_no_report_and_runs_once(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-1183"""
+    monkeypatch.setattr("littlehorse.worker.EARLY_WAIT_SECONDS", 0.01)
+    run = served.client.start(programs.slow)
+    request = ListTaskRunsRequest(wf_run_id=WfRunId(id=run.id))
+    expected = {TaskStatus.TASK_SUCCESS, TaskStatus.TASK_RUNNING}
+    eventually(lambda: {it.status for it in served.stub.ListTaskRuns(request).results} == expected, "it is reported")
+    may_end.set()
+    assert (run.result(timeout=SECONDS), seen) == (2, [2])
+
+
+def test_the_time_of_an_early_activation_follows_its_task(served: Served) -> None:
+    """03/E-1183"""
+    assert served.client.start(programs.timed).result(timeout=SECONDS)
+
+
+def test_the_server_checks_the_right_and_the_assumptions(server: ServerProcess) -> None:
+    """03/E-1180 to E-1182"""
+    step = "slow-python-step"
+    compiled = programs.slow.compile()
+
+    def is_taken(caller: str, change: Callable[[ActivationRequest], Any] = repr, reporter: str = "") -> bool | None:
+        """Returns whether an early activation ends a run; None if there is no preview."""
+        run = callers.call("anonymous", "RunWf", RunWfRequest(wf_spec_name="slow"))
+        with session(server.address, ("authorization", f"Bearer {caller}")) as polling:
+            polling.poll(step, credits=0)
+            polling.poll("double")
+            polling.read_until(lambda: polling.tasks)
+        fields: Any = UnknownFieldSet(task := polling.tasks[0])
+        previews = [ScheduledTask.FromString(it.data) for it in fields if it.field_number == 1060]
+        if not previews:
+            return None
+        request = ActivationRequest.FromString(previews[0].variables[-1].value.bytes)
+        change(request)
+        last = {"branch": 1, "node_name": RETURN_NODE, "arguments": Node(exit={}).SerializeToString()}
+        result = ActivationResult(steps=[last]).SerializeToString()
+        report = ReportTaskRun(task_run_id=task.task_run_id, status=TaskStatus.TASK_SUCCESS, output={"int": 2})
+        add_early_activation(
+            report, EarlyActivation(task_def_name=step, request=request, result=result).SerializeToString()
+        )
+        for _ in range(2):  # a repetition has no effect
+            callers.call(reporter or caller, "ReportTask", report)
+        return bool(callers.call("anonymous", "GetWfRun", run.id).HasField("end_time"))
+
+    with Callers(server.address) as callers:
+        for name, function in {**compiled.steps, **programs.double.task_functions()}.items():
+            callers.call("anonymous", "PutTaskDef", put_task_def_request(function, name))
+        callers.call("anonymous", "PutWfSpec", compiled.request)
+        for name, rights in {"both": f"task:run:double,task:run:{step}", "task": "task:run:double"}.items():
+            callers.put("anonymous", name, ServerACLs(acls=_acls(rights)))
+        assert is_taken("both")
+        assert is_taken("both", reporter="task") is False
+        assert is_taken("both", lambda it: setattr(it, "state", b"other")) is False
+        assert is_taken("both", lambda it: setattr(it, "now_ms", int(time.time() - 60) * 1000)) is False
+        assert is_taken("both", lambda it: setattr(it.outcomes[0], "is_masked", True)) is False
+        assert is_taken("task") is None
