@@ -40,6 +40,7 @@ from littlehorse.durable import each, workflow
 from tests.durable.generated.library import *
 
 """
+_CHANGED_CONSTANT = "which all runs share: change a copy"
 _MODES = ((Mode.TRACKED, Mode.RELOADED), (Mode.ALTERNATING, Mode.TRACKED), (Mode.RELOADED, Mode.CACHED))
 """The modes of the executions of a program, by its seed."""
 
@@ -119,6 +120,8 @@ def _compare(program: Program) -> Finding:
                 found = _observe(partial(simulate, module.main_0, *arguments(), seed=seed, mode=mode))
                 if left:  # the run lets these asyncio tasks clean up
                     del found[1][len(expected[1]) :]
+                if found[0].endswith(_CHANGED_CONSTANT):
+                    return Finding(program, Verdict.REFUSED, "a constant is changed", found[0])
                 if expected != found:
                     kind, details = difference(expected, found)
                     return Finding(program, Verdict.DIFFERENT, kind, f"with ({inputs}), {mode.value}: {details}")
@@ -135,7 +138,7 @@ def _observe(execute: Callable[[], Any]) -> tuple[str, Calls]:
         ending = failing(error.failure["classes"], error.failure["text"])
     except Stuck:
         ending = "is stuck"
-    except (Exception, asyncio.CancelledError) as error:
+    except (Exception, BaseExceptionGroup, asyncio.CancelledError) as error:
         if execute.func is simulate:  # type: ignore[attr-defined]
             raise
         ending = failing([class_name(type(error))], str(error))

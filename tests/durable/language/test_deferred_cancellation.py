@@ -93,3 +93,22 @@ async def cancels_a_failing_group() -> list[int]:
 
 def test_a_cancellation_that_the_errors_of_a_group_have_replaced_spares_cleanup() -> None:
     assert simulate(cancels_a_failing_group) == [1]
+
+
+@workflow
+async def cancels_twice() -> str:
+    first, paying = asyncio.create_task(echo(0)), asyncio.create_task(pay("finally", []))
+    await first
+    paying.cancel("first")
+    paying.cancel("second")
+    try:
+        await paying
+    except asyncio.CancelledError as error:
+        return str(error)
+    return "not cancelled"
+
+
+@pytest.mark.parametrize("is_interruptible", [False, True])
+def test_the_first_message_of_a_cancellation_is_raised(is_interruptible: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Open, "is_interruptible", is_interruptible)
+    assert simulate(cancels_twice) == in_cpython(cancels_twice) == "first"

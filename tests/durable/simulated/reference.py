@@ -33,7 +33,8 @@ class _Work(asyncio.Future[Any]):
     def cancel(self, msg: Any = None) -> bool:
         if self.done() or not self.has_begun:
             return super().cancel(msg)
-        self.operation.is_stopping, self.message = True, msg
+        if not self.operation.is_stopping:  # like any future, it keeps the first message
+            self.operation.is_stopping, self.message = True, msg
         self.is_late |= any(frame.f_code.co_name == "_on_timeout" for frame, _ in traceback.walk_stack(sys._getframe()))
         return True
 

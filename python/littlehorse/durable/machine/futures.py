@@ -170,7 +170,8 @@ class Task(Future):
         if self.done():
             return False
         touch(self).cancels += 1
-        self.value = msg
+        if not getattr(self.waiter, "is_stopping", False):  # as in CPython, the first message is raised
+            self.value = msg
         if self.waiter is None or not self.waiter.cancel(msg):
             self.must_cancel = True
         return True

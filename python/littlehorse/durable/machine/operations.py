@@ -177,7 +177,8 @@ class Operation(Future):
             return super().cancel(msg)
         if not self.is_stopping:
             scope.cancelled.append(self)
-        touch(self).is_stopping, self.value = True, msg
+            self.value = msg
+        touch(self).is_stopping = True
         self.is_late |= scope.is_deadline
         return True
 
