@@ -1,6 +1,7 @@
 """Selects the files that the tidy checks read, and parses them."""
 
 import ast
+import gc
 import re
 import subprocess
 from collections.abc import Iterator
@@ -48,14 +49,18 @@ def relative(path: Path) -> str:
     return path.relative_to(ROOT).as_posix()
 
 
-def statements(source: str) -> Iterator[ast.AST]:
-    """Yields all statements of a Python module without visiting expressions, which are most of the tree."""
+@cache
+def statements(source: str) -> list[ast.AST]:
+    """Returns all statements of a Python module without visiting expressions, which are most of the tree."""
+    found: list[ast.AST] = []
     pending: list[ast.AST] = [ast.parse(source)]
     while pending:
         for node in ast.iter_child_nodes(pending.pop()):
             if isinstance(node, ast.stmt | ast.excepthandler | ast.match_case):
                 pending.append(node)
-                yield node
+                found.append(node)
+    gc.freeze()  # otherwise each full collection visits all trees that are kept
+    return found
 
 
 def python_functions(source: str) -> Iterator[Function]:
