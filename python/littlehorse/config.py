@@ -222,6 +222,11 @@ class LHConfig:
         return self._settings.whole_number(NUM_WORKER_THREADS, client_settings.WORKER_THREADS_DEFAULT)
 
     @property
+    def task_log_level(self) -> int | None:
+        """Lowest level of the records of a task's `logging` that are stored with its attempt; None if none is."""
+        return self._settings.task_log_level()
+
+    @property
     def worker_version(self) -> str:
         """Version that workers report to the server."""
         return self.get_or_set_default(TASK_WORKER_VERSION, "")

@@ -19,12 +19,15 @@ from pydantic_ai import (
 )
 from pydantic_ai.models.function import AgentInfo, FunctionModel
 
+from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient
+from littlehorse.config import LHConfig
 from littlehorse.durable import deploy, workflow
 from littlehorse.pydantic_ai import DurableAgent
 from littlehorse.worker import Workers
 from tests.pydantic_ai.features import World, calls
 from tests.pydantic_ai.test_durable_agent import Customer, Reply, approval, in_event_loop
+from tests.security.readable_data import caller_on, readable_data, rpcs_with
 
 pytestmark = pytest.mark.usefixtures("lh_server")
 
@@ -70,10 +73,10 @@ async def welcome(name: str) -> str:
     return await shouter(f"{answer.text} {answer.mood + 1}")
 
 
-@workflow
-async def settle() -> str:
+@workflow(masked="prompt")
+async def settle(prompt: str) -> str:
     """Waits for an agent that waits for an approval."""
-    return await payer("pay")
+    return await payer(prompt)
 
 
 def split(ctx: RunContext[list[str]], text: str) -> list[str]:
@@ -103,9 +106,11 @@ async def test_a_workflow_awaits_agents() -> None:
         for name, expected in (("ada", "HELLO ADA 4"), ("", "failed: no name")):
             assert await (await client.start(welcome, name)).result(timeout=30) == await welcome(name) == expected
         assert await (await client.start(spread, "a b")).result(timeout=30) == await spread("a b")
-        run = await client.start(settle)
+        run = await client.start(settle, "pay the clinic")
         await (await approval(client)).complete("ada", {"approved": True})
         assert await run.result(timeout=30) == "paid"
+    assert main(["tenants", "put", "default", "--changes"]) == 0
+    assert rpcs_with("the clinic", readable_data(caller_on(LHConfig().channel()))) == set()
 
 
 @in_event_loop

@@ -48,7 +48,7 @@ def requests() -> Iterator[tuple[str, Message, Message, int]]:
     yield "PutWfSpec", spec, node.user_task, 8
 
 
-def test_struct_results_of_user_tasks_are_refused(served: tuple[ServerProcess, Any]) -> None:
+def test_features_are_refused_by_their_names(served: tuple[ServerProcess, Any]) -> None:
     """The error names the feature, and nothing is registered."""
     _, stub = served
     for rpc, request, part, number in requests():
@@ -56,7 +56,8 @@ def test_struct_results_of_user_tasks_are_refused(served: tuple[ServerProcess, A
         with pytest.raises(grpc.RpcError) as refused:
             getattr(stub, rpc)(request)
         assert refused.value.code() is grpc.StatusCode.UNIMPLEMENTED, rpc
-        assert "user tasks whose result is a Struct" in refused.value.details()
+        feature = "OneOf groups" if rpc in ("PutStructDef", "PutTaskDef") else "user tasks whose result is a Struct"
+        assert f"does not support {feature}" in refused.value.details()
         assert f"field {number} of {part.DESCRIPTOR.name}" in refused.value.details()
     assert not stub.SearchUserTaskDef(model.SearchUserTaskDefRequest(name="form")).results
 

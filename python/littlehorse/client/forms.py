@@ -8,7 +8,7 @@ from typing import Any, Literal
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import to_request_value
-from littlehorse.model import UserTaskField, VariableValue
+from littlehorse.model import UserTaskField, UserTaskRun, VariableValue
 from littlehorse.utils import to_type
 
 UserTaskStatus = Literal["UNASSIGNED", "ASSIGNED", "DONE", "CANCELLED"]
@@ -37,6 +37,11 @@ class Field:
 def field_of(field: UserTaskField) -> Field:
     """Converts a field of the contract."""
     return Field(field.name, field.display_name or field.name, to_type(field.type), field.required, field.description)
+
+
+def has_answers(task: UserTaskRun, answers: Mapping[str, VariableValue]) -> bool:
+    """Returns whether a completed task has these answers, as far as its masks show."""
+    return all(task.results.get(name) in (value, VariableValue(str="*****")) for name, value in answers.items())
 
 
 def answers_for(fields: tuple[Field, ...], answers: Mapping[str, Any]) -> dict[str, VariableValue]:

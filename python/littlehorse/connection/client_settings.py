@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import logging
 import os
 import re
 from collections.abc import Collection, Mapping
@@ -27,6 +28,7 @@ TENANT_ID = "LHC_TENANT_ID"
 OAUTH_SCOPE = "LHC_OAUTH_SCOPE"
 OAUTH_AUDIENCE = "LHC_OAUTH_AUDIENCE"
 CODE_KEY = "LHC_CODE_KEY"
+TASK_LOG_LEVEL = "LHW_TASK_LOG_LEVEL"
 
 # Shorter keys could be guessed from the signatures, which the server stores.
 CODE_KEY_LENGTH_MIN = 16
@@ -38,7 +40,7 @@ NAMES = frozenset([
     "LHC_OAUTH_CALLBACK_PORT", "LHC_OAUTH_CREDENTIALS_LOCATION", "LHC_GRPC_KEEPALIVE_TIME_MS",
     "LHC_GRPC_KEEPALIVE_TIMEOUT_MS", "LHC_GRPC_RESOURCE_EXHAUSTED_RETRY", "LHC_GRPC_MAX_RECEIVE_MESSAGE_LENGTH",
     "LHC_INFLIGHT_TASKS", "LHC_WORKFLOW_RELEASE", "LHW_TASK_WORKER_ID", "LHW_TASK_WORKER_VERSION",
-    "LHW_NUM_WORKER_THREADS", OAUTH_SCOPE, OAUTH_AUDIENCE, CODE_KEY,
+    "LHW_NUM_WORKER_THREADS", OAUTH_SCOPE, OAUTH_AUDIENCE, CODE_KEY, TASK_LOG_LEVEL,
 ])  # fmt: skip
 
 # Share of equal characters from which a name is taken for a misspelt setting.
@@ -176,6 +178,13 @@ class ClientSettings:
             return int(value)
         except ValueError as error:
             raise self.wrong(key, f"set it to a whole number, or leave it out for {default}") from error
+
+    def task_log_level(self) -> int | None:
+        """Returns the level from which the records of tasks are stored; None for `off`. Raises ValueError."""
+        name = (self.get(TASK_LOG_LEVEL) or "INFO").upper()
+        if name not in ("OFF", "DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"):
+            raise self.wrong(TASK_LOG_LEVEL, "set it to DEBUG, INFO, WARNING, ERROR, CRITICAL or off")
+        return logging.getLevelNamesMapping().get(name)
 
     def file(self, key: str) -> Path | None:
         """Returns the path in a setting; `~` is replaced by the home directory."""

@@ -85,6 +85,9 @@ DETACHED, RENEWING = "@detached", "@renewing"
 SENDING, REPLYING = "@sending", "@replying"
 """Mark a THROW_EVENT node that sends an ExternalEvent, and one that stores a reply (03/E-1163, E-1164)."""
 
+MASKED = "@masked"
+"""Marks a node whose task output, event or answer is masked (03/E-1285)."""
+
 REQUEST_PREFIX = "request-"
 """Start of the name of the ExternalEventDef of a request, whose content is an object with `id` and `content`."""
 

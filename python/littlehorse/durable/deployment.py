@@ -100,7 +100,7 @@ class _Registration(Workflow):
             raise
         if (code := self.compiled.code) is None:
             return create_workflow_spec(self, config, _CALL_SECONDS)
-        for text in shown_values(code.bundle, self.compiled.tasks):
+        for text in shown_values(code.bundle, self.compiled.tasks, self.compiled.children):
             self.warn(f"Workflow {self.name}: {text}")
         try:
             put = partial(put_with_code, bundle=code.bundle, config=config, timeout=_CALL_SECONDS)

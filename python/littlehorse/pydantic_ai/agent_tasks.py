@@ -7,7 +7,7 @@ import json
 import math
 import uuid
 from contextlib import suppress
-from copy import copy
+from copy import copy, deepcopy
 from dataclasses import dataclass
 from typing import Any
 
@@ -30,6 +30,7 @@ from littlehorse.pydantic_ai.run_changes import RunChanges
 from littlehorse.pydantic_ai.steps import JournalUnavailable, Steps, Suspended
 from littlehorse.utils import sendable
 from littlehorse.worker import WorkerContext
+from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES
 
@@ -74,11 +75,15 @@ class AgentTasks:
         try:
             await journal.load(earlier_tasks)
         except StepsMissing as error:
-            return {"conversation": history, "state": _state(earlier_tasks, failure=failure_of(error))}
+            return {
+                "conversation": _without_masked(history, context),
+                "state": _state(earlier_tasks, failure=failure_of(error)),
+            }
         await after_crash(journal, self._settings.options)
         loop = LoopPass(self._settings, Steps(journal, context), Decisions(decisions), history)
         outcome = {} if journal.failure else await loop.run(prompt, deps.get("value"))
-        return {"conversation": loop.conversation(), "state": _state(journal.tasks, failure=journal.failure, **outcome)}
+        conversation = _without_masked(loop.conversation(), context)
+        return {"conversation": conversation, "state": _state(journal.tasks, failure=journal.failure, **outcome)}
 
     async def report_failure(self, failure: dict[str, Any], context: WorkerContext) -> None:
         """Fails like the exception of `failure_of`, but succeeds after a rescue, so that the loop continues.
@@ -181,6 +186,20 @@ class LoopPass:
     def _fits(self, size: int) -> bool:
         """The server stores the inputs of a task together with its result."""
         return self._history_size + size <= STORED_VALUE_MAX_BYTES - _STATE_BYTES_MAX
+
+
+def _without_masked(conversation: dict[str, Any], context: WorkerContext) -> dict[str, Any]:
+    """Removes the masked inputs from the messages of a conversation, which every reader of the run sees."""
+    masked = MaskedTexts(context._scheduled_task.variables)
+    if masked.texts == []:
+        return conversation
+    conversation = deepcopy(conversation)
+    for message in conversation.get("messages", ()):
+        for part in (message, *message.get("parts", ())):
+            part.update(
+                {key: masked.mask_data(part[key]) for key in ("content", "args", "instructions") if key in part}
+            )
+    return conversation
 
 
 def _state(tasks: list[Any], **fields: Any) -> dict[str, Any]:

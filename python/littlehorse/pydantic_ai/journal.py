@@ -28,9 +28,11 @@ from littlehorse.model import (
     TaskRunId,
     VariableValue,
 )
+from littlehorse.model.task_run_pb2 import VarNameAndVal
 from littlehorse.text.run_ids import run_id_of, run_name
 from littlehorse.utils import sendable
 from littlehorse.worker import WorkerContext
+from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES, is_refused_for_its_size, truncate_text
 
@@ -45,6 +47,9 @@ RESEND_SECONDS = 0.2
 
 _RUN_SUFFIX_LENGTH = 17
 """A hyphen and the digest of the run, in the guid of a task."""
+
+_PROMPT = json.dumps("\0prompt")
+"""Stands for a masked prompt in checkpoints, which every reader of the run sees."""
 
 
 class TaskCheckpoints(TypedDict):
@@ -76,6 +81,9 @@ class Journal:
     def __init__(self, context: WorkerContext) -> None:
         self._context = context
         self._client = context._client
+        self._masked = MaskedTexts(context._scheduled_task.variables)
+        prompt = next(iter(context._scheduled_task.variables), VarNameAndVal())
+        self._prompt, self._is_prompt_masked = json.dumps(prompt.value.str, ensure_ascii=False), prompt.masked
         self._notes: list[Entry] = []
         self._writing = asyncio.Lock()
         self.tasks: list[TaskCheckpoints] = []
@@ -121,7 +129,8 @@ class Journal:
             text = json.dumps([*notes, *entries], ensure_ascii=False, separators=(",", ":"))
             if sendable(text) != text:
                 text = json.dumps([*notes, *entries], separators=(",", ":"))
-            await self._put(text, truncate_text(sendable(log), settings.LOG_MAX_BYTES))
+            stored = text.replace(self._prompt, _PROMPT) if self._is_prompt_masked else text
+            await self._put(stored, truncate_text(self._masked.mask(sendable(log)), settings.LOG_MAX_BYTES))
             self.size += len(text.encode())
             for entry in entries:
                 self._apply(entry)
@@ -166,7 +175,7 @@ class Journal:
                 raise
             for checkpoint in found:
                 self.size += checkpoint.value.ByteSize()
-                for entry in json.loads(checkpoint.value.str):
+                for entry in json.loads(checkpoint.value.str.replace(_PROMPT, self._prompt)):
                     self._apply(entry)
 
     def _apply(self, entry: Entry) -> None:

@@ -52,7 +52,7 @@ class StepContext(WorkerContext):
         if (record := self._steps.journal.records.get(key)) is not None:
             value = VariableValue.FromString(bytes.fromhex(record["value"]))
             return from_typed_value(value, _return_annotation(callable))
-        context = CheckpointContext()
+        context = CheckpointContext(self._scheduled_task.variables)
         result = callable(context)
         if inspect.isawaitable(result):
             result = await result

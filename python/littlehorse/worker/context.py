@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, get_type_hints
 
@@ -12,11 +12,12 @@ import grpc
 import littlehorse.worker as settings  # read at use, so that tests can patch them
 from littlehorse.model.object_id_pb2 import CheckpointId, NodeRunId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import PutCheckpointRequest, PutCheckpointResponse, ScheduledTask
+from littlehorse.model.task_run_pb2 import VarNameAndVal
 from littlehorse.model.type_definition_pb2 import TypeDefinition
-from littlehorse.utils import sendable
 from littlehorse.values.converter.type_hints import from_typed_value, to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
-from littlehorse.worker.reports import ReportTooLarge, is_refused_for_its_size, truncate_text
+from littlehorse.worker.calling.task_log import TaskLog
+from littlehorse.worker.reports import ReportTooLarge, is_refused_for_its_size
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
@@ -33,16 +34,13 @@ def _return_annotation(function: Callable[..., Any]) -> Any:
 class _Log:
     """Collects log lines, which are sent to the server with a report or a checkpoint."""
 
-    def __init__(self) -> None:
-        self._entries: list[str] = []
-
-    def _add(self, entry: Any) -> None:
-        self._entries.append(sendable(f"[{datetime.now()}] {entry}"))
+    def __init__(self, inputs: Iterable[VarNameAndVal] = ()) -> None:
+        self._log = TaskLog(inputs)
 
     @property
     def log_output(self) -> str:
-        """All lines so far."""
-        return "\n".join(self._entries)
+        """The lines so far, without the middle of a long log."""
+        return self._log.text(settings.LOG_MAX_BYTES)
 
 
 class CheckpointContext(_Log):
@@ -50,7 +48,7 @@ class CheckpointContext(_Log):
 
     def log(self, obj: Any) -> None:
         """Adds a line that begins with the local time."""
-        self._add(obj)
+        self._log.add(obj)
 
 
 class WorkerContext(_Log):
@@ -63,7 +61,7 @@ class WorkerContext(_Log):
     def __init__(
         self, scheduled_task: ScheduledTask, client: LittleHorseAsyncStub, attempt: RunningAttempt | None = None
     ) -> None:
-        super().__init__()
+        super().__init__(scheduled_task.variables)
         self._attempt = RunningAttempt(scheduled_task) if attempt is None else attempt
         self._scheduled_task = scheduled_task
         self._client = client
@@ -71,7 +69,7 @@ class WorkerContext(_Log):
 
     def log(self, entry: Any) -> None:
         """Adds a line that begins with the local time."""
-        self._add(entry)
+        self._log.add(entry)
 
     def stream(self, value: Any = None, *, fraction: float | None = None) -> None:
         """Shows a value to the followers of the run, such as the next words of an answer. Returns at once.
@@ -192,7 +190,7 @@ class WorkerContext(_Log):
             self._checkpoints += 1
             return from_typed_value(checkpoint.value, _return_annotation(callable))
 
-        context = CheckpointContext()
+        context = CheckpointContext(self._scheduled_task.variables)
         result = callable(context)
         if inspect.isawaitable(result):
             result = await result
@@ -200,7 +198,7 @@ class WorkerContext(_Log):
             task_run_id=self.task_run_id,
             task_attempt=self.attempt_number,
             value=to_typed_value(result, TypeDefinition()),
-            logs=truncate_text(context.log_output, settings.LOG_MAX_BYTES),
+            logs=context.log_output,
         )
         size = request.ByteSize()
         try:

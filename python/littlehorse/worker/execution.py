@@ -26,8 +26,10 @@ from littlehorse.utils import sendable
 from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute
-from littlehorse.worker.calling.exception_details import describe, without_native_values
+from littlehorse.worker.calling.exception_details import describe, masked_details
+from littlehorse.worker.calling.masked_texts import MaskedTexts
 from littlehorse.worker.calling.processes import RemoteTraceback
+from littlehorse.worker.calling.task_log import current_log
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.failover import UNREACHABLE_CODES
 from littlehorse.worker.reports import (
@@ -63,13 +65,17 @@ async def run_task(
     ):
         return returned
     context = WorkerContext(scheduled_task, client, attempt)
+    log = context._log
+    if task.log_level is not None:
+        log.level, log.package = task.log_level, task.package
+        current_log.set(log)
     if headers := task_headers(scheduled_task):
         with continue_trace(headers):
             report = await _execute(task, attempt, context, threads)
     else:
         report = await _execute(task, attempt, context, threads)
-    if log := context.log_output:
-        report.log_output.str = truncate_text(log, text_limit(settings.LOG_MAX_BYTES, scheduled_task.attempt_number))
+    if not log.is_empty:
+        report.log_output.str = log.text(text_limit(settings.LOG_MAX_BYTES, scheduled_task.attempt_number))
     report.total_checkpoints = context.checkpoints
     return report
 
@@ -87,7 +93,7 @@ async def run_activation(attempt: RunningAttempt, host: ActivationHost) -> Repor
         text = truncate_text(sendable(str(error)), text_limit(settings.ERROR_MAX_BYTES, scheduled_task.attempt_number))
         set_error(report, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, text)
     except Exception:  # every error must be reported
-        return _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR)
+        return _failure(scheduled_task, TaskStatus.TASK_FAILED, LHErrorType.TASK_ERROR, has_inputs=False)
     return report
 
 
@@ -141,7 +147,8 @@ def _with_details(task: ScheduledTask, report: ReportTaskRun, error: BaseExcepti
     """Adds the classes, the text and the attributes of an exception, in a field that other servers ignore."""
     cause = error.__cause__
     details = cause.details if isinstance(cause, RemoteTraceback) else describe(error)
-    report.MergeFromString(without_native_values(details) if any(it.masked for it in task.variables) else details)
+    masked = MaskedTexts(task.variables)
+    report.MergeFromString(details if masked.texts == [] else masked_details(details, masked))
     return report
 
 
@@ -151,7 +158,7 @@ def _report_exception(scheduled_task: ScheduledTask, exception: BusinessExceptio
     try:
         content = to_typed_value(exception.content, _ANY_TYPE)
         name, message = sendable(str(exception.exception_name)), sendable(str(exception.message))
-        message = truncate_text(message, settings.ERROR_MAX_BYTES)
+        message = truncate_text(MaskedTexts(scheduled_task.variables).mask(message), settings.ERROR_MAX_BYTES)
         report.exception.CopyFrom(LHTaskException(name=name, message=message, content=content))
     except Exception:  # conversions execute code of the function's author
         return _failure(scheduled_task, TaskStatus.TASK_OUTPUT_SERDE_ERROR, LHErrorType.VAR_SUB_ERROR)
@@ -159,25 +166,29 @@ def _report_exception(scheduled_task: ScheduledTask, exception: BusinessExceptio
     return report
 
 
-def _format_traceback(attempt_number: int) -> str:
+def _format_traceback() -> str:
     """Formats the exception that is being handled, for a report and the log.
 
     The traceback begins at the task function. Its callers are irrelevant to the author of the task.
     """
     kind, error, frames = sys.exc_info()
     if error is not None and isinstance(error.__cause__, RemoteTraceback):
-        return truncate_text(sendable(str(error.__cause__)), text_limit(settings.ERROR_MAX_BYTES, attempt_number))
+        return sendable(str(error.__cause__))
     while frames is not None and frames.tb_frame.f_code.co_filename.startswith(_CALLERS):
         frames = frames.tb_next
     lines = traceback.format_exception(kind, error, frames or sys.exc_info()[2])
-    return truncate_text(sendable("".join(lines)), text_limit(settings.ERROR_MAX_BYTES, attempt_number))
+    return sendable("".join(lines))
 
 
-def _failure(scheduled_task: ScheduledTask, status: TaskStatus, error_type: LHErrorType) -> ReportTaskRun:
-    """Reports the exception that is being handled as a technical error."""
-    report, text = new_report(scheduled_task), _format_traceback(scheduled_task.attempt_number)
-    _log.about(scheduled_task).error("%s\n%s", TaskStatus.Name(status), text)
-    set_error(report, status, error_type, text)
+def _failure(
+    scheduled_task: ScheduledTask, status: TaskStatus, error_type: LHErrorType, *, has_inputs: bool = True
+) -> ReportTaskRun:
+    """Reports the exception that is being handled as a technical error. An activation has no inputs to mask."""
+    report, text = new_report(scheduled_task), _format_traceback()
+    masked = MaskedTexts(scheduled_task.variables if has_inputs else ())
+    limit = text_limit(settings.ERROR_MAX_BYTES, scheduled_task.attempt_number)
+    _log.about(scheduled_task).error("%s\n%s", TaskStatus.Name(status), truncate_text(text, limit))
+    set_error(report, status, error_type, truncate_text(masked.mask(text), limit))
     return report
 
 

@@ -23,6 +23,7 @@ from littlehorse.worker.calling.activations import ActivationFunction
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.task_function import TaskFunction
+from littlehorse.worker.calling.task_log import collect_records
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_arguments import TaskArguments
 from littlehorse.worker.task_definition import (
@@ -53,8 +54,14 @@ class LHTask:
         task_def: TaskDef,
         hooks: Sequence[Hook] = (),
         processes: ProcessPool | None = None,
+        log_level: int | None = None,
     ) -> None:
         self.task_def = task_def
+        self.log_level = log_level
+        """The lowest level of the function's records that are stored with its attempts; None if none is."""
+        self.package = str(getattr(callable, "__module__", "")).partition(".")[0]
+        if log_level is not None:
+            collect_records()
         self.workflow = ""
         """The workflow whose built-in steps it executes; empty if it takes every task of its TaskDef."""
         signature = resolved_signature(callable)

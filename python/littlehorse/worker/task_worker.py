@@ -45,6 +45,7 @@ class LHTaskWorker:
         self._callable = callable
         self._task_def_name = task_def_name
         self._config = config
+        self._log_level = config.task_log_level
         self._log = Log("worker", former="LHTaskWorker").of(task_def_name)
         self._liveness = LHLivenessController()
         self.problem = ""
@@ -115,7 +116,7 @@ class LHTaskWorker:
         self.problem = problem
 
     def _create_task(self, task_def: TaskDef) -> LHTask:
-        return LHTask(self._callable, task_def)
+        return LHTask(self._callable, task_def, log_level=self._log_level)
 
     def _drain_seconds(self) -> float:
         return settings.DRAIN_TIMEOUT_SECONDS

@@ -59,6 +59,12 @@ pub const REPLYING: &str = "@replying";
 /// Marks a RUN_CHILD_WF node at which the run itself continues as new (03/E-1165).
 pub const RENEWING: &str = "@renewing";
 
+/// Marks a node whose task output, event or answer is masked (03/E-1285).
+pub const MASKED: &str = "@masked";
+
+/// Start of the guid of an ExternalEvent that stores the reply to a request (03/E-1164).
+pub const REPLY_PREFIX: &str = "reply_";
+
 /// Returns whether activations decide what the runs of a WfSpec do (03/E-1101).
 pub fn is_resumable(wf_spec: &pb::WfSpec) -> bool {
     let entrypoint = wf_spec.thread_specs.get(&wf_spec.entrypoint_thread_name);
@@ -83,7 +89,7 @@ fn mark_of(handler: &pb::FailureHandlerDef) -> Option<&str> {
 
 /// Returns whether a handler only marks its node, and handles no failure.
 pub fn is_mark(handler: &pb::FailureHandlerDef) -> bool {
-    let marks = [EXCLUSIVE, AWAITED, GUARDED, REPEATED, DETACHED, SENDING, REPLYING, RENEWING];
+    let marks = [EXCLUSIVE, AWAITED, GUARDED, REPEATED, DETACHED, SENDING, REPLYING, RENEWING, MASKED];
     mark_of(handler).is_some_and(|name| marks.contains(&name))
 }
 

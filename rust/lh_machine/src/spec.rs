@@ -31,6 +31,8 @@ pub struct CompiledWfSpec {
     pub indexed_variables: BTreeMap<String, pb::ThreadVarDef>,
     /// Names of the events that its nodes await with a correlation key.
     pub keyed_events: BTreeSet<String>,
+    /// Names of the events that its nodes mask (03/E-1286).
+    pub masked_events: BTreeSet<String>,
     /// Whether a ThreadSpec has its completed threads archived after some time.
     pub archives_threads: bool,
     /// Access level of each variable, by name.
@@ -74,6 +76,16 @@ fn keyed_events(wf_spec: &pb::WfSpec) -> BTreeSet<String> {
     definitions.map(|id| id.name.clone()).collect()
 }
 
+fn masked_events(wf_spec: &pb::WfSpec) -> BTreeSet<String> {
+    let nodes = wf_spec.thread_specs.values().flat_map(|thread| thread.nodes.values());
+    let masked = nodes.filter(|node| extensions::has_mark(node, extensions::MASKED));
+    let names = masked.filter_map(|node| match &node.node {
+        Some(pb::node::Node::ExternalEvent(waiting)) => Some(waiting.external_event_def_id.as_ref()?.name.clone()),
+        _ => None,
+    });
+    names.collect()
+}
+
 impl CompiledWfSpec {
     /// Derives the data of a stored WfSpec.
     pub fn new(uid: u64, wf_spec: pb::WfSpec) -> Self {
@@ -93,6 +105,7 @@ impl CompiledWfSpec {
         }
         let unsupported_feature = unsupported_feature(&wf_spec);
         let keyed_events = keyed_events(&wf_spec);
+        let masked_events = masked_events(&wf_spec);
         let archives_threads = wf_spec.thread_specs.values().any(|thread| thread.retention_policy.is_some());
         let nodes = wf_spec.thread_specs.values().flat_map(|thread| thread.nodes.values());
         let uses_user_tasks = nodes.into_iter().any(|node| matches!(node.node, Some(pb::node::Node::UserTask(_))));
@@ -114,6 +127,7 @@ impl CompiledWfSpec {
             variable_types,
             indexed_variables,
             keyed_events,
+            masked_events,
             archives_threads,
             access_levels,
             inherits_variables,

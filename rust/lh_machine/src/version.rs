@@ -365,6 +365,12 @@ impl MachineVersion {
         self.0 >= 12
     }
 
+    /// Returns whether a masked output is also masked in the log and the error of its attempt. Before version 12, only
+    /// inputs were (01/MSK-5).
+    pub fn masks_output_in_reports(self) -> bool {
+        self.0 >= 12
+    }
+
     /// Returns whether a tree of runs can be 80 deep. Before version 12, it could be 64 deep (03/E-1166).
     pub fn nests_deeper(self) -> bool {
         self.0 >= 12

@@ -11,7 +11,7 @@ import json
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, replace
 
-from littlehorse.durable import emit, on, receive, task, until, workflow
+from littlehorse.durable import ask, emit, on, task, until, workflow
 
 SECRET = "sesame9"
 """Shorter than the texts that a run recognises anywhere."""
@@ -269,18 +269,40 @@ async def announcing(secret: str, plain: str) -> None:
     await emit("second", shout(secret) + await token())
 
 
-@workflow(masked=["code", "pin"])
-async def receiving() -> None:
-    pin = ""
+@workflow(masked="code")
+async def delegating() -> None:
+    code = await echo("text", "shown")
+    await look("hidden", code)
 
-    @on("pin")
-    def take(text: str) -> None:
-        nonlocal pin
-        pin = text
 
-    label = await receive("label", str)
-    code = await receive("code", str)
-    await look(label, code + pin)
+@dataclass
+class Verdict:
+    pin: str
+    reason: str
+
+
+@workflow(masked="hidden_pin")
+async def deciding() -> str:
+    hidden_form = await ask(Verdict, group="clerks")
+    hidden_pin = hidden_form.pin
+    await look("hidden", hidden_pin)
+    await look("hidden", str(hidden_form))
+    return hidden_form.reason
+
+
+async def repeat(text: str) -> str:
+    return text
+
+
+async def count_addresses(size: int) -> int:
+    found = [{"email": f"ann{0}@example.com", "number": number} for number in range(size)]
+    await look("shown", "nothing")
+    return len(found)
+
+
+@workflow
+async def remembering(size: int) -> int:
+    return await count_addresses(size)
 
 
 MEMORY: list[str] = []

@@ -1,26 +1,37 @@
 """What derives from a masked value is masked, and nothing else is (03/E-1136, E-1137)."""
 
+import json
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
+from littlehorse.cli.main import main
 from littlehorse.client import Client, MaskedValue, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
-from littlehorse.durable import deploy
-from littlehorse.model import ListNodeRunsRequest, ListTaskRunsRequest, ListVariablesRequest, WfRunId
+from littlehorse.durable import deploy, task, workflow
+from littlehorse.model import (
+    GetLatestWfSpecRequest,
+    ListNodeRunsRequest,
+    ListTaskRunsRequest,
+    ListVariablesRequest,
+    TaskDefId,
+    WfRunId,
+)
 from littlehorse.testing import Server
 from tests.durable.activation import masked_programs as programs
 from tests.durable.activation.masked_programs import SECRET
 from tests.durable.background_workers import served
+from tests.support.driver import eventually
 
 PROGRAMS = [*programs.RELEASED, programs.classes, programs.closures]
 
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    others = programs.failing, programs.logging_handler, programs.through_the_worker
+    others = [programs.failing, programs.logging_handler, programs.through_the_worker]
+    others += [programs.deciding, programs.remembering]
     with served(lh_server_of_session, *PROGRAMS, *others) as client:
         yield client
 
@@ -101,10 +112,41 @@ def test_a_deployment_warns_of_a_masked_value_in_an_event(client: Client, caplog
     ]
 
 
-def test_a_deployment_warns_of_an_event_that_fills_a_masked_variable(
+def test_a_deployment_warns_of_a_child_that_shows_a_masked_variable(
     client: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
     """01/MSK-3."""
-    deploy(programs.receiving)
-    found = [it.partition("masked variable ")[2].partition(" of step")[0] for it in caplog.messages]
-    assert sorted(found) == ["code is shown in the event", "pin is shown in the event"]
+    deploy(programs.delegating)
+    assert 'give echo the option masked="return"' in caplog.text
+
+
+def test_a_result_that_is_only_computed_from_a_masked_source_stays_readable(client: Client) -> None:
+    """03/E-1285, E-1287."""
+    run = client.start(programs.deciding)
+    [form] = eventually(lambda: list(run.user_tasks()), "the user task exists")
+    form.save("ann", {"pin": SECRET})
+    assert form.answers == {}
+    form.complete("ann", {"pin": SECRET, "reason": "the papers are in order"})
+    assert form.answers == {"pin": "*****", "reason": "*****"}
+    assert run.result(timeout=30) == "the papers are in order"
+    check_reads(WfRunId(id=run.id))
+
+
+def test_deployed_parameters_can_become_masked(client: Client) -> None:
+    """02/TD-5, V-6: a workflow can also lose a mask, and a task keeps it for the programs that rely on it."""
+    for masked in ([], ["text", "return"], []):
+        deploy(task(name="late", masked=masked)(programs.shout), workflow(masked=masked)(programs.repeat))
+        declared = LHConfig().stub().GetLatestWfSpec(GetLatestWfSpecRequest(name="repeat"))
+        assert declared.thread_specs["entrypoint"].variable_defs[0].var_def.type_def.masked == bool(masked)
+    task_def = LHConfig().stub().GetTaskDef(TaskDefId(name="late"))
+    assert (task_def.input_vars[0].type_def.masked, task_def.return_type.return_type.masked) == (True, True)
+
+
+def test_an_erasure_searches_the_stored_objects(client: Client, capsys: pytest.CaptureFixture[str]) -> None:
+    """07/T-11: in small and in compressed rows, by name or as a mention."""
+    runs = {size: client.start(programs.remembering, size) for size in (1, 2_000)}
+    assert [run.result(timeout=30) for run in runs.values()] == [1, 2_000]
+    for where, key in (("email=ann0@example.com", "wf_runs"), ("mail=ann0@example.com", "mentions")):
+        assert main(["erase", "--where", where, "--dry-run", "--output", "json"]) == 0
+        found = json.dumps(json.loads(capsys.readouterr().out)[key])
+        assert all(run.id in found for run in runs.values())

@@ -12,6 +12,7 @@ from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_user_task_run_id, parse_value, time_text
 from littlehorse.cli.parser import Assignments
+from littlehorse.client.forms import has_answers
 from littlehorse.model import (
     CANCELLED,
     DONE,
@@ -126,7 +127,7 @@ def complete(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         name = "/".join(arguments.id)
         raise CliError(f"User task {name} was cancelled, so the server did not accept this answer.")
     # Another user may have completed the task between two of these calls.
-    has_mine = current.user_id == arguments.user and all(current.results.get(name) == results[name] for name in results)
+    has_mine = current.user_id == arguments.user and has_answers(current, results)
     is_accepted = previous.status != DONE and has_mine
     return _result(current, "" if is_accepted else _too_late(current))
 

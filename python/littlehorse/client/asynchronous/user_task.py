@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import Conflict, NotFound
-from littlehorse.client.forms import OPEN, Field, UserTaskStatus, answers_for, field_of
+from littlehorse.client.forms import OPEN, Field, UserTaskStatus, answers_for, field_of, has_answers
 from littlehorse.client.values import moment, read
 from littlehorse.model import (
     AssignUserTaskRunRequest,
@@ -129,7 +129,7 @@ class AsyncUserTask:
         self._update(current)
         if self.status == "CANCELLED":
             raise Conflict(f"User task {self.id} was cancelled: the server did not accept the answers")
-        if current.user_id != user or any(current.results.get(name) != value for name, value in results.items()):
+        if current.user_id != user or not has_answers(current, results):
             raise Conflict(
                 f"User task {self.id} had already been completed by {current.user_id}: the server did not accept the "
                 "answers"

@@ -16,7 +16,7 @@ from typing import Any
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.durable.activation.bundle import Bundle
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.machine.operations import ASK, EMIT, HANDLE, RECEIVE, SEND
+from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, SEND
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.options import RESULT
 from littlehorse.durable.state import tracebacks
@@ -33,7 +33,6 @@ _EVERYTHING = "*"
 """The source of a masked value whose place is unknown."""
 
 _READ = {EMIT: "the event", SEND: "the event", ASK: "the user task"}
-_ARRIVING = {RECEIVE: "the event", HANDLE: "the event", ASK: "the user task"}
 
 _TEXTS_MAX = 32
 """Number of masked texts that a run recognises. Each takes a pass over each value."""
@@ -112,10 +111,10 @@ class Masks:
             return
         nodes = self._program.facts["nodes"]
         node = next((name for name, it in nodes.items() if outcome.node_name in (name, it["awaited"])), None)
-        if outcome.kind == OperationOutcome.FINISHED:
-            self._add_texts(outcome.value)
         prefix = "" if outcome.kind == OperationOutcome.FINISHED else "!"
         sources = self._flows["unnamed"] if node is None else [self._source_of(node)]
+        if not prefix and not set(sources) & set(self._flows.get("partly_masked", ())):
+            self._add_texts(outcome.value)
         self._add(*(prefix + it if it in self._flows["arguments"] else _EVERYTHING for it in sources))
 
     def _source_of(self, node: str) -> str:
@@ -172,9 +171,10 @@ class Masks:
         return bool(vars(error).get(MASKED_FAILURE)) or self._hides(() if is_plain else sources, said)
 
 
-def shown_values(bundle: Bundle, tasks: Iterable[Any]) -> Iterator[str]:
+def shown_values(bundle: Bundle, tasks: Iterable[Any], children: Iterable[Any]) -> Iterator[str]:
     """Describes each place at which a value that is declared as masked is in what people read (01/MSK-3)."""
     results = {task.name for task in tasks if RESULT in task.options.masked}
+    showing = {child.name for child in children if RESULT not in child.options.masked}
     for name, node in bundle.code["nodes"].items():
         calls = bundle.lines["flows"]["arguments"].get(f"#{node['place']}", {}) if node["kind"] in _READ else {}
         for source in sorted({it for call in calls.values() for sources in call.values() for it in sources}):
@@ -182,10 +182,10 @@ def shown_values(bundle: Bundle, tasks: Iterable[Any]) -> Iterator[str]:
             if task in results if is_result else source in bundle.code["masked"]:
                 origin = f"result of task {task}" if is_result else f"variable {source}"
                 yield f"the value of the masked {origin} is shown in {_READ[node['kind']]} of step {name}"
-        for variable in bundle.code["masked"] if node["kind"] in _ARRIVING else ():
-            if f"#{node['place']}" in bundle.lines["flows"]["variables"].get(variable, ()):
-                origin = f"{_ARRIVING[node['kind']]} of step {name}"
-                yield f"the value of the masked variable {variable} is shown in {origin}, from which it comes"
+        for variable in bundle.code["masked"] if node["kind"] == CHILD and node["target"] in showing else ():
+            if f"{node['target']}#{node['place']}" in bundle.lines["flows"]["variables"].get(variable, ()):
+                advice = f'give {node["target"]} the option masked="return"'
+                yield f"the value of the masked variable {variable} is shown in the child run of step {name}: {advice}"
 
 
 def _without_masked_text(record: logging.LogRecord) -> bool:

@@ -7,6 +7,7 @@
 | `places.py` | finds the calls and awaits that become nodes |
 | `flow.py` | finds which of them can follow which, for the diagram |
 | `derivation.py`, `derived_calls.py`, `library_effects.py` | find which values derive from which, for masks |
+| `masked_sources.py` | masks the operations from which masked variables derive |
 | `lowering/` | rewrites coroutines and generators into blocks |
 | `graph.py`, `interfaces.py`, `source_map.py` | build the WfSpec with its interfaces and source |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
@@ -43,6 +44,7 @@ from littlehorse.durable.compiler.interfaces import (
 )
 from littlehorse.durable.compiler.lowering.assembly import Lowering
 from littlehorse.durable.compiler.lowering.blocks import Blocks
+from littlehorse.durable.compiler.masked_sources import MaskedSources
 from littlehorse.durable.compiler.names import UNKNOWN, local_names, own_nodes
 from littlehorse.durable.compiler.places import Place, Places
 from littlehorse.durable.compiler.refusal import CompileError, Location
@@ -94,10 +96,14 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
     graph = Graph(definition, places.all, interfaces)
     freezer.refusals.check()
     declared = dict(annotations)
-    facts["shortcuts"] = {} if is_wrapped else shortcuts.add_to(graph, facts["variables"], annotations)
+    flows = derivation.data()
+    masked_sources = MaskedSources(graph, definition, flows, derivation.returned_sources())
+    has_no_shortcuts = is_wrapped or masked_sources.spares_result
+    facts["shortcuts"] = {} if has_no_shortcuts else shortcuts.add_to(graph, facts["variables"], annotations)
     facts["types"] |= _types(freezer, {name: it for name, it in annotations.items() if declared.get(name) is not it})
     _declare_variables(definition, graph, interfaces, facts["variables"], annotations | guessed, location)
     freezer.refusals.check()
+    masked_sources.mark_nodes()
     graph.draw(flow)
     typed = {name: stated[name] for name in facts["variables"] if name in stated and name not in given}
     set_schemas(graph.request, interfaces.schemas(definition, typed))
@@ -107,7 +113,7 @@ def compile_workflow(definition: WorkflowDefinition[..., Any]) -> CompiledWorkfl
     mark_returns(main.tree)
     facts["external"] = sorted(it.name for it in freezer.definitions.values() if getattr(it, "is_external", False))
     bundle = Bundling(freezer, sites).bundle(graph, facts)
-    bundle.lines["flows"] = derivation.data()
+    bundle.lines["flows"] = flows
     graph.finish(bundle.code_digest, bundle.data_digest)
     own = OwnCode(
         bundle, shared, {it.name: it.variable for it in freezer.units if it.variable and freezer.is_live(it.name)}

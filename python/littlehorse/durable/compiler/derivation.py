@@ -87,6 +87,13 @@ class Derivation(Calls):
             "unnamed": sorted(self._unnamed),
         }
 
+    def returned_sources(self) -> set[str]:
+        """Returns the sources that the result is or contains, as opposed to those that it is computed from."""
+        held: Value = set()
+        while more := (self._result | parts_of(held)) - held:
+            held |= more
+        return {each.source for each in held}
+
     def _add_methods(self, tree: ast.ClassDef, unit: Unit, owner: type | None, outer: Call | None = None) -> None:
         for node in tree.body:
             if isinstance(node, ast.ClassDef):

@@ -22,6 +22,7 @@ from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.record_pb2 import SpecRecord
 from littlehorse.server.search.equal_scalars import equal_scalars
 from littlehorse.server.search.run_index import Index, RunIndex, decode
+from littlehorse.server.search.spellings import Spellings
 from littlehorse.shard.intersect import Source
 from littlehorse.shard.scan import FORMAT, LAST_ID, FoundEntry, Position, TimeRange
 
@@ -44,8 +45,17 @@ class VariableFilters:
     """
 
     def __init__(
-        self, keys: KeyLayout, index: RunIndex, wf_spec: WfSpec, filters: list[VariableMatch], times: TimeRange
+        self,
+        keys: KeyLayout,
+        index: RunIndex,
+        wf_spec: WfSpec,
+        filters: list[VariableMatch],
+        times: TimeRange,
+        *,
+        with_names: bool,
     ) -> None:
+        """`with_names` as for `Spellings`."""
+        self._spellings = [Spellings(wf_spec, it.var_name, it.value, with_names=with_names) for it in filters]
         self._keys = keys
         self._index = index
         self._name = wf_spec.id.name
@@ -65,9 +75,8 @@ class VariableFilters:
 
     def source(self, shard: int, match: VariableMatch, *, newest_first: bool) -> Source:
         """Returns the entries of an indexed filter, at the positions of their WfRuns."""
-        prefixes = [
-            self._index.prefix(Index.VARIABLE, self._name, match.var_name, text) for text in self._texts_of(match)
-        ]
+        texts = {*self._texts_of(match), *self._spellings_of(match).index_texts(self._index, shard)}
+        prefixes = [self._index.prefix(Index.VARIABLE, self._name, match.var_name, text) for text in sorted(texts)]
         ending = f"/{ENTRYPOINT_THREAD}/{match.var_name}".encode()
 
         def read_from(start: Position) -> Iterator[FoundEntry]:
@@ -96,13 +105,16 @@ class VariableFilters:
                 value = self._inherited_value(shard, wf_run_id, match.var_name)
             else:
                 value = self._value_in(record, match.var_name)
-            if value is None or not _is_equal(value, match.value):
+            if value is None or not (_is_equal(value, match.value) or self._spellings_of(match).has(value)):
                 return False
         return True
 
     def has_masked(self, shard: int, wf_run_id: WfRunId, names: Collection[str]) -> bool:
         """Returns whether one of these variables is masked in the run, or in the ancestor that it inherits from."""
         return any(self._is_masked(shard, wf_run_id, name) for name in names)
+
+    def _spellings_of(self, match: VariableMatch) -> Spellings:
+        return self._spellings[self._filters.index(match)]
 
     def _is_masked(self, shard: int, wf_run_id: WfRunId, name: str) -> bool:
         record = self._index.run_record(shard, wf_run_id)

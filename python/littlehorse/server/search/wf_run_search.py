@@ -54,7 +54,7 @@ def _list_page(services: DataServices, call: Call, request: SearchWfRunRequest, 
     with open_index(services, call.tenant, is_exact=False) as index:
         compared = {match.var_name for match in request.variable_filters}
         hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
-        search = WfRunSearch(services, call, request, wf_spec, index, hidden)
+        search = WfRunSearch(services, call, request, wf_spec, index, hidden, with_names=True)
         found = {}
         examined = 0
         next_bookmark: bytes | None = None
@@ -96,8 +96,10 @@ class WfRunSearch:
         wf_spec: WfSpec | None,
         index: RunIndex,
         hidden: Collection[str] = (),
+        *,
+        with_names: bool = False,
     ) -> None:
-        """`hidden` are variables that do not match in runs in which they are masked."""
+        """`hidden` variables do not match in runs in which they are masked. See `Spellings` for `with_names`."""
         self._hidden = hidden
         self._services = services
         self._call = call
@@ -115,7 +117,7 @@ class WfRunSearch:
         self._filters = None
         self._indexed: dict[int, list[VariableMatch]] = {shard: [] for shard in index.shards}
         if wf_spec is not None and filters:
-            self._filters = VariableFilters(services.keys, index, wf_spec, filters, self._times)
+            self._filters = VariableFilters(services.keys, index, wf_spec, filters, self._times, with_names=with_names)
             if not self._is_walk_of_tree:
                 self._indexed = {shard: self._filters.indexed(shard) for shard in index.shards}
         self._remaining = {

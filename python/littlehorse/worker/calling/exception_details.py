@@ -12,6 +12,7 @@ from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, TASK_FRAMES,
 from littlehorse.exceptions import LHTaskException
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.exception_data import MISSING, classes_of, exception_data, text_of
+from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
 from littlehorse.worker.reports import truncate_text
 
 _DETAILS_BYTES_MAX = 31 * 1024
@@ -47,8 +48,8 @@ def fields_of(
     return fields | {EXCEPTION_DATA: data} if data else fields
 
 
-def without_native_values(described: bytes) -> bytes:
-    """Removes bytes and times from a description, because the server cannot recognise masked inputs in these forms."""
+def masked_details(described: bytes, masked: MaskedTexts) -> bytes:
+    """Removes masked inputs from a description, and all bytes and times, in which they cannot be recognised."""
 
     def cleared(part: Any) -> Any:
         if isinstance(part, list):
@@ -57,8 +58,12 @@ def without_native_values(described: bytes) -> bytes:
 
     extension = ReportExtension.FromString(described)
     fields = json.loads(extension.exception.fields or "{}")
-    if EXCEPTION_DATA in fields:
-        extension.exception.fields = json.dumps(fields | {EXCEPTION_DATA: cleared(fields[EXCEPTION_DATA])})
+    if (data := fields.pop(EXCEPTION_DATA, None)) is not None and masked.texts is not None:
+        fields[EXCEPTION_DATA] = cleared(data)
+    extension.exception.fields = json.dumps(masked.mask_data(fields))
+    extension.exception.text = masked.mask(extension.exception.text)
+    if extension.ByteSize() > _DETAILS_BYTES_MAX:  # the mask is longer than a short value
+        extension.exception.fields, extension.exception.text = "{}", MASK
     return extension.SerializeToString()
 
 

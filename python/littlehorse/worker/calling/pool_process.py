@@ -1,7 +1,7 @@
 """Runs in a process of the pool, and executes the tasks that the worker sends through a pipe.
 
 For each task, the worker sends a request, and the process replies when it has imported the function. The worker then
-sends BEGIN or SKIP. After BEGIN, the process replies when the function has ended, and once more with the outcome.
+sends BEGIN or SKIP. After BEGIN, the process sends the log when the function has ended, and then the outcome.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
+import littlehorse.worker as settings
 from littlehorse.connection.trace_context import continue_trace, task_headers
 from littlehorse.exceptions import LHTaskException
 from littlehorse.logs import current_task
@@ -31,9 +32,12 @@ from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
 from littlehorse.worker.calling.hooks import Hook, call_with_hooks
+from littlehorse.worker.calling.task_log import TaskLog, collect_records, current_log
 
 BEGIN, SKIP = b"begin", b"skip"
 
+_NOTE_BYTES = 128
+"""Space for the note of a truncated log, so that the worker does not truncate that again."""
 _PR_SET_PDEATHSIG = 1
 _OWN_FOLDER = str(Path(__file__).parent)
 
@@ -56,11 +60,16 @@ for _kind in _MESSAGES.values():
 def pack_request(call: Callable[[], Any], hooks: Sequence[Hook], task: ScheduledTask) -> bytes:
     """Returns the request for a call. The inputs of the task are omitted, because `call` contains them."""
     ids = ScheduledTask(task_run_id=task.task_run_id, task_def_id=task.task_def_id, attempt_number=task.attempt_number)
-    return pickle.dumps(partial(_run, call, hooks, ids, task_headers(task)))
+    return pickle.dumps(partial(_run, call, hooks, ids, task_headers(task), current_log.get()))
 
 
-def _run(call: Callable[[], Any], hooks: Sequence[Hook], task: ScheduledTask, trace: dict[str, str]) -> Any:
+def _run(
+    call: Callable[[], Any], hooks: Sequence[Hook], task: ScheduledTask, trace: dict[str, str], log: TaskLog | None
+) -> Any:
     current_task.set(task)
+    if log is not None:
+        collect_records()
+        current_log.set(log)
     with continue_trace(trace), decimal.localcontext():
         return call_with_hooks(hooks, task, call)
 
@@ -86,7 +95,9 @@ def _serve_task(pipe: Connection) -> None:
     if pipe.recv_bytes() == SKIP:
         return
     result, failure = _outcome(call) if failure is None else (None, failure)
-    pipe.send_bytes(b"")
+    log = current_log.get()
+    current_log.set(None)
+    pipe.send_bytes(b"" if log is None else log.text(settings.LOG_MAX_BYTES - _NOTE_BYTES).encode())
     for stream in (sys.stdout, sys.stderr):  # the process ends by SIGKILL
         with contextlib.suppress(AttributeError, ValueError, OSError):  # it is missing or closed
             stream.flush()

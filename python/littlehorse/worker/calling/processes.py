@@ -27,6 +27,7 @@ from littlehorse.worker.attempt import AttemptCancelled, Cancellation, RunningAt
 from littlehorse.worker.calling import pool_process
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.task_function import is_coroutine_function
+from littlehorse.worker.calling.task_log import current_log
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import function_name, resolved_signature
 
@@ -147,7 +148,9 @@ class ProcessPool:
                 process.is_idle = True
                 raise
             process.send(pool_process.BEGIN)
-            process.receive(lambda: _must_kill(attempt))  # the function has ended
+            lines = process.receive(lambda: _must_kill(attempt))  # the function has ended
+            if lines and (log := current_log.get()) is not None:
+                log.add_lines(lines)
             outcome = process.receive()
             process.is_idle = True
         result, error, traceback, details = pickle.loads(outcome)

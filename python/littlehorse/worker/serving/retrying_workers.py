@@ -64,7 +64,7 @@ class RetryingWorker(LHTaskWorker):
         self._liveness.notify_worker_failure()  # until the first successful heartbeat
 
     def _create_task(self, task_def: TaskDef) -> LHTask:
-        task = LHTask(self._callable, task_def, self._hooks, self._processes)
+        task = LHTask(self._callable, task_def, self._hooks, self._processes, self._log_level)
         task.workflow = self._workflow
         return task
 

@@ -14,10 +14,10 @@ use crate::{
     node::task,
     pb::{self, WfRunVariableAccessLevel::PrivateVar, output_topic_record::Payload},
     read::{
-        events::{public_correlated_event, public_external_event},
+        events::{public_correlated_event, public_external_event, spec_of},
         public_variable, public_wf_run,
     },
-    run::{Run, TaskRunRef, events::workflow_event_def_name, task_run_ref},
+    run::{Run, TaskRunRef, events::workflow_event_def_name, scope::masking::public_user_task, task_run_ref},
     value::mask,
 };
 
@@ -94,7 +94,8 @@ fn record_node_run(
     if let Some(user_task_run) = &node.user_task_run
         && previous.and_then(|previous| previous.user_task_run.as_ref()) != Some(user_task_run)
     {
-        changes.add(root, now_ms, Payload::UserTaskRun((**user_task_run).clone()));
+        let task = public_user_task((**user_task_run).clone(), node.has_masked_answer);
+        changes.add(root, now_ms, Payload::UserTaskRun(task));
     }
 }
 
@@ -103,7 +104,9 @@ pub(super) fn mask_event(state: &State, tenant: &str, change: &mut Change) {
     let Some(Record::Execution(record)) = &mut change.record else { return };
     match &mut record.payload {
         Some(Payload::ExternalEvent(event)) => {
-            *event = public_external_event(&state.definitions, tenant, std::mem::take(event));
+            let id = event.id.as_ref().and_then(|id| id.wf_run_id.as_ref());
+            let spec = id.and_then(|id| state.record(&key::run(tenant, id))).and_then(spec_of);
+            *event = public_external_event(&state.definitions, tenant, spec, std::mem::take(event));
         }
         Some(Payload::CorrelatedEvent(event)) => {
             *event = public_correlated_event(&state.definitions, tenant, std::mem::take(event));

@@ -1,4 +1,4 @@
-//! Checks PutTaskDef (02 section 4). Only optional inputs of a TaskDef can be added, and defaults changed.
+//! Checks PutTaskDef (02 section 4). Only optional inputs and masks of a TaskDef can be added, and defaults changed.
 
 use super::{DefinitionLookup, Reason, literal, name, same, timestamp, types};
 use crate::rejection::RejectionCode;
@@ -73,6 +73,7 @@ fn with_pins_of(mut requested: pb::TaskDef, stored: &pb::TaskDef) -> pb::TaskDef
 /// Returns the stored TaskDef with the inputs and defaults that the request adds, or `None` if the two differ in more
 /// than defaults and optional inputs at the end (TD-5). Nothing is removed, so an older program can register again.
 fn merge(mut requested: pb::TaskDef, stored: &pb::TaskDef) -> Option<pb::TaskDef> {
+    let stored = &share_masks(&mut requested, stored.clone());
     let inputs = std::mem::take(&mut requested.input_vars);
     if required_inputs(&inputs) > stored.input_vars.len() || required_inputs(&stored.input_vars) > inputs.len() {
         return None;
@@ -92,6 +93,19 @@ fn merge(mut requested: pb::TaskDef, stored: &pb::TaskDef) -> Option<pb::TaskDef
         before.default_value = input.default_value.or(before.default_value.take());
     }
     Some(merged)
+}
+
+/// Masks each input and the result in both TaskDefs if one of them does, and returns the second one (TD-5).
+fn share_masks(requested: &mut pb::TaskDef, mut stored: pb::TaskDef) -> pb::TaskDef {
+    let inputs = requested.input_vars.iter_mut().zip(&mut stored.input_vars);
+    let inputs = inputs.filter_map(|(one, other)| one.type_def.as_mut().zip(other.type_def.as_mut()));
+    let results = requested.return_type.as_mut().zip(stored.return_type.as_mut());
+    let results = results.and_then(|(one, other)| one.return_type.as_mut().zip(other.return_type.as_mut()));
+    for (one, other) in inputs.chain(results) {
+        one.masked |= other.masked;
+        other.masked = one.masked;
+    }
+    stored
 }
 
 /// Returns how many inputs a TASK node must give: all but those at the end that have a default (TD-5).

@@ -8,7 +8,7 @@ use prost::Message;
 use super::thread::{self, Output};
 use super::view::{WfSpecView, declarations};
 use super::{DefinitionLookup, Reason};
-use crate::{pb, value};
+use crate::{extensions, pb, value};
 
 /// Returns the frozen variables of `spec` as the successor of `latest` (V-6), ordered by name.
 ///
@@ -28,7 +28,12 @@ pub(super) fn frozen(spec: &pb::WfSpec, latest: Option<&pb::WfSpec>) -> Result<V
             frozen.push(before.clone());
             continue;
         };
-        if !declared.iter().any(|other| is_equal_except_version(other, &expected)) {
+        // A Python workflow may add and remove masks (02/V-6).
+        let is_kept = |other: &pb::TypeDefinition| {
+            let masked = if extensions::is_resumable(spec) { expected.masked } else { other.masked };
+            is_equal_except_version(&pb::TypeDefinition { masked, ..other.clone() }, &expected)
+        };
+        if !declared.iter().any(is_kept) {
             let name = &variable.name;
             return Err(format!("frozen Variable {name} must be of type {}", value::types::name(&expected)));
         }

@@ -215,16 +215,24 @@ fn record_result(
 ) {
     let tenant = run.tenant.clone();
     let definitions = context.definitions.of(&tenant);
+    // The worker does not know that the node masks the output, so its error may quote that.
+    let hides_error = reported.status == TaskStatus::TaskOutputSerdeError && masking::is_marked(run, at.node_run);
     let Some((task_run, task_state)) = run.task_mut(at) else { return };
     let return_type = task_state.return_type.as_ref();
     let masked = task::is_masked(task_state);
     let ReportedOutcome { mut status, mut result } = reported;
+    if hides_error && let Some(task_attempt::Result::Error(error)) = &mut result {
+        error.message = format!("The masked result cannot be converted: {}", value::mask::MASK);
+    }
     if status == TaskStatus::TaskSuccess
         && let Some(task_attempt::Result::Output(output)) = result.take()
     {
         match value::ingress::task_output(return_type, output, &definitions) {
             Ok(output) => result = Some(task_attempt::Result::Output(output)),
-            Err(message) => {
+            Err(mut message) => {
+                if masked && context.machine_version.masks_output_in_reports() {
+                    message = value::mask::mask_operands(&message);
+                }
                 status = TaskStatus::TaskOutputSerdeError;
                 result = Some(task_attempt::Result::Error(error(pb::LhErrorType::VarSubError, message)));
             }
@@ -239,7 +247,7 @@ fn record_result(
     attempt.set_status(status);
     attempt.result = result;
     if context.machine_version.masks_all_by_source() {
-        masking::mask_report(&task_run.input_variables, attempt);
+        masking::mask_report(&task_run.input_variables, attempt, context.machine_version);
     }
     task_run.set_status(status);
     size_limit::enforce(task_run, report.attempt_number as usize, context.machine_version);

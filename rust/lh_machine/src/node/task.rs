@@ -13,7 +13,7 @@ use crate::{
         self, NodeRunRef, Run, TaskRunRef,
         control::{corrected_inputs, withdrawal},
         failure, metric_events,
-        scope::RunScope,
+        scope::{RunScope, masking},
         size_limit, timestamp,
     },
     state::Context,
@@ -85,6 +85,7 @@ pub(super) fn new_task_run(
             .input_variables
             .iter()
             .any(|it| it.masked || it.value.as_ref().is_some_and(mask::has_masked_fields));
+    let masks_output = masks_output || masking::is_marked(run, at.node_run);
     Ok((
         task_run,
         internal::TaskState { return_type: task_def.return_type.clone(), masks_output, ..Default::default() },

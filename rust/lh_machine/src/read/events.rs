@@ -13,6 +13,7 @@ use super::{
 use crate::{
     Rejection, State,
     command::correlated_event,
+    extensions::REPLY_PREFIX,
     key, pb,
     run::{
         Run,
@@ -21,6 +22,7 @@ use crate::{
         milliseconds,
         scope::masking::is_masked_event,
     },
+    spec::CompiledWfSpec,
     state::Definitions,
     value::mask,
 };
@@ -35,9 +37,11 @@ pub(super) fn external_event(
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
     let (definition, guid) = names(id);
-    with_events(state, tenant, id.wf_run_id.as_ref(), fetched, |events| match events.external(&definition, &guid) {
-        Some(event) => Ok(public_external_event(&state.definitions, tenant, event.clone()).encode_to_vec()),
-        None => Err(not_found("ExternalEvent", &format!("{}/{definition}/{guid}", id_text(id.wf_run_id.as_ref())))),
+    with_events(state, tenant, id.wf_run_id.as_ref(), fetched, |events, spec| {
+        match events.external(&definition, &guid) {
+            Some(event) => Ok(public_external_event(&state.definitions, tenant, spec, event.clone()).encode_to_vec()),
+            None => Err(not_found("ExternalEvent", &format!("{}/{definition}/{guid}", id_text(id.wf_run_id.as_ref())))),
+        }
     })
 }
 
@@ -62,14 +66,29 @@ pub(super) fn correlated_event(
     Ok(public_correlated_event(&state.definitions, tenant, event).encode_to_vec())
 }
 
-/// Returns the public form of an ExternalEvent (01/MSK-2).
+/// Returns the WfSpec that decides which events of a record are masked; `None` if the record is not a run.
+pub(crate) fn spec_of(record: &Run) -> Option<&CompiledWfSpec> {
+    (!record.is_auxiliary()).then_some(&*record.spec)
+}
+
+/// Returns whether a workflow masks an event: that of its run, or any while it has no run (03/E-1286).
+fn is_masked_by(definitions: &Definitions, tenant: &str, spec: Option<&CompiledWfSpec>, name: &str) -> bool {
+    spec.map_or_else(|| definitions.is_event_masked_anywhere(tenant, name), |spec| spec.masked_events.contains(name))
+}
+
+/// Returns the public form of an ExternalEvent (01/MSK-2). `spec` is the WfSpec of its run, if that exists.
 pub(crate) fn public_external_event(
     definitions: &Definitions,
     tenant: &str,
+    spec: Option<&CompiledWfSpec>,
     mut event: pb::ExternalEvent,
 ) -> pb::ExternalEvent {
     let definition = event.id.as_ref().and_then(|id| id.external_event_def_id.as_ref());
-    let is_masked = is_masked_event(definitions, tenant, definition);
+    let is_reply = event.claimed
+        && event.node_run_position.is_none()
+        && event.id.as_ref().is_some_and(|id| id.guid.starts_with(REPLY_PREFIX));
+    let is_masked = is_masked_event(definitions, tenant, definition)
+        || !is_reply && definition.is_some_and(|id| is_masked_by(definitions, tenant, spec, &id.name));
     event.content.iter_mut().for_each(|content| mask::apply(content, is_masked));
     event
 }
@@ -81,7 +100,8 @@ pub(crate) fn public_correlated_event(
     mut event: pb::CorrelatedEvent,
 ) -> pb::CorrelatedEvent {
     let definition = event.id.as_ref().and_then(|id| id.external_event_def_id.as_ref());
-    let is_masked = is_masked_event(definitions, tenant, definition);
+    let is_masked = is_masked_event(definitions, tenant, definition)
+        || definition.is_some_and(|id| is_masked_by(definitions, tenant, None, &id.name));
     event.content.iter_mut().for_each(|content| mask::apply(content, is_masked));
     event
 }
@@ -93,7 +113,7 @@ pub(super) fn workflow_event(
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
     let definition = workflow_event_def_name(id);
-    with_events(state, tenant, id.wf_run_id.as_ref(), fetched, |events| {
+    with_events(state, tenant, id.wf_run_id.as_ref(), fetched, |events, _| {
         let is_thrown = events.counts().any(|(name, count)| name == definition && (0..count).contains(&id.number));
         let event_refs: Vec<WorkflowEventRef<'_>> = is_thrown.then_some((definition, id.number)).into_iter().collect();
         match read_workflow_events(state, tenant, id.wf_run_id.as_ref(), events, &event_refs, fetched)?.first() {
@@ -121,12 +141,13 @@ pub(super) fn external_events(
         }
         None => Default::default(),
     };
-    with_events(state, tenant, request.wf_run_id.as_ref(), fetched, |events| {
+    with_events(state, tenant, request.wf_run_id.as_ref(), fetched, |events, spec| {
         let event_ref = |event: &pb::ExternalEvent| event.id.as_ref().map(names).unwrap_or_default();
         let events = events.external_events().filter_map(|posted| posted.event.as_ref());
         let mut wanted = events.filter(|event| event_ref(event) >= from);
         let mut page = Page::new(limit);
-        let next = wanted.find(|event| !page.add(public_external_event(&state.definitions, tenant, (*event).clone())));
+        let next =
+            wanted.find(|event| !page.add(public_external_event(&state.definitions, tenant, spec, (*event).clone())));
         let bookmark = next.map(|event| {
             let (definition, guid) = event_ref(event);
             let mut mark = vec![MARK_EXTERNAL_EVENTS];
@@ -154,7 +175,7 @@ pub(super) fn workflow_events(
         }
         None => (String::new(), 0),
     };
-    with_events(state, tenant, request.wf_run_id.as_ref(), fetched, |events| {
+    with_events(state, tenant, request.wf_run_id.as_ref(), fetched, |events, _| {
         let all = events.counts().flat_map(|(definition, count)| (0..count).map(move |number| (definition, number)));
         let wanted = all.filter(|event_ref| *event_ref >= (from.0.as_str(), from.1));
         let (mut page, mut bookmark) = (Page::new(limit), None);
@@ -179,7 +200,7 @@ pub(super) fn find_awaited(
     request: &pb::AwaitWorkflowEventRequest,
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
-    with_events(state, tenant, request.wf_run_id.as_ref(), fetched, |events| {
+    with_events(state, tenant, request.wf_run_id.as_ref(), fetched, |events, _| {
         let ignored: BTreeSet<WorkflowEventRef<'_>> = request
             .workflow_events_to_ignore
             .iter()
@@ -259,29 +280,32 @@ fn bookmark(bytes: Option<&[u8]>, mark: u8) -> Result<Option<&[u8]>, ReadInterru
     }
 }
 
-/// Calls `see` with the events of a WfRunId. Interrupts with `Fetch` if the record must be fetched first.
+/// Calls `see` with the events of a WfRunId and the WfSpec of its run. Interrupts with `Fetch` if the record must be fetched first.
 fn with_events<T>(
     state: &State,
     tenant: &str,
     id: Option<&pb::WfRunId>,
     fetched: &FetchedRecords,
-    see: impl FnOnce(&RunEvents) -> Result<T, ReadInterrupt>,
+    see: impl FnOnce(&RunEvents, Option<&CompiledWfSpec>) -> Result<T, ReadInterrupt>,
 ) -> Result<T, ReadInterrupt> {
     let id = id.filter(|id| !id.id.is_empty());
     let id = id.ok_or_else(|| Rejection::invalid("Missing required field wf_run_id."))?;
     let run_key = key::run(tenant, id);
     if let Some(run) = state.record(&run_key) {
-        return see(&run.events);
+        return see(&run.events, spec_of(run));
     }
     if state.is_deleted(&run_key) {
-        return see(&RunEvents::default());
+        return see(&RunEvents::default(), None);
     }
     match latest_value(state, &run_key, fetched) {
         None => Err(ReadInterrupt::Fetch(vec![run_key])),
-        Some(None) => see(&RunEvents::default()),
+        Some(None) => see(&RunEvents::default(), None),
         Some(Some(value)) => {
             let record = record::decode(&value).map_err(corrupt)?;
-            see(&RunEvents::of_record(record.external_events, record.workflow_events, record.workflow_event_counts))
+            let spec = state.definitions.spec_by_uid(record.spec_uid);
+            let events =
+                RunEvents::of_record(record.external_events, record.workflow_events, record.workflow_event_counts);
+            see(&events, spec.as_deref())
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::{
     internal, key,
     node::{task, user_task},
     pb,
+    run::scope::masking::public_user_task,
     run::{NodeRunRef, Run, TaskRunRef, encoding::record, task_run_ref},
     state::CorruptRecord,
     value::mask,
@@ -199,7 +200,8 @@ pub(super) fn user_task_run(
     let unknown = || not_found("UserTaskRun", &id.user_task_guid);
     let node_ref = user_task::parse_guid(&id.user_task_guid).ok_or_else(unknown)?;
     let record = record_at(state, tenant, wf_run_id, node_ref, "UserTaskRun", fetched)?;
-    Ok(fit(*record.user_task_run.filter(|task| task.id.as_ref() == Some(id)).ok_or_else(unknown)?).encode_to_vec())
+    let task = record.user_task_run.filter(|task| task.id.as_ref() == Some(id)).ok_or_else(unknown)?;
+    Ok(fit(public_user_task(*task, record.has_masked_answer)).encode_to_vec())
 }
 
 pub(super) fn variable(

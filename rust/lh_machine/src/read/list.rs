@@ -16,6 +16,7 @@ use crate::{
     Rejection, State, internal,
     node::task,
     pb,
+    run::scope::masking::public_user_task,
     run::{NodeRunRef, VariableRef, task_run_ref},
 };
 
@@ -112,10 +113,9 @@ pub(super) fn user_task_runs(
             visited_node_runs(&view, None, from).filter(|node_ref| view.nodes.get(node_ref).is_none_or(is_wanted));
         for group in groups(wanted, limit) {
             let records = nodes_at(&view, tenant, &group, fetched)?;
-            for (node_ref, task) in
-                records.into_iter().filter_map(|record| Some((node_run_ref(&record)?, record.user_task_run?)))
-            {
-                if !page.add(*task) {
+            for record in records {
+                let (Some(node_ref), Some(task)) = (node_run_ref(&record), record.user_task_run) else { continue };
+                if !page.add(public_user_task(*task, record.has_masked_answer)) {
                     let bookmark = Some(bookmark(MARK_USER_TASK_RUNS, node_ref));
                     return Ok(pb::UserTaskRunList { results: page.results, bookmark });
                 }

@@ -128,6 +128,13 @@ impl Definitions {
         self.specs.range(prefix..=end).next_back().map(|(_, spec)| spec)
     }
 
+    /// Returns whether any version of any WfSpec of the tenant masks an event.
+    pub fn is_event_masked_anywhere(&self, tenant: &str, name: &str) -> bool {
+        let prefix = key::meta_prefix(MetaKind::WfSpec, tenant);
+        let mut specs = self.specs.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+        specs.any(|(_, spec)| spec.masked_events.contains(name))
+    }
+
     /// Returns the definition that a run is bound to.
     pub fn spec_by_uid(&self, uid: u64) -> Option<Arc<CompiledWfSpec>> {
         self.specs_by_uid.get(&uid).cloned()

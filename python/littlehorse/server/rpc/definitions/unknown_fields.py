@@ -15,10 +15,15 @@ logger = logging.getLogger(__name__)
 # Name of a message, and number of one of its fields.
 Field = tuple[str, int]
 
-# Without these fields, a form would be empty and its answers would be lost. The frontend checks the answers.
-STRUCT_RESULT_FIELDS = frozenset(
-    [("PutUserTaskDefRequest", 4), ("PutUserTaskDefRequest", 5), ("StructFieldDef", 5), ("UserTaskNode", 8)]
-)
+_STRUCT_RESULTS = "user tasks whose result is a Struct"
+# The features that fields of LittleHorse 1.4 belong to. Without them, a form would be empty and its answers lost, or a
+# Struct could have several fields of one group. The frontend checks the answers.
+REFUSED_FIELDS = {
+    ("PutUserTaskDefRequest", 4): _STRUCT_RESULTS,
+    ("PutUserTaskDefRequest", 5): _STRUCT_RESULTS,
+    ("UserTaskNode", 8): _STRUCT_RESULTS,
+    ("StructFieldDef", 5): "OneOf groups in Structs",
+}
 # Limits the memory and the lines of the log that one client can cause.
 LOGGED_FIELDS_MAX = 100
 
@@ -32,11 +37,11 @@ class UnknownFields:
     def check(self, rpc: str, request: Message) -> None:
         """Raises UNIMPLEMENTED for a feature of LittleHorse 1.4. Logs each other unknown field once."""
         fields = set(_unknown_fields(request))
-        if refused := fields & STRUCT_RESULT_FIELDS:
+        if refused := fields.intersection(REFUSED_FIELDS):
             message, number = min(refused)
             raise RpcError(
                 Code.UNIMPLEMENTED,
-                "This server does not support user tasks whose result is a Struct, a feature of LittleHorse 1.4 "
+                f"This server does not support {REFUSED_FIELDS[message, number]}, a feature of LittleHorse 1.4 "
                 f"(field {number} of {message}).",
             )
         for message, number in sorted(fields - self._logged)[: max(0, LOGGED_FIELDS_MAX - len(self._logged))]:

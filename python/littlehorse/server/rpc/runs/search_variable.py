@@ -21,6 +21,7 @@ from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of
+from littlehorse.server.search.spellings import Spellings
 from littlehorse.server.search.variable_filters import index_texts
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import FoundEntry, TimeRange
@@ -42,7 +43,7 @@ def search(services: Services, call: Call, request: SearchVariableRequest) -> Va
     """Returns the ids of Variables of any ThreadRun whose indexed value equals `value`, by creation time, then id
     (07/V-1)."""
     limit, start = limit_of(request), start_of(request)
-    value = _require_legal(services, call, request)
+    wf_spec, value = _require_legal(services, call, request)
     texts = index_texts(services.keys, value)
     if not texts:
         raise _unsupported(value)
@@ -60,6 +61,8 @@ def search(services: Services, call: Call, request: SearchVariableRequest) -> Va
         def accept(found: FoundEntry, entry: IndexEntry) -> bool:
             return has_version(entry) and not (hidden and _is_masked(services, index, found.shard, entry))
 
+        spellings = Spellings(wf_spec, request.var_name, value)
+        texts = sorted({*texts, *(text for shard in index.shards for text in spellings.index_texts(index, shard))})
         prefixes = [index.prefix(Index.VARIABLE, request.wf_spec_name, request.var_name, text) for text in texts]
         page = page_of(_distinct(index.entries(prefixes, TimeRange(), start)), limit, accept)
     return VariableIdList(results=[VariableId.FromString(entry.id) for entry in page.entries], bookmark=page.bookmark)
@@ -76,8 +79,8 @@ def _distinct(entries: Iterator[FoundEntry]) -> Iterator[FoundEntry]:
     return (next(same) for _, same in itertools.groupby(entries, key=lambda entry: entry.position))
 
 
-def _require_legal(services: Services, call: Call, request: SearchVariableRequest) -> VariableValue:
-    """Performs the checks of 07/V-2 in order; returns the value to search for, cast to the type of the variable."""
+def _require_legal(services: Services, call: Call, request: SearchVariableRequest) -> tuple[WfSpec, VariableValue]:
+    """Performs the checks of 07/V-2 in order; returns the WfSpec, and the value cast to the variable's type."""
     has_major, has_revision = request.HasField("wf_spec_major_version"), request.HasField("wf_spec_revision")
     if has_major and not has_revision:
         raise invalid("If providing version, must also provide revision: set wf_spec_revision.")
@@ -96,13 +99,13 @@ def _require_legal(services: Services, call: Call, request: SearchVariableReques
     declared = _variables(wf_spec)
     if mark and request.var_name not in declared:
         _require_json_index(declared.get(name), name, "$" + rest)
-        return request.value
+        return wf_spec, request.value
     variable = declared.get(request.var_name)
     if variable is None:
         raise invalid(f"WfSpec '{request.wf_spec_name}' has no variable named '{request.var_name}'.")
     if not variable.searchable:
         raise invalid(f"Variable '{request.var_name}' has no index: declare it searchable.")
-    return _cast(services, request.value, variable)
+    return wf_spec, _cast(services, request.value, variable)
 
 
 def _require_json_index(variable: ThreadVarDef | None, name: str, path: str) -> None:

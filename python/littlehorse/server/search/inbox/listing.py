@@ -20,6 +20,7 @@ from littlehorse.server.cluster.transfer.remote_views import get_many
 from littlehorse.server.search.inbox.rows import TaskReader
 from littlehorse.server.search.run_index import Index, read
 from littlehorse.shard.scan import TIME_MS_MAX, FoundEntry, TimeRange
+from littlehorse.text.folding import folded
 
 TEXT_CHARS_MAX = 1000
 """How much of the notes and of each title value is listed and searched: they can have megabytes."""
@@ -104,7 +105,7 @@ class TextFilter:
     """Matches the tasks in which all words of a text occur."""
 
     def __init__(self, reader: TaskReader, text: str) -> None:
-        self.words = set(text.casefold().split())
+        self.words = set(folded(text).split())
         self._reader = reader
         self._descriptions: dict[tuple[str, int], str] = {}
 
@@ -114,7 +115,7 @@ class TextFilter:
             return True
         if summary.form not in self._descriptions:
             form = self._reader.form(UserTaskDefId(name=summary.form[0], version=summary.form[1]))
-            self._descriptions[summary.form] = form.description.casefold() if form else ""
+            self._descriptions[summary.form] = folded(form.description) if form else ""
         text = f"{summary.text} {self._descriptions[summary.form]} {summary.title_text if with_title else ''}"
         return all(word in text for word in self.words)
 
@@ -127,8 +128,8 @@ def _summarize(row: InboxTask, id_text: str) -> Summary:
         row.deadline.due_ms if row.HasField("deadline") else TIME_MS_MAX,
         task.user_group,
         (form.name, form.version),
-        f"{form.name} {task.user_group} {run_id} {task.notes[:TEXT_CHARS_MAX]}".casefold(),
-        title_text.casefold(),
+        folded(f"{form.name} {task.user_group} {run_id} {task.notes[:TEXT_CHARS_MAX]}"),
+        folded(title_text),
     )
 
 

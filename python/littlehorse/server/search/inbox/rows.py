@@ -7,9 +7,11 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, TitleValue
 from littlehorse.model import (
     ASSIGNED,
+    UNASSIGNED,
     NodeRunId,
     UserTaskDef,
     UserTaskDefId,
+    UserTaskRun,
     UserTaskRunId,
     UTActionTrigger,
     Variable,
@@ -82,7 +84,7 @@ class TaskReader:
             TitleValue(name=it, value=values[it]) for it in names if it in values and values[it].WhichOneof("value")
         ]
         return InboxTask(
-            task=node.user_task_run,
+            task=_masked(node.user_task_run) if node.has_masked_answer else node.user_task_run,
             deadline=min(deadlines, key=lambda deadline: deadline.due_ms, default=None),
             title_values=titles[:TITLE_VALUES_MAX],
             wf_spec_name=run.wf_run.wf_spec_id.name,
@@ -120,6 +122,15 @@ class TaskReader:
             records = (SpecRecord.FromString(value.removeprefix(FORMAT)) for value in stored)
             self._specs[shard, uid] = WfSpec.FromString(next((it.wf_spec for it in records if it.uid == uid), b""))
         return self._specs[shard, uid]
+
+
+def _masked(task: UserTaskRun) -> UserTaskRun:
+    """Masks the answers of a task. One that is open keeps its draft for the form (03/E-1287)."""
+    drafts = [event.saved.results for event in task.events]
+    for results in drafts if task.status in (UNASSIGNED, ASSIGNED) else [*drafts, task.results]:
+        for value in results.values():
+            value.CopyFrom(_MASK)
+    return task
 
 
 def _is_simple(variable: Variable) -> bool:

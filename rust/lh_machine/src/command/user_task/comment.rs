@@ -85,7 +85,7 @@ fn append(
     let Some(task) = user_task::user_task_mut(run, node_ref) else { return Ok(Reply::Done) };
     let event = make(task)?;
     user_task::log(task, now_ms, event);
-    Ok(Reply::UserTaskRun(Box::new(task.clone())))
+    Ok(user_task::reply(run, node_ref))
 }
 
 /// Checks that the comment exists and was not deleted (06/U-43).

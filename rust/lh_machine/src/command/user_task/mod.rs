@@ -262,7 +262,6 @@ fn save(
     task.results.clone_from(&request.results);
     let (user_id, results) = (request.user_id.clone(), request.results.clone());
     user_task::log(task, now_ms, Event::Saved(pb::user_task_event::UteSaved { user_id, results }));
-    let reply = Reply::UserTaskRun(Box::new(task.clone()));
     run.add_grown_bytes(prost::Message::encoded_len(request));
-    Ok(reply)
+    Ok(user_task::reply(run, node_ref))
 }

@@ -9,7 +9,7 @@ use crate::{
     internal::UserTaskState,
     mutants::{self, Mutant},
     pb::{self, UserTaskRunStatus, user_task_event::Event, variable_value::Value},
-    run::{NodeRunRef, Run},
+    run::{NodeRunRef, Run, scope::masking},
     state::Context,
     value::{self, json, types},
 };
@@ -49,7 +49,10 @@ pub fn complete(
         assign::assign(run, node_ref, owner, context.now_ms);
     }
     run.add_grown_bytes(prost::Message::encoded_len(request));
+    // A migration may have masked the node since the arrival.
+    let is_masked = masking::is_marked(run, node_ref);
     let Some(record) = run.nodes.get_mut(&node_ref) else { return Ok(()) };
+    record.has_masked_answer |= is_masked;
     if let Some(task) = record.user_task_run.as_mut() {
         task.results = results;
         task.set_status(UserTaskRunStatus::Done);

@@ -17,7 +17,11 @@ use crate::run::activation::rescue;
 use crate::{
     internal::UserTaskState,
     pb::{self, LhStatus, UserTaskRunStatus, node::Node, node_run::NodeType, user_task_event::Event},
-    run::{NodeRunRef, Run, failure, halt, is_terminal, milliseconds, scope::RunScope, timestamp},
+    run::{
+        NodeRunRef, Run, failure, halt, is_terminal, milliseconds,
+        scope::{RunScope, masking},
+        timestamp,
+    },
     spec::CompiledWfSpec,
     state::{Context, RECORD_BYTES_MAX},
     value::{self, VarSubError},
@@ -62,7 +66,9 @@ pub(super) fn arrive(
             format!("RESOURCE_EXHAUSTED: the UserTaskRun would have {bytes} bytes, the limit is {RECORD_BYTES_MAX}.");
         return Err(unresolved(VarSubError::new(text)));
     }
+    let is_masked = masking::is_marked(run, node_ref);
     let Some(record) = run.nodes.get_mut(&node_ref) else { return Ok(()) };
+    record.has_masked_answer = is_masked;
     if let Some(NodeType::UserTask(shown)) = record.node_run.as_mut().and_then(|node_run| node_run.node_type.as_mut()) {
         shown.user_task_run_id = Some(id);
     }
@@ -104,6 +110,14 @@ pub fn parse_guid(text: &str) -> Option<NodeRunRef> {
 /// Returns the UserTaskRun of a NodeRun.
 pub fn user_task(run: &Run, node_ref: NodeRunRef) -> Option<&pb::UserTaskRun> {
     run.nodes.get(&node_ref)?.user_task_run.as_deref()
+}
+
+/// Returns the UserTaskRun of a NodeRun as the reply to a request that has changed it.
+pub fn reply(run: &Run, node_ref: NodeRunRef) -> crate::Reply {
+    let task = run.nodes.get(&node_ref).and_then(|record| {
+        Some(masking::public_user_task(record.user_task_run.as_deref()?.clone(), record.has_masked_answer))
+    });
+    task.map_or(crate::Reply::Done, |task| crate::Reply::UserTaskRun(Box::new(task)))
 }
 
 /// Returns the UserTaskRun of a NodeRun for modification.

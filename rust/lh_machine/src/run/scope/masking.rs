@@ -3,12 +3,14 @@
 //! A mark stays for the rest of the run, because earlier values remain readable in its history.
 
 use crate::{
+    MachineVersion, extensions,
     internal::{FailureCause, NodeRecord},
-    pb::{self, node_run::NodeType, task_attempt, variable_value::Value},
+    node::user_task,
+    pb::{self, node_run::NodeType, task_attempt, user_task_event::Event, variable_value::Value},
     run::{NodeRunRef, Run, VariableRef, history},
     state::{Context, Definitions},
     value::json,
-    value::mask::{Secrets, has_masked_fields},
+    value::mask::{Secrets, has_masked_fields, mask_value},
 };
 
 /// Masks variables of a thread that has just been started or queued.
@@ -34,15 +36,39 @@ pub fn mask_output(run: &mut Run, node_ref: NodeRunRef, node_name: &str, definit
     }
 }
 
-/// Returns whether the output of a finished NodeRun is masked: a task's result, an event or the result of a child run.
+/// Returns whether the WfSpec masks what a NodeRun gets (03/E-1285).
+pub fn is_marked(run: &Run, node_ref: NodeRunRef) -> bool {
+    run.spec.is_resumable && run.node_of(node_ref).is_some_and(|node| extensions::has_mark(node, extensions::MASKED))
+}
+
+/// Returns the public form of a UserTaskRun. An open one lacks a masked draft, which a form would submit (03/E-1287).
+pub fn public_user_task(mut task: pb::UserTaskRun, is_masked: bool) -> pb::UserTaskRun {
+    if is_masked {
+        if user_task::is_open(&task) {
+            task.results.clear();
+        }
+        let drafts = task.events.iter_mut().filter_map(|event| match &mut event.event {
+            Some(Event::Saved(saved)) => Some(&mut saved.results),
+            _ => None,
+        });
+        drafts.chain([&mut task.results]).flat_map(|it| it.values_mut()).for_each(|value| *value = mask_value());
+    }
+    task
+}
+
+/// Returns whether the output of a finished NodeRun is masked: a task's result, an event, an answer or the result of a
+/// child run.
 pub fn has_masked_output(run: &Run, record: &NodeRecord, definitions: &Definitions) -> bool {
     match record.node_run.as_ref().and_then(|node_run| node_run.node_type.as_ref()) {
         Some(NodeType::Task(_)) => {
             record.task_run.as_ref().and_then(|task_run| task_run.attempts.last()).is_some_and(|it| it.masked_value)
         }
         Some(NodeType::ExternalEvent(waiting)) => {
-            is_masked_event(definitions, &run.tenant, waiting.external_event_def_id.as_ref())
+            let id = waiting.external_event_def_id.as_ref();
+            is_masked_event(definitions, &run.tenant, id)
+                || id.is_some_and(|id| run.spec.masked_events.contains(&id.name))
         }
+        Some(NodeType::UserTask(_)) => record.has_masked_answer,
         Some(NodeType::WaitForChildWf(waiting)) => {
             let child = waiting.child_wf_run_id.as_ref().and_then(|id| history::child_result(run, id));
             child.is_some_and(|child| child.has_masked_output)
@@ -63,9 +89,15 @@ pub fn is_masked_event(definitions: &Definitions, tenant: &str, id: Option<&pb::
     declared.is_some_and(|declared| declared.masked)
 }
 
-/// Masks the masked inputs of a task where its worker quotes them in the error or the log of an attempt (01/MSK-5).
-pub fn mask_report(inputs: &[pb::VarNameAndVal], attempt: &mut pb::TaskAttempt) {
+/// Masks the masked inputs and output of a task where its worker quotes them in the error or the log of an attempt
+/// (01/MSK-5).
+pub fn mask_report(inputs: &[pb::VarNameAndVal], attempt: &mut pb::TaskAttempt, version: MachineVersion) {
+    let mut output = None;
     let message = match &mut attempt.result {
+        Some(task_attempt::Result::Output(value)) if version.masks_output_in_reports() => {
+            output = Some(&*value);
+            None
+        }
         Some(task_attempt::Result::Error(error)) => Some(&mut error.message),
         Some(task_attempt::Result::Exception(exception)) => Some(&mut exception.message),
         _ => None,
@@ -77,7 +109,10 @@ pub fn mask_report(inputs: &[pb::VarNameAndVal], attempt: &mut pb::TaskAttempt) 
     if message.is_none() && log.is_none() {
         return;
     }
-    let secrets = secrets_of(inputs);
+    let mut secrets = secrets_of(inputs);
+    if let Some(output) = output {
+        secrets.add(output, attempt.masked_value);
+    }
     message.into_iter().chain(log).for_each(|text| secrets.mask_in(text));
 }
 

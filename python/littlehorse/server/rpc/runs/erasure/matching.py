@@ -11,7 +11,8 @@ from google.protobuf.message import Message
 
 from littlehorse.model import Variable, VariableValue, VarNameAndVal
 from littlehorse.server.errors import invalid
-from littlehorse.server.internal.record_pb2 import VariableBefore, VariableChange
+from littlehorse.server.internal.record_pb2 import ActivationRecord, VariableBefore, VariableChange
+from littlehorse.server.rpc.runs.erasure import stored_objects
 from littlehorse.server.search.equal_scalars import equal_scalars
 
 MASK = "*****"
@@ -108,10 +109,23 @@ class Evidence:
                 self._add_value(value, (message.name,), "an earlier value of the variable", is_variable=True)
         elif isinstance(message, VarNameAndVal):
             self._add_value(message.value, (message.var_name,), "the input of a task")
+        elif isinstance(message, ActivationRecord):
+            self._add_objects(stored_objects.text_of(message), "an object of the workflow")
         else:
             for field, content in message.ListFields():
                 if field.name not in _WITHOUT_DATA:
                     self._add_field(content, place, is_variable=(kind, field.name) in _VARIABLE_MAPS)
+
+    def _add_objects(self, text: bytes, place: str) -> None:
+        """Examines a change of the stored objects of a Python workflow, in which a value has only its own name."""
+        forms = self.subject.value.encode().hex(), json.dumps(self.subject.names[-1])  # as bytes; another person's
+        if not (self.subject.may_be_in(text) or any(each.encode() in text for each in forms)):
+            return
+        try:
+            for name, value in stored_objects.values_in(text):
+                self._add_json(value, (name if name == self.subject.names[-1] else "",), place, False)
+        except (ValueError, RecursionError):
+            self._add_text(text.decode(errors="replace"), (), place)
 
     def _add_field(self, content: object, place: str, *, is_variable: bool) -> None:
         if isinstance(content, Message):

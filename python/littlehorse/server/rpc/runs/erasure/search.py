@@ -1,6 +1,6 @@
 """Implements FindWfRunsByValue: reads every record of the tenant, then its change feed (07/T-11).
 
-Only runs whose bytes contain the value are parsed, one record at a time.
+Only runs whose bytes contain the value, and those of Python workflows, are parsed, one record at a time.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from itertools import count, groupby, takewhile
 from google.protobuf.message import Message
 
 from littlehorse.connection.admin.admin_pb2 import FindWfRunsByValueRequest, FindWfRunsByValueResponse
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import (
     Checkpoint,
     CorrelatedEventId,
@@ -41,6 +42,8 @@ PAGE_SECONDS = 10.0
 PAGE_RUNS = 500
 # First character of a bookmark in the change feed.
 _FEED = "f"
+# Is in the records of runs with stored objects, which may be compressed.
+_ACTIVATION = ACTIVATION_NODE.encode()
 _MESSAGES: dict[str, type[Message]] = {
     kind.DESCRIPTOR.full_name: kind for kind in (RunRecord, NodeRecord, WorkflowEvent, Checkpoint)
 }
@@ -122,7 +125,9 @@ class _Page:
                         return next(of_run)[0]
                     root, erased = path[0], set()
                 is_chosen = "_".join(path) in self._chosen or any(path[:end] in erased for end in range(1, len(path)))
-                is_examined = is_chosen or any(self.subject.may_be_in(key + value) for key, value in of_run)
+                is_examined = is_chosen or any(
+                    self.subject.may_be_in(key + value) or _ACTIVATION in value for key, value in of_run
+                )
                 if is_examined and self._add_run(index, view, path, is_chosen=is_chosen):
                     erased.add(path)
         return None

@@ -1,0 +1,97 @@
+"""Finds the texts that mean the same as a searched one: equal decimals, and other spellings of a name (07/V-20).
+
+The index has each text as it was written, so a search looks up which of the spellings occur.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from decimal import Decimal
+
+from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.model import VariableValue, WfSpec
+from littlehorse.server.search.equal_scalars import equal_scalars
+from littlehorse.server.search.run_index import TEXT_END, Index, RunIndex
+from littlehorse.text.folding import APOSTROPHES, folded
+
+_NUMBER = re.compile(r"[+-]?(?:\d{1,60}(?:\.\d{0,60})?|\.\d{1,60})(?:[eE][+-]?\d{1,2})?", re.ASCII)
+_NAME_LENGTH_MAX = 100
+"""Length of a name in characters. Each takes up to three seeks in each shard."""
+_ZEROS_MAX = 28
+"""Number of zeros that a decimal may have after its last digit, which is the precision of Python's arithmetic."""
+_TEXT = "str:"
+
+
+class Spellings:
+    """The texts that match one value of one variable, besides its `equal_scalars`."""
+
+    def __init__(self, wf_spec: WfSpec, variable: str, value: VariableValue, *, with_names: bool = False) -> None:
+        """`with_names` also matches a text without digits in any case and with any apostrophe."""
+        self._components = wf_spec.id.name, variable
+        text = next((it.str for it in equal_scalars(value) if it.HasField("str")), "")
+        is_decimal = _NUMBER.fullmatch(text) and _is_decimal(wf_spec, variable)
+        self._decimals = _spellings_of(Decimal(text)) if is_decimal else set()
+        is_name = with_names and len(text) <= _NAME_LENGTH_MAX and text.isprintable()
+        self._name = text if is_name and not any(map(str.isdigit, text)) else ""
+
+    def has(self, value: VariableValue) -> bool:
+        """Returns whether a value is one of the spellings."""
+        if value.str in self._decimals:
+            return True
+        is_similar = bool(self._name) and len(value.str) == len(self._name)
+        return is_similar and all(one in _variants(other) for one, other in zip(value.str, self._name, strict=True))
+
+    def index_texts(self, index: RunIndex, shard: int) -> list[str]:
+        """Returns those that a shard has, as texts of the index of Variables."""
+        keys = _Keys(index, shard, index.prefix(Index.VARIABLE, *self._components) + _TEXT.encode())
+        found = [text for text in sorted(self._decimals) if keys.has_prefix(text.encode() + TEXT_END)]
+        return [_TEXT + text for text in (*found, *(self._names(keys, "") if self._name else ()))]
+
+    def _names(self, keys: _Keys, start: str) -> Iterator[str]:
+        """Yields the spellings of the name that begin with `start` and are in the index, in its order."""
+        if len(start) == len(self._name):
+            yield from [start] if keys.has_prefix(start.encode() + TEXT_END) else []
+            return
+        for letter in sorted(_variants(self._name[len(start)])):
+            if keys.has_prefix((start + letter).encode()):
+                yield from self._names(keys, start + letter)
+
+
+class _Keys:
+    """The keys of a shard below a prefix. Lookups in ascending order share their seeks."""
+
+    def __init__(self, index: RunIndex, shard: int, prefix: bytes) -> None:
+        self._view, self._prefix, self._end = index.view(shard), prefix, prefix + b"\xff"
+        self._sought = self._found = b""
+
+    def has_prefix(self, rest: bytes) -> bool:
+        start = self._prefix + rest
+        if not self._sought <= start <= self._found:
+            self._sought, self._found = start, next(self._view.scan(start, self._end), (self._end,))[0]
+        return self._found.startswith(start)
+
+
+def _variants(letter: str) -> set[str]:
+    if letter in APOSTROPHES:
+        return set(APOSTROPHES)
+    return {it for it in (letter, letter.lower(), letter.upper(), folded(letter)) if len(it) == 1}
+
+
+def _spellings_of(number: Decimal) -> set[str]:
+    """Returns a number with each count of trailing zeros, with and without an exponent."""
+    sign, digits, exponent = number.as_tuple()
+    written = "".join(map(str, digits))
+    kept = written.rstrip("0")
+    last = int(exponent) + len(written) - len(kept) if kept else 0
+    counts = range(max(last, 0) + _ZEROS_MAX + 1)
+    numbers = [Decimal(f"{'-' * sign}{kept or 0}{'0' * zeros}E{last - zeros}") for zeros in counts]
+    return {text for each in numbers for text in (str(each), f"{each:f}")}
+
+
+def _is_decimal(wf_spec: WfSpec, variable: str) -> bool:
+    """Returns whether a variable is a Decimal. Other texts, such as "1.10" and "1.1", differ by their zeros."""
+    schemas = schemas_of(wf_spec)
+    declared = schemas.get("variables", {}) | schemas.get("inputs", {}).get("properties", {})
+    schema = declared.get(variable, {})
+    return any(each.get("format") == "decimal" for each in (schema, *schema.get("anyOf", ())))

@@ -1,0 +1,98 @@
+"""Collects the log of one attempt: the lines of `context.log`, and what its function logs with `logging` (PY-1285)."""
+
+from __future__ import annotations
+
+import functools
+import logging
+import sysconfig
+from collections.abc import Iterable
+from contextvars import ContextVar
+from datetime import datetime
+from typing import Any
+
+import littlehorse.worker as settings  # read at use, so that tests can patch them
+from littlehorse.model import VarNameAndVal
+from littlehorse.utils import sendable
+from littlehorse.worker.calling.masked_texts import MaskedTexts
+from littlehorse.worker.reports import truncate_bytes
+
+current_log: ContextVar[TaskLog | None] = ContextVar("littlehorse_current_log", default=None)
+"""The log that gets the records of the running code."""
+
+_FORMATTER = logging.Formatter("%(levelname)s %(message)s")
+
+
+class TaskLog:
+    """The first and the last lines of a log, without the masked ones of `inputs`."""
+
+    # An attempt that logs nothing sets none of these.
+    _masked: MaskedTexts | None = None
+    _omitted_bytes = 0
+
+    level = logging.NOTSET
+    """The lowest level of the records that it takes."""
+    package = ""
+    """The package of the task's function, whose records count even if it is installed."""
+
+    def __init__(self, inputs: Iterable[VarNameAndVal] = ()) -> None:
+        self._inputs, self._data = inputs, bytearray()
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Returns an empty log with the same settings, for a process of the pool."""
+        masked = self._masked or MaskedTexts(self._inputs)
+        return {"_data": bytearray(), "_masked": masked, "level": self.level, "package": self.package}
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether nothing was logged."""
+        return not self._data
+
+    def add(self, entry: Any) -> None:
+        """Adds a line that begins with the local time."""
+        self._masked = self._masked or MaskedTexts(self._inputs)
+        self.add_lines(f"[{datetime.now()}] {self._masked.mask(sendable(f'{entry}'))}".encode())
+
+    def add_lines(self, lines: bytes) -> None:
+        """Adds lines as they are, and drops the middle of a log that has grown too long."""
+        # Each change is one operation, so threads need no lock, which a fork or a signal handler could find taken.
+        self._data.extend(lines + b"\n")
+        kept = settings.LOG_MAX_BYTES // 2 + 1
+        if (excess := len(self._data) - 2 * kept) > 2 * kept:
+            del self._data[kept:-kept]
+            self._omitted_bytes += excess
+
+    def add_record(self, record: logging.LogRecord) -> None:
+        """Adds a record of the task's own code. Those of libraries often have addresses with keys in them."""
+        package = record.name.partition(".")[0]
+        is_own = package == self.package or not _is_of_library(record.pathname)
+        if record.levelno >= self.level and is_own and package != "littlehorse":
+            try:
+                self.add(_FORMATTER.format(record))
+            except Exception as error:  # as in any handler, arguments that do not fit must not fail the task
+                self.add(f"{record.levelname} The record of line {record.lineno} is invalid: {type(error).__name__}")
+
+    def text(self, most_bytes: int) -> str:
+        """Returns the log, with a note in place of its middle if it is too long."""
+        return truncate_bytes(self._data[:-1], most_bytes, self._omitted_bytes)
+
+
+@functools.lru_cache(maxsize=1024)
+def _is_of_library(file: str) -> bool:
+    return "-packages" in file or file.startswith(sysconfig.get_path("stdlib"))
+
+
+@functools.cache
+def collect_records() -> None:
+    """Gives each record of an attempt to its log, after the program's filters and handlers have had it.
+
+    A root handler would disable `basicConfig` and the last resort, and miss the loggers that do not propagate.
+    """
+    call_handlers = logging.Logger.callHandlers
+
+    @functools.wraps(call_handlers)
+    def call_and_collect(self: logging.Logger, record: logging.LogRecord) -> None:
+        call_handlers(self, record)
+        if (log := current_log.get()) is not None:
+            log.add_record(record)
+
+    logging.Logger.callHandlers = call_and_collect  # type: ignore[method-assign]
