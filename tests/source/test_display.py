@@ -22,8 +22,8 @@ from littlehorse.definitions.spec_extensions import TASK_FRAMES
 from littlehorse.durable import task, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import GetLatestWfSpecRequest
+from littlehorse.runs.fallback.tracebacks import with_frames
 from littlehorse.runs.story.program import Frame
-from littlehorse.runs.story.tracebacks import with_frames
 from littlehorse.testing import Server
 from littlehorse.web.in_process import Dashboard, serve
 from tests.dashboard.chromium import chromium

@@ -31,7 +31,7 @@ from littlehorse.model import (
     WorkflowEventDefId,
 )
 from littlehorse.runs.display.statuses import bulk_job_status, run_status
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import second_text
 

@@ -11,7 +11,7 @@ from littlehorse.client.errors import RunFailed
 from littlehorse.client.values import read
 from littlehorse.connection.admin.admin_pb2 import ExceptionDetails
 from littlehorse.runs.story import Story, wait_reasons
-from littlehorse.runs.story.final_failure import final_failure
+from littlehorse.runs.story.outcome import final_failure
 from littlehorse.text.run_ids import run_name
 
 _REASONS_MAX = 5

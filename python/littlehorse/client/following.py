@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Any, cast
 from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import Status
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, LHStatus, NodeRun, NodeRunId, WfRun
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_internal, visible_kind, without_edges
+from littlehorse.runs.fallback.names import is_internal, node_title, visible_kind, without_edges
 
 if TYPE_CHECKING:
     from littlehorse.connection.admin.admin_pb2 import TaskProgress

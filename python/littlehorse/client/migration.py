@@ -14,7 +14,7 @@ from littlehorse.client.python_migration.version import Version
 from littlehorse.client.step_matcher import StepMatcher, purpose_of
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import Node, NodeMigrationPlan, PutWorkflowMigrationPlanRequest, ThreadSpec, WfSpec
-from littlehorse.runs.story.generated_names import is_python
+from littlehorse.runs.fallback.names import is_python
 from littlehorse.runs.story.run_data import Call, fetch_program
 from littlehorse.runs.story.step_order import steps_of
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping
 from functools import partial
 
 from littlehorse.model import Node
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
 
 # Distinguishes steps of one purpose. The arguments are whether the step is of the new version, and its name.
 StepKey = Callable[[bool, str], Hashable]

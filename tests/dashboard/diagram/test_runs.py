@@ -11,7 +11,7 @@ import pytest
 
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
-from littlehorse.runs.story.generated_names import with_titles
+from littlehorse.runs.fallback.names import with_titles
 from littlehorse.testing import Server
 from littlehorse.web.dashboard.diagram import progress
 from littlehorse.web.in_process import Dashboard, serve

@@ -33,9 +33,9 @@ from littlehorse.model import (
 )
 from littlehorse.runs.display.spelling import word
 from littlehorse.runs.story import describe_run, fetch_current_steps
+from littlehorse.runs.story.outcome import cancellation_of
 from littlehorse.runs.story.rescue_target import rescue_target
 from littlehorse.runs.story.run_data import fetch_source, find_run
-from littlehorse.runs.story.stops import cancellation_of
 from littlehorse.runs.story.wait_reasons import tasks_with_workers
 from littlehorse.text.run_ids import run_name
 

@@ -15,7 +15,7 @@ from littlehorse.cli.display.source_listing import whole_source
 from littlehorse.cli.input.values import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
 from littlehorse.cli.parser import whole_number
 from littlehorse.model import NodeRunId, TaskDefId, TaskRunId, VariableId
-from littlehorse.runs.story.generated_names import is_python
+from littlehorse.runs.fallback.names import is_python
 from littlehorse.runs.story.run_data import fetch_program
 
 

@@ -14,8 +14,7 @@ from littlehorse.cli.display.output import CommandResult, Sentences, short_text
 from littlehorse.cli.errors import CliError
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, STARTING, VariableValue
 from littlehorse.runs.display.spelling import word
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_generated
+from littlehorse.runs.fallback.names import is_generated, node_title
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.timestamps import time_text
 from littlehorse.web.dashboard.json_view import value_text

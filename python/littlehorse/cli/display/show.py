@@ -32,22 +32,22 @@ from littlehorse.model import (
 )
 from littlehorse.runs.display.spelling import is_current, newest_first, word
 from littlehorse.runs.display.terminal import truncate
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.function_steps import task_run_as_call
-from littlehorse.runs.story.generated_names import (
+from littlehorse.runs.fallback.messages import titled
+from littlehorse.runs.fallback.names import (
     is_branch,
     is_generated,
     is_internal,
     is_node_name,
     is_python,
     named_variables,
-    with_titles,
+    node_title,
     without_edges,
 )
+from littlehorse.runs.fallback.tracebacks import reason_of
+from littlehorse.runs.story.function_steps import task_run_as_call
 from littlehorse.runs.story.program import Program, role_of, thread_title, variable_title
 from littlehorse.runs.story.python_values import raised_in, readable
 from littlehorse.runs.story.step_order import nodes_in_order
-from littlehorse.runs.story.tracebacks import reason_of
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.composites import type_text
 from littlehorse.values.readers.durations import between
@@ -132,8 +132,8 @@ def _is_branch_step(run: NodeRun) -> bool:
 
 
 def _error(text: str, program: Program | None) -> str:
-    shown = without_edges(text) if program else text
-    return with_titles(shown) if is_current() else shown
+    shown = titled("", text) if is_current() else text
+    return without_edges(shown) if program else shown
 
 
 def _step_name(run: NodeRun, program: Program | None) -> str:
@@ -380,7 +380,7 @@ def result_text(attempt: TaskAttempt) -> str:
 
 def error_text(error: str) -> str:
     """Returns an error for a cell of a table: its cause, without the traceback."""
-    return reason_of(without_edges(error))
+    return reason_of(without_edges(titled("", error)))
 
 
 def _node_labels(names: list[str]) -> dict[str, str]:

@@ -14,7 +14,7 @@ from typing import Any
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.errors import CliError
 from littlehorse.model import VariableValue, WfSpec
-from littlehorse.runs.story.generated_names import is_python
+from littlehorse.runs.fallback.names import is_python
 from littlehorse.runs.story.run_data import fetch_source
 
 _TIME_WITHOUT_ZONE = re.compile(r'("[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{8,18})"')

@@ -5,7 +5,7 @@ from __future__ import annotations
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.ids import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
 from littlehorse.model import ThreadVarDef, TypeDefinition, VariableValue, WfSpec
-from littlehorse.runs.story.generated_names import named_variables
+from littlehorse.runs.fallback.names import named_variables
 from littlehorse.text.typed_text import quoted
 from littlehorse.values.readers.composites import StructDefs, type_text
 from littlehorse.values.readers.timestamps import parse_time, time_text

@@ -16,7 +16,7 @@ from littlehorse.client.values import inputs_as_declared, to_request_values
 from littlehorse.client.workflow_call import inputs_of_call
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest, WfRun, WfRunId
-from littlehorse.runs.story.generated_names import is_job_workflow
+from littlehorse.runs.fallback.names import is_job_workflow
 
 CORRECTABLE = (NotFound, InvalidRequest)
 """Rejections after which `_corrected` is called."""

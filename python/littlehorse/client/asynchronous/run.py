@@ -72,12 +72,12 @@ from littlehorse.model import (
     WorkflowEventId,
     WorkflowMigrationPlanId,
 )
+from littlehorse.runs.fallback.names import is_python, with_titles
 from littlehorse.runs.story import Story, WaitReason, describe_run, fetch_run_data, wait_reasons
 from littlehorse.runs.story.corrections import latest_correction
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.find_step import find_step
-from littlehorse.runs.story.generated_names import is_python, with_titles
 from littlehorse.runs.story.rescue_target import rescue_target
 from littlehorse.runs.story.run_data import fetch_failed_steps
 from littlehorse.text.run_ids import run_name

@@ -11,8 +11,7 @@ from littlehorse.client.python_migration.values import OUTPUT, Values, action_of
 from littlehorse.client.python_migration.version import NodeKey, Version, started_thread
 from littlehorse.client.step_matcher import StepMatcher, purpose_of
 from littlehorse.definitions.spec_extensions import NOW, is_resumable
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_generated, is_internal
+from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
 
 # A generated name, or that of a node, in the text form of a message. Their numbers change with other lines.
 _GENERATED = re.compile(r'(?<=variable_name: )"_[^"]*-[^"]*"|(?<=node_name: )"[^"]*"')

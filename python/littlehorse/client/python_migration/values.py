@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 from littlehorse.client.python_migration.version import NodeKey, Version, started_thread
 from littlehorse.definitions.spec_extensions import FUNCTION_TAG, cancel_by, stored_variable
 from littlehorse.model import Node, VariableMutation, VariableMutationType
-from littlehorse.runs.story.generated_names import is_generated, is_internal
+from littlehorse.runs.fallback.names import is_generated, is_internal
 
 _REFERENCE = re.compile(r'^ *(variable_name|node_name|lhs_name|thread_spec_name): "([^"]*)"$', re.MULTILINE)
 OUTPUT = "output of "

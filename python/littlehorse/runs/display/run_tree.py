@@ -12,7 +12,7 @@ from littlehorse.runs.display.spelling import word
 from littlehorse.runs.display.step_tree import draw_step, short_value
 from littlehorse.runs.display.terminal import faint, one_line, problem, status, visible
 from littlehorse.runs.display.tree import Branch
-from littlehorse.runs.story.generated_names import is_internal
+from littlehorse.runs.fallback.names import is_internal
 from littlehorse.runs.story.model import Step, Story, Thread, ThreadOrigin
 from littlehorse.values.readers.durations import after, between
 

@@ -12,7 +12,6 @@ from littlehorse.runs.display.terminal import faint, one_line, problem, status, 
 from littlehorse.runs.display.tree import Branch
 from littlehorse.runs.display.user_task_log import entry_text
 from littlehorse.runs.story.attempts import equal_attempts
-from littlehorse.runs.story.generated_names import is_internal
 from littlehorse.runs.story.model import (
     Attempt,
     AwaitedEvent,
@@ -46,7 +45,7 @@ def short_value(value: VariableValue) -> str:
 def draw_step(step: Step, branch: Branch, clock: Clock) -> None:
     """Adds all details of a step below its branch."""
     draw = _DRAWERS.get(type(step.detail))
-    if draw is not None and (step.role == "activation" or not is_internal(step.node)):
+    if draw is not None and (step.role == "activation" or not step.is_internal):
         draw(step, step.detail, branch, clock)
     for failure in step.failures:
         _draw_failure(step, failure, branch)
@@ -151,7 +150,7 @@ def _draw_failure(step: Step, failure: Failure, branch: Branch) -> None:
 
 def _is_repeated(step: Step, found: Problem) -> bool:
     """Returns whether the last attempt of the step's task has this message, which the server repeats as failure."""
-    attempts = step.detail.attempts if isinstance(step.detail, Task) and not is_internal(step.node) else ()
+    attempts = step.detail.attempts if isinstance(step.detail, Task) and not step.is_internal else ()
     last = attempts[-1].problem if attempts else None
     return last is not None and last.told.endswith(found.told.partition(": ")[2] or found.told)
 

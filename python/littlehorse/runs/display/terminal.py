@@ -86,7 +86,7 @@ def truncate(text: str, most: int) -> str:
     prefix = text[: most - 1]
     while columns(prefix) > most - 1:
         prefix = prefix[:-1]
-    return f"{prefix}…"
+    return f"{prefix.rstrip()}…"
 
 
 def wrap(line: str, most: int | None) -> list[str]:

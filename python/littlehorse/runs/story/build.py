@@ -17,13 +17,12 @@ from littlehorse.model import (
     ThreadType,
     Variable,
 )
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import is_branch, is_generated, is_internal, node_title, without_edges
 from littlehorse.runs.story.function_steps import as_call
-from littlehorse.runs.story.generated_names import is_branch, is_generated, is_internal, without_edges
 from littlehorse.runs.story.model import (
+    STOPPED,
     AwaitedThreads,
     Failure,
-    FailureOrigin,
     NamedValue,
     Problem,
     Step,
@@ -33,13 +32,13 @@ from littlehorse.runs.story.model import (
     ThreadOrigin,
     UnclaimedEvent,
 )
+from littlehorse.runs.story.outcome import cancellation_of, outcome_of
 from littlehorse.runs.story.program import Program, role_of, thread_title, variable_title
 from littlehorse.runs.story.python_values import raised_in, raising_function, readable
 from littlehorse.runs.story.resumable.branches import arranged, branch_title, without_repeated_waits
 from littlehorse.runs.story.resumable.step_context import context_of
 from littlehorse.runs.story.run_data import RunData
 from littlehorse.runs.story.step_details import StepDetails, optional, problem, turn_of
-from littlehorse.runs.story.stops import cancellation_of
 
 # Kinds of nodes that do nothing themselves. A NOP node has no kind.
 _PASSING_KINDS = ("entrypoint", "exit", "nop")
@@ -80,6 +79,7 @@ def describe_run(data: RunData) -> Story:
         turn=turn_of(data),
         cancellation=cancellation_of(run),
         program=data.program(run.wf_spec_id),
+        outcome=outcome_of(run, data.nodes),
     )
 
 
@@ -149,6 +149,7 @@ def _thread(
         if is_branch(thread)
         else thread_title(program, thread.thread_spec_name),
         raised=raised,
+        is_abandoned=any(it.HasField("halted_by_parent") for it in thread.halt_reasons),
         is_branch=is_branch(thread),
     )
 
@@ -215,9 +216,7 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
         frames=() if program is None else program.frames_of_step(node),
         role=role,
         is_in_call=bool(context.call_path),
-        origin=FailureOrigin(origin.thread_run_number, origin.position, origin.node_name)
-        if (origin := optional(context, "origin"))
-        else None,
+        is_internal=internal,
     )
 
 
@@ -257,7 +256,7 @@ def threads_of(node: NodeRun) -> Iterator[int]:
 def _halt_text(reason: ThreadHaltReason) -> str:
     case = reason.WhichOneof("reason")
     if case == "manual_halt":
-        return "stopped from outside"
+        return STOPPED
     if case == "parent_halted":
         return f"its parent, thread {reason.parent_halted.parent_thread_id}, is halted"
     if case == "interrupted":

@@ -15,7 +15,7 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.runs.story.generated_names import named_variables
+from littlehorse.runs.fallback.names import named_variables
 from littlehorse.runs.story.run_data import Call
 
 _VARIABLES_MAX = 1_000

@@ -6,15 +6,15 @@ import grpc
 
 from littlehorse.definitions.spec_extensions import RAISE, TASK_FRAMES
 from littlehorse.model import ERROR, EXCEPTION
+from littlehorse.runs.fallback.tracebacks import with_frames
 from littlehorse.runs.story.build import describe_run
-from littlehorse.runs.story.final_failure import FAILED, failure_path, problem_of
 from littlehorse.runs.story.model import ChildRun, Problem, Step, Story, Task
+from littlehorse.runs.story.outcome import FAILED, failure_path, problem_of
 from littlehorse.runs.story.program import Frame
 from littlehorse.runs.story.run_data import Call, fetch_exception_fields, fetch_failed_steps, find_run
-from littlehorse.runs.story.tracebacks import with_frames
 
 # Limit for failures that originate in child runs of child runs.
-_DEPTH_MAX = 20
+_DEPTH_MAX = 100
 
 
 def failure_traceback(call: Call, story: Story) -> str:
@@ -48,6 +48,8 @@ def _own_frames(story: Story, path: list[Step]) -> list[Frame]:
         return list(last.frames)
     frames: list[Frame] = []
     for step in path:
+        if step.kind == "exit" and step is not path[-1]:  # it only raises the failure of a later one again
+            continue
         # The steps of a compiled branch have the frames of its start, too.
         is_complete = frames and step.frames and step.frames[0].function == frames[0].function
         frames = [*step.frames] if is_complete else [*frames, *step.frames]

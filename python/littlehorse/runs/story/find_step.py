@@ -6,8 +6,7 @@ import re
 from collections.abc import Callable
 
 from littlehorse.model import NodeRun, NodeRunId, WfRunId
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_internal
+from littlehorse.runs.fallback.names import is_internal, node_title
 from littlehorse.runs.story.program import Frame
 from littlehorse.runs.story.run_data import Call, RunData, list_node_runs, with_programs
 

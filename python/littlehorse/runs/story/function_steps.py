@@ -10,7 +10,7 @@ from typing import Any
 
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.model import TaskRun, VariableValue, VarNameAndVal
-from littlehorse.runs.story.generated_names import queue_title
+from littlehorse.runs.fallback.names import queue_title
 from littlehorse.runs.story.model import NamedValue, Task
 from littlehorse.runs.story.python_values import readable
 from littlehorse.utils import extract_value, to_variable_value

@@ -5,12 +5,16 @@ Values, ids and times are messages of the contract. Statuses have their names in
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse.connection.admin.run_outcome_pb2 import RunOutcome
 from littlehorse.model import VariableValue, WfRunId, WfSpecId
 from littlehorse.runs.story.program import Frame, Program
+
+STOPPED = "stopped from outside"
+"""Entry of `Thread.halted_by`: a client has stopped this thread itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,15 +222,6 @@ class Failure:
 
 
 @dataclass(frozen=True, slots=True)
-class FailureOrigin:
-    """The step whose failure has led to that of a run, and its node."""
-
-    thread: int
-    position: int
-    node: str
-
-
-@dataclass(frozen=True, slots=True)
 class Step:
     """A NodeRun. `passes_on` is True if the step did nothing but let the thread continue.
 
@@ -253,8 +248,8 @@ class Step:
     role: str = ""
     is_in_call: bool = False
     """Whether its branch has reached it through a function of the workflow, and is not just this operation."""
-    origin: FailureOrigin | None = None
-    """Set for the step at which a resumable WfSpec has failed because an operation has."""
+    is_internal: bool = False
+    """Whether it is no step of the source."""
 
     @property
     def place(self) -> str:
@@ -293,6 +288,8 @@ class Thread:
     is_stopped: bool = False
     title: str = ""
     raised: Problem | None = None
+    is_abandoned: bool = False
+    """Whether its parent has stopped waiting for it."""
     is_branch: bool = False
     """Whether it is an asyncio task or a timer of a resumable WfSpec. Such a thread never fails by itself."""
 
@@ -333,7 +330,7 @@ class Story:
     """A WfRun from its start until now. `threads` are ordered by number, so each follows its origin.
 
     `turn` is None unless the run waits for a limit before it starts, `cancellation` unless it was cancelled or
-    replaced. `program` is the source of a Python workflow.
+    replaced. `program` is the source of a Python workflow. `outcome` says where a run has failed.
     """
 
     id: WfRunId
@@ -346,3 +343,4 @@ class Story:
     turn: Turn | None = None
     cancellation: Cancellation | None = None
     program: Program | None = None
+    outcome: RunOutcome = field(default_factory=RunOutcome)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from itertools import takewhile
 
-from littlehorse.runs.story.final_failure import FAILED, failure_path
 from littlehorse.runs.story.model import Step, Story, Thread
+from littlehorse.runs.story.outcome import FAILED, failure_path
 from littlehorse.runs.story.program import Frame
 
 
@@ -28,14 +28,17 @@ def positions(story: Story) -> list[Position]:
     found: list[tuple[Thread, Step, str]] = []
     if story.status in FAILED:
         state = "failed" if story.cancellation is None else story.cancellation.name
-        found = [(thread, step, state) for thread, step in failure_path(story)]
+        path = list(failure_path(story))
+        # An exit only passes on the failure of an earlier step of its thread.
+        last = {thread.number: (thread, step) for thread, step in path}
+        found = [(thread, step, state) for thread, step in last.values()]
     elif story.status != "COMPLETED":
         # A thread that is halted without a stop waits for a handler, or has lost a race.
         open_threads = (it for it in story.threads if it.steps and it.status not in ("COMPLETED", *FAILED))
         found = [
             (thread, _current(thread), "stopped" if thread.is_stopped else "running")
             for thread in open_threads
-            if thread.is_stopped or not any(it.startswith("its parent stopped waiting") for it in thread.halted_by)
+            if thread.is_stopped or not thread.is_abandoned
         ]
     program = story.program
     known = (

@@ -9,8 +9,14 @@ from dataclasses import dataclass, field
 
 from littlehorse.connection.admin.admin_pb2 import SourceNode, WfSpecSource
 from littlehorse.model import NodeRun
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import handled_step, is_generated, is_node_name, role_by_name
+from littlehorse.runs.fallback.names import (
+    branch_title,
+    handled_step,
+    is_generated,
+    is_node_name,
+    node_title,
+    role_by_name,
+)
 from littlehorse.runs.story.resumable.step_context import TracebackEntry, context_of
 
 _ROLES = {
@@ -171,7 +177,7 @@ def thread_title(program: Program | None, name: str) -> str:
     if step := handled_step(name):
         return f"handler of {step}"
     title = None if program is None else program.threads.get(name)
-    return title or (name.removeprefix("_").partition("-branch-")[0] if is_generated(name) else name)
+    return title or branch_title(name)
 
 
 def variable_title(program: Program | None, name: str) -> str | None:

@@ -20,10 +20,8 @@ from littlehorse.model import (
     COMPLETED,
     ERROR,
     EXCEPTION,
-    FAILURE_HANDLER,
     HALTED,
     HALTING,
-    INTERRUPT,
     RUNNING,
     STARTING,
     TASK_SCHEDULED,
@@ -55,12 +53,12 @@ from littlehorse.model import (
     WorkflowEvent,
     WorkflowEventList,
 )
-from littlehorse.runs.story.generated_names import is_branch
+from littlehorse.runs.fallback.names import is_branch
 from littlehorse.runs.story.model import CheckpointLog
+from littlehorse.runs.story.outcome import cancellation_of, outcome_of
 from littlehorse.runs.story.program import Program, program_of
 from littlehorse.runs.story.python_values import raised_in
-from littlehorse.runs.story.resumable.step_context import TracebackEntry, context_of, traceback_entries
-from littlehorse.runs.story.stops import cancellation_of
+from littlehorse.runs.story.resumable.step_context import TracebackEntry, traceback_entries
 
 # Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError.
 Call = Callable[[str, Any], Any]
@@ -154,19 +152,17 @@ def fetch_exception_fields(call: Call, wf_run_id: WfRunId) -> dict[str, Any]:
 
 
 def _add_origin(call: Call, data: RunData) -> None:
-    """Adds the step whose failure has led to that of the run, with its task and its thread."""
-    raising = _raising_node(data)
-    if raising is None or not (context := context_of(raising)).HasField("origin"):
-        return
-    number = context.origin.thread_run_number
-    id = NodeRunId(wf_run_id=data.run.id, thread_run_number=number, position=context.origin.position)
-    node = next((it for it in data.nodes if it.id == id), None)
-    if node is None:
-        data.nodes.append(node := call("GetNodeRun", id))
-    if node.task.HasField("task_run_id") and all(it.id != node.task.task_run_id for it in data.tasks):
-        data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
-    if all(it.number != number for it in (*data.run.thread_runs, *data.archived)):
-        data.archived.append(_archived_thread(call, data.run, number))
+    """Adds the steps that have led to the failure of the run, with their tasks and their threads."""
+    for place in outcome_of(data.run).path[-THREADS_MAX:]:
+        number = place.thread_run_number
+        id = NodeRunId(wf_run_id=data.run.id, thread_run_number=number, position=place.position)
+        node = next((it for it in data.nodes if it.id == id), None)
+        if node is None:
+            data.nodes.append(node := call("GetNodeRun", id))
+        if node.task.HasField("task_run_id") and all(it.id != node.task.task_run_id for it in data.tasks):
+            data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
+        if all(it.number != number for it in (*data.run.thread_runs, *data.archived)):
+            data.archived.append(_archived_thread(call, data.run, number))
 
 
 def fetch_program(call: Call, id: WfSpecId) -> Program | None:
@@ -188,10 +184,10 @@ def fetch_source(call: Call, id: WfSpecId) -> WfSpecSource | None:
 
 
 def fetch_failed_steps(call: Call, run: WfRun) -> RunData:
-    """Fetches the current steps with their source. Of a Python workflow that has failed, fetches earlier steps too:
-    it may have raised their failure again."""
+    """Fetches the current steps with their source. Of a Python workflow that has ended without saying where, fetches
+    earlier steps too: it may have raised their failure again."""
     data = with_programs(call, fetch_current_steps(call, run))
-    if data.program(run.wf_spec_id) is None or run.status not in (ERROR, EXCEPTION):
+    if data.program(run.wf_spec_id) is None or run.status not in (ERROR, EXCEPTION) or outcome_of(run).path:
         return data
     if count_steps(run) <= _LISTED_STEPS_MAX:
         data.nodes = list_node_runs(call, run.id)
@@ -235,7 +231,9 @@ def fetch_current_steps(call: Call, run: WfRun) -> RunData:
     data = RunData(run)
     threads = [thread for thread in run.thread_runs if thread.status in (RUNNING, HALTING, HALTED)]
     if run.status in (ERROR, EXCEPTION):
-        threads = _failed_threads(run)
+        # `_add_origin` adds the others, unless the run has stored no outcome.
+        threads = [thread for thread in run.thread_runs if thread.status in (ERROR, EXCEPTION)]
+        threads = threads[:1] if outcome_of(run).path else threads
     if cancellation_of(run) is not None:
         threads = [thread for thread in run.thread_runs if thread.number == 0 or thread.status == HALTING]
     if len(threads) > THREADS_MAX and is_branch(threads[-1]):
@@ -276,19 +274,6 @@ def fetch_newest_steps(call: Call, run: WfRun, most: int) -> RunData:
             if node.task.HasField("task_run_id"):
                 data.tasks += _list_if_permitted(call, "GetTaskRun", node.task.task_run_id)
     return data
-
-
-def _failed_threads(run: WfRun) -> list[ThreadRun]:
-    """Returns the thread whose failure ended the run, then its handler if that has failed, and so on."""
-    failed = [thread for thread in run.thread_runs if thread.status in (ERROR, EXCEPTION)]
-    found = failed[:1]
-    for thread in failed[1:]:
-        failure, last = thread.failure_being_handled, found[-1]
-        is_interrupt = thread.type == INTERRUPT and thread.parent_thread_id == last.number
-        is_handler = thread.type == FAILURE_HANDLER and failure.thread_run_number == last.number
-        if is_interrupt or (is_handler and failure.node_run_position == last.current_node_position):
-            found.append(thread)
-    return found
 
 
 def _fetch_workers(call: Call, data: RunData) -> None:

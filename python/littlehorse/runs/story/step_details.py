@@ -22,7 +22,8 @@ from littlehorse.model import (
     WaitForThreadsRun,
     WorkflowEvent,
 )
-from littlehorse.runs.story.generated_names import with_titles
+from littlehorse.runs.fallback.messages import titled
+from littlehorse.runs.fallback.tracebacks import own_part
 from littlehorse.runs.story.model import (
     Attempt,
     AwaitedEvent,
@@ -44,7 +45,6 @@ from littlehorse.runs.story.model import (
 )
 from littlehorse.runs.story.run_data import RunData
 from littlehorse.runs.story.stops import Stops
-from littlehorse.runs.story.tracebacks import own_part
 
 
 def optional(message: Any, field: str) -> Any:
@@ -60,7 +60,7 @@ def named_values(values: Mapping[str, VariableValue]) -> tuple[NamedValue, ...]:
 def problem(name: str, message: str, content: VariableValue | None = None) -> Problem:
     """Returns an error with its original text, and the part that is relevant to the author of a task."""
     has_content = content is not None and content.WhichOneof("value") is not None
-    return Problem(name, message, with_titles(own_part(message)), content if has_content else None)
+    return Problem(name, message, titled(name, own_part(message)), content if has_content else None)
 
 
 def turn_of(data: RunData, task_guid: str = "") -> Turn | None:

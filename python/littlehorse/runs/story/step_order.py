@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Container
 
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import Node, ThreadSpec
-from littlehorse.runs.story.generated_names import is_internal
+from littlehorse.runs.fallback.names import is_internal, node_number
 
 _NO_STEPS = ("entrypoint", "exit", "nop")
-_NUMBER = re.compile(r"\d+(?=-)")
 
 
 def steps_of(thread: ThreadSpec) -> list[str]:
@@ -24,7 +22,7 @@ def nodes_in_order(thread: ThreadSpec) -> list[str]:
 
     Builders and resumable WfSpecs number their nodes in this order. Compiled ones are ordered along the edges.
     """
-    names = sorted(thread.nodes, key=lambda name: (int(found[0]) if (found := _NUMBER.match(name)) else 1 << 31, name))
+    names = sorted(thread.nodes, key=lambda name: (1 << 31 if (number := node_number(name)) is None else number, name))
     if ACTIVATION_NODE in thread.nodes or not any(map(is_internal, names)):
         return names
     finished: list[str] = []

@@ -1,25 +1,9 @@
-"""Tells from a WfRun whether it was cancelled, and which of its threads and tasks a stop has reached."""
+"""Tells from a WfRun which of its threads and tasks a stop has reached."""
 
 from __future__ import annotations
 
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTING, RUNNING, TASK_PENDING, TaskRun, ThreadRun, WfRun
-from littlehorse.runs.story.model import Cancellation
-
-# Starts of the server's messages (03/E-710, 04/L-7). The name of the failure is not enough: a workflow may raise an
-# exception with the same name, and so does the parent of a cancelled run.
-_CANCELLED = "The WfRun was cancelled"
-_REPLACED = "A newer run has taken the place of this one: "
-
-
-def cancellation_of(run: WfRun) -> Cancellation | None:
-    """Returns how the run was cancelled or replaced; None if it was not."""
-    message = run.thread_runs[0].error_message if run.status == EXCEPTION and run.thread_runs else ""
-    if message.startswith(_CANCELLED):
-        details = message.removeprefix(_CANCELLED)
-        return Cancellation("cancelled", details if ": " in details else details.removesuffix("."))
-    if message.startswith(_REPLACED):
-        return Cancellation("replaced", f" by a newer run: {message.removeprefix(_REPLACED).removesuffix('.')}")
-    return None
+from littlehorse.runs.story.outcome import cancellation_of as cancellation_of
 
 
 class Stops:

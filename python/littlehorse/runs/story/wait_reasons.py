@@ -8,8 +8,10 @@ from typing import Literal
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from littlehorse.runs.story.final_failure import FAILED, failure_path, final_failure, problem_of
+from littlehorse.runs.fallback.messages import OF_CHILD
+from littlehorse.runs.fallback.tracebacks import reason_of, shortened
 from littlehorse.runs.story.model import (
+    STOPPED,
     AwaitedEvent,
     AwaitedThreads,
     ChildRun,
@@ -22,7 +24,7 @@ from littlehorse.runs.story.model import (
     Turn,
     UserTask,
 )
-from littlehorse.runs.story.tracebacks import reason_of
+from littlehorse.runs.story.outcome import FAILED, failure_path, message_of
 from littlehorse.text.run_ids import run_name
 
 Kind = Literal[
@@ -80,7 +82,7 @@ def wait_reasons(story: Story) -> tuple[WaitReason, ...]:
 
 def _of_thread(thread: Thread) -> Iterator[WaitReason]:
     step = thread.steps[-1] if thread.steps else None
-    if thread.status == "HALTED" and "stopped from outside" in thread.halted_by:
+    if thread.status == "HALTED" and STOPPED in thread.halted_by:
         words = f"thread {thread.number} is stopped until it is resumed"
         yield WaitReason("resume", thread.title, words, thread.number, 0 if step is None else step.position, None)
     if step is not None and isinstance(step.detail, Task) and step.detail.is_withdrawn:
@@ -198,16 +200,13 @@ def _person(user: str, group: str) -> str:
 
 def _failures(story: Story) -> Iterator[WaitReason]:
     """Yields the failure that ended the run."""
-    failure = final_failure(story)
-    if failure is None:
+    path = list(failure_path(story))
+    if not path:
         return
-    problem, step = failure.problem, failure.step
-    thread = failure.thread
-    if story.program is not None:
-        *_, (thread, step) = failure_path(story)
-        problem = problem_of(step) or problem
-    text = "" if problem is None else reason_of(problem.message)
-    words = f"it failed at {step.place}" + (f": {text}" if text else "")
+    thread, step = path[-1]
+    original, text = story.outcome.original, shortened(message_of(story.outcome))
+    is_of_child = story.outcome.child and not original.earlier_step and isinstance(step.detail, ChildRun)
+    words = f"it failed at {step.place}" + (f": {OF_CHILD if is_of_child else ''}{text}" if text else "")
     if story.cancellation is not None:
         words = f"it was {story.cancellation.name} at {step.place}{story.cancellation.details}{_remaining_work(story)}"
     yield WaitReason("failure", step.name, words, thread.number, step.position, story.ended)

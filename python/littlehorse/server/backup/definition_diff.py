@@ -9,8 +9,7 @@ from google.protobuf.message import Message
 
 from littlehorse import model
 from littlehorse.connection.admin.admin_pb2 import Limit
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import named_variables
+from littlehorse.runs.fallback.names import named_variables, node_title
 from littlehorse.server import engine
 from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.record_pb2 import MetaEntry

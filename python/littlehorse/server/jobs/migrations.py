@@ -20,7 +20,7 @@ from littlehorse.model import (
     WfSpecId,
     WorkflowMigrationPlan,
 )
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.step_order import next_steps, reachable, steps_of
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind

@@ -24,12 +24,12 @@ from littlehorse.model import (
     WfRunId,
     WfSpecId,
 )
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
+from littlehorse.runs.story.outcome import root_failure
 from littlehorse.server.definitions import StoredDefinition
 from littlehorse.server.jobs.failures import (
     FailurePoint,
     RunWithNodes,
-    failed_step,
     failure_of,
     has_failed_with,
     is_stopped,
@@ -215,9 +215,10 @@ class RepairJob:
             return FailurePoint(run_name(wf_run.id), 0, "", "") if is_eligible and has_node else None
         if self.failure not in ("", failure.failure):
             return None
-        if self.node and not self._is_node(failure.node) and self.node != failed_step(wf_run, nodes):
+        root = root_failure(wf_run, nodes) if self.node and not self._is_node(failure.node) else None
+        if self.node and not self._is_node(failure.node) and self.node != (root and root.title):
             return None
-        return failure if not self.cause or has_failed_with(self.cause, failure, (wf_run, nodes)) else None
+        return failure if not self.cause or has_failed_with(self.cause, (wf_run, nodes)) else None
 
     def _is_node(self, node: str) -> bool:
         return self.node in (node, node_title(node))

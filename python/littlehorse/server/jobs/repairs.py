@@ -29,7 +29,7 @@ from littlehorse.model import (
     WfRunId,
     WorkflowMigrationPlanId,
 )
-from littlehorse.runs.story.generated_names import is_python, with_titles
+from littlehorse.runs.fallback.names import is_python, with_titles
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command, ConditionalCommand
@@ -282,7 +282,7 @@ class RepairRunner:
         """Returns the command for a run, which applies only if the run still has its present status."""
         id, thread = row[0].id, 0
         if repair.does == RESCUE:
-            id, thread = rescue_target(failure, row, partial(self._row, index), partial(_children, index))
+            id, thread = rescue_target(row, partial(self._row, index), partial(_children, index))
         commands: dict[str, Any] = {
             RESCUE: {"rescue_thread_run": RescueThreadRunRequest(
                 wf_run_id=id, thread_run_number=thread, skip_current_node=repair.skips

@@ -15,7 +15,7 @@ from typing import Any
 from google.protobuf.json_format import ParseDict
 
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, STARTING, LHStatus, VariableValue, WfRunId
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.server.cluster.placement.slot_plan import SLOTS
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.command_pb2 import Command, RerunWfRun

@@ -10,10 +10,9 @@ from collections.abc import Callable, Iterable, Iterator
 
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, NodeRun, NodeRunId, ThreadRun, WfRunId
-from littlehorse.runs.story.generated_names import is_branch
+from littlehorse.runs.fallback.names import is_branch
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord
-from littlehorse.server.jobs.failures import DEPTH_MAX
 from littlehorse.server.search.run_index import whole_record
 from littlehorse.shard.scan import View
 
@@ -33,7 +32,7 @@ class RetriedSteps:
         """Returns the record of a run; an empty one if there is none."""
         return RunRecord.FromString(self._read(self._keys.run_key(self._tenant, id.SerializeToString())))
 
-    def is_open(self, id: WfRunId, depth: int = 0) -> bool:
+    def is_open(self, id: WfRunId) -> bool:
         """Returns whether a retried step of a run, or of a child run that it waits for, has not succeeded yet."""
         run = self.record(id)
         if run.wf_run.status in (ERROR, EXCEPTION):
@@ -47,7 +46,7 @@ class RetriedSteps:
 
         def has_open_child(node: NodeRun) -> bool:
             if node.HasField("wait_for_child_wf"):
-                return depth < DEPTH_MAX and self.is_open(node.wait_for_child_wf.child_wf_run_id, depth + 1)
+                return self.is_open(node.wait_for_child_wf.child_wf_run_id)
             awaited = {it.thread_run_number for it in node.wait_for_threads.threads}
             return any(it.number in awaited and it.status == ERROR for it in run.wf_run.thread_runs)
 

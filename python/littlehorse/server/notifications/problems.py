@@ -24,9 +24,8 @@ from littlehorse.model import (
     TaskStatus,
     WfSpec,
 )
+from littlehorse.runs.fallback.names import node_title, queue_title
 from littlehorse.runs.story import RunData, describe_run, wait_reasons
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import queue_title
 from littlehorse.server.cluster.cluster_status import cluster_status
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind
@@ -118,7 +117,7 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
             "\n".join((*fields.values(), cause.failure_name)),
             f"{cause.step or 'A step'} in {cause.wf_spec} fails{runs}",
             (count.last.message or cause.failure_name)[:_TEXT_LENGTH_MAX],
-            _page("runs", fields),
+            _page("runs", fields | {"cause": cause.id}),
             count.first_ms,
             count.last.ended_ms,
         )

@@ -21,7 +21,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     Repair,
 )
 from littlehorse.model import DeleteWfRunRequest, LHStatus, SearchWfRunRequest, WorkflowMigrationPlanId
-from littlehorse.runs.story.error_causes import pasted_cause
+from littlehorse.runs.fallback.messages import pasted_cause
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, RpcError, invalid, not_found

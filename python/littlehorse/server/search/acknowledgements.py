@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass, replace
 
-from littlehorse.runs.story.error_causes import earlier_cause
+from littlehorse.runs.fallback.messages import earlier_cause
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.search.failure_counts import Cause

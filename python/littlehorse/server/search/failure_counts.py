@@ -16,17 +16,16 @@ import time
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 
+from littlehorse.connection.admin.run_outcome_pb2 import RunOutcome
 from littlehorse.definitions.spec_extensions import RAISE
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, NodeRun, WfRun, WfRunId
-from littlehorse.runs.story import RunData, describe_run
-from littlehorse.runs.story.root_failure import root_failure
-from littlehorse.runs.story.stops import cancellation_of
+from littlehorse.runs.story.outcome import cause_id, outcome_of, root_failure
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.internal.record_pb2 import RunCounts
 from littlehorse.server.search.run_index import Index, RunIndex, decode
 from littlehorse.server.search.store_views import open_stores
 from littlehorse.shard.scan import FORMAT, Position, TimeRange, View
-from littlehorse.text.run_ids import run_name
+from littlehorse.text.run_ids import run_id_of, run_name
 
 DAY_MS = 24 * 60 * 60 * 1000
 # How long a request examines failures, in seconds. The next requests continue.
@@ -36,7 +35,6 @@ EXAMINATION_SECONDS = 0.25
 NEWEST = 10
 NEWEST_SECONDS = 0.1
 _FAILED = (ERROR, EXCEPTION)
-_MESSAGE_LENGTH_MAX = 1000
 
 # ThreadSpec, node and status of a thread that has not completed.
 ThreadPosition = tuple[str, str, LHStatus]
@@ -52,6 +50,11 @@ class Cause:
     failure_name: str
     cause: str
 
+    @property
+    def id(self) -> str:
+        """The short id, which repairs take."""
+        return cause_id(self.wf_spec, self.step, self.failure_name, self.cause)
+
 
 @dataclass(frozen=True, slots=True)
 class Failure:
@@ -66,6 +69,10 @@ class Failure:
     """Where its threads have failed. An exception that was raised again counts where it came from (03/E-1003)."""
     counted: tuple[ThreadPosition, ...] = ()
     """The current nodes of its threads, by which the run counts know it; empty if they are the same."""
+    original_cause_id: str = ""
+    """The cause of the child run whose failure it has passed on."""
+    is_taken_over: bool = False
+    """Whether a rerun has taken its place, so that it needs no repair."""
 
 
 @dataclass(slots=True)
@@ -86,6 +93,8 @@ class FailureTotals:
     """Those of WfRuns that started before that day, with WfSpec, major version, revision and day of the start."""
     raised_again: list[tuple[tuple[str, int, int, int], Failure]] = field(default_factory=list)
     """Of the others, those that have `counted`."""
+    taken_over: int = 0
+    """Number of WfRuns in ERROR that are not in `causes`, because reruns have taken their place."""
     left_out: int = 0
     """Number of failed WfRuns that have not been examined yet."""
 
@@ -222,7 +231,8 @@ def _examine_newest(
         if id is None or id in day.failures:
             continue
         record = index.run_record(shard, WfRunId.FromString(id))
-        if record is not None and (failure := _failure(services, wf_spec, record)).ended_ms >= day.since_ms:
+        failure = None if record is None else _failure(services, index, shard, wf_spec, record)
+        if failure is not None and failure.ended_ms >= day.since_ms:
             day.failures[id] = failure
             examination.ahead.add(id)
 
@@ -242,7 +252,7 @@ def _examine(
             continue
         failure = day.failures.get(id)
         if failure is None or failure.record_hash != hash(record):
-            failure = _failure(services, wf_spec, record)
+            failure = _failure(services, index, shard, wf_spec, record)
         # An examination continues with the entry at which it has stopped.
         examination.runs += position != resumed_at
         examination.ahead.discard(id)
@@ -256,27 +266,37 @@ def _examine(
     return True
 
 
-def _failure(services: DataServices, wf_spec: str, record: bytes) -> Failure:
-    row = services.keys.run_row(record)
+def _failure(services: DataServices, index: RunIndex, shard: int, wf_spec: str, record: bytes) -> Failure:
+    row = _row(services, record)
     if row is None:
         return Failure(hash(record), None, "", 0, "")
-    run = WfRun.FromString(row[0])
-    nodes = [NodeRun.FromString(node) for node in row[2]]
-    # The failures of the nodes are sufficient. Tasks have the same error once per attempt.
-    failure = root_failure(describe_run(RunData(run, nodes=nodes)))
+    run, nodes = row
+    outcome, failure = outcome_of(run, nodes), root_failure(run, nodes)
     ended = (run.end_time if run.HasField("end_time") else run.start_time).ToMilliseconds()
-    if cancellation_of(run) is not None:
+    if outcome.kind != RunOutcome.FAILED:
         return Failure(hash(record), None, run_name(run.id), ended, "")
     # A row has the origins first, then the current nodes.
     origins, current = _positions(run, reversed(nodes)), _positions(run, nodes)
-    if failure is not None and current and current[0][1] == RAISE:
+    if outcome.path and current and current[0][1] == RAISE:
         # The branch in which an operation has failed is only halted.
-        origins = ((current[0][0], sys.intern(failure.node), run.status), *current[1:])
+        origins = ((current[0][0], sys.intern(outcome.path[-1].node_name), run.status), *current[1:])
     places = origins, () if current == origins else current
     if failure is None:
         return Failure(hash(record), Cause(wf_spec, run.status, "", "", ""), run_name(run.id), ended, "", *places)
     cause = Cause(wf_spec, run.status, failure.title, failure.name, failure.cause)
-    return Failure(hash(record), cause, run_name(run.id), ended, failure.text[:_MESSAGE_LENGTH_MAX], *places)
+    original, child, below = failure.original_cause_id, outcome.child, failure
+    # Runs that have stored no outcome do not know the cause of their child.
+    while child and not below.original_cause_id and not below.outcome.original.earlier_step:
+        found = _row(services, index.run_record(shard, run_id_of(child)))
+        if found is None or (root := root_failure(*found)) is None:
+            break
+        original, child, below = root.original_cause_id or root.cause_id, root.outcome.child, root
+    return Failure(hash(record), cause, run_name(run.id), ended, failure.text, *places, original, bool(outcome.rerun))
+
+
+def _row(services: DataServices, record: bytes | None) -> tuple[WfRun, list[NodeRun]] | None:
+    row = None if record is None else services.keys.run_row(record)
+    return None if row is None else (WfRun.FromString(row[0]), [NodeRun.FromString(node) for node in row[2]])
 
 
 def _positions(run: WfRun, nodes: Iterable[NodeRun]) -> tuple[ThreadPosition, ...]:
@@ -298,6 +318,9 @@ def _add_up(totals: FailureTotals, day: _Day, started: tuple[str, int, int, int]
             totals.late.append((started, failure))
         elif failure.counted:
             totals.raised_again.append((started, failure))
+        if failure.is_taken_over:
+            totals.taken_over += failure.cause.status == ERROR
+            continue
         total = totals.causes.get(failure.cause)
         if total is None:
             totals.causes[failure.cause] = CauseCount(1, failure.ended_ms, failure)

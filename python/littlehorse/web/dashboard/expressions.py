@@ -6,8 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from littlehorse.model import Comparator, LHPath, VariableAssignment, VariableMutation, VariableMutationType
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import with_titles
+from littlehorse.runs.fallback.names import node_title, with_titles
 from littlehorse.web.dashboard.json_view import value_text
 
 _SIGNS = {

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from littlehorse.model import FailureHandlerDef, Node, ThreadVarDef, TypeDefinition, VariableDef, VariableType, WfSpec
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_generated, is_node_name, is_python, named_variables
+from littlehorse.runs.fallback.names import is_generated, is_node_name, is_python, named_variables, node_title
 from littlehorse.runs.story.program import Program, thread_title
 from littlehorse.runs.story.step_order import nodes_in_order, steps_of
 from littlehorse.web.dashboard.expressions import condition_of, mutation_text, text_of

@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsResponse, FailureCount
 from littlehorse.model import ERROR
-from littlehorse.runs.story.error_causes import OF_CHILD, cause_of, own_error
 
 # Causes with a failure within this time come first, so that large old incidents do not hide a new one.
 CURRENT_MS = 60 * 60 * 1000
@@ -16,7 +15,6 @@ CURRENT_MS = 60 * 60 * 1000
 EFFECT_MS = 60 * 60 * 1000
 # And only if at least this share of its failures are certain to be runs of that version or a later one.
 _ATTRIBUTED_SHARE_MIN = 0.9
-_CHILD_FAILURE = "CHILD_FAILURE"
 
 Version = tuple[int, int]
 
@@ -52,60 +50,19 @@ def is_current(cause: FailureCount, now_ms: int) -> bool:
 def incidents_of(causes: Sequence[FailureCount]) -> list[Incident]:
     """Joins the failures of parent runs with those of their children, and keeps the order.
 
-    Parents stay an incident of their own if their children's cause is ambiguous or has fewer runs, for example because
-    the children were deleted.
+    Parents stay an incident of their own if their children's cause has fewer runs, for example because the children
+    were deleted.
     """
     incidents = [Incident(cause) for cause in causes]
-    by_text, by_root = defaultdict(list), defaultdict(list)
-    for incident in incidents:
-        if not _is_passed_on(incident.cause):
-            by_text[_key(incident.cause)].append(incident)
-            by_root[_root(incident.cause)].append(incident)
+    by_id = {it.cause.cause_id: it for it in incidents if it.cause.cause_id}
     kept = []
     for incident in incidents:
-        cause = incident.cause
-        origin = _origin(cause, by_text[_key(cause)], by_root[_root(cause)]) if _is_passed_on(cause) else None
-        if origin is None:
+        origin = by_id.get(incident.cause.original_cause_id)
+        if origin is None or origin is incident or origin.cause.runs < incident.cause.runs:
             kept.append(incident)
         else:
-            origin.parents.append(cause)
+            origin.parents.append(incident.cause)
     return kept
-
-
-def _is_passed_on(cause: FailureCount) -> bool:
-    return cause.failure_name == _CHILD_FAILURE or cause.last_message.startswith(OF_CHILD)
-
-
-def _key(cause: FailureCount) -> tuple[int, str]:
-    """Returns the status, and the cause without the words that the server adds for each parent."""
-    return cause.status, cause_of(own_error(cause.last_message))
-
-
-def _root(cause: FailureCount) -> str:
-    return cause.last_run.partition("_")[0]
-
-
-def _origin(parents: FailureCount, same_text: list[Incident], same_root: list[Incident]) -> Incident | None:
-    """Returns the incident of the children of these runs, if exactly one fits the best kind of evidence."""
-
-    def is_below(incident: Incident) -> bool:
-        return incident.cause.last_run.startswith(f"{parents.last_run}_")
-
-    possible = [it for it in same_text if it.cause.runs >= parents.runs and it.cause.first_ms <= parents.first_ms]
-    found = (
-        [it for it in possible if is_below(it)]
-        # The children's latest failure belongs to another parent, or to a run without one.
-        or [it for it in possible if it.cause.last_ms >= parents.last_ms]
-        # A parent fails later than its child if it waits for its other branches first. Its step names the child.
-        or [it for it in possible if it.cause.wf_spec == parents.step]
-        # A child that fails because of a thread for which it did not wait passes on no error text (03/E-430).
-        or [
-            it
-            for it in same_root
-            if is_below(it) and (it.cause.status, it.cause.runs) == (parents.status, parents.runs)
-        ]
-    )
-    return found[0] if len(found) == 1 else None
 
 
 def version_share(

@@ -22,8 +22,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.runs.story import RunData, Story, WaitReason, describe_run, fetch_current_steps, wait_reasons
-from littlehorse.runs.story.model import ChildRun
-from littlehorse.runs.story.root_failure import root_failure
+from littlehorse.runs.story.outcome import RootFailure, root_failure
 from littlehorse.runs.story.run_data import add_workers, fetch_failed_steps
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.graph import inputs_of
@@ -68,42 +67,40 @@ def fetch_waits(client: ServerClient, data: RunData) -> list[dict[str, Any]]:
 
 
 def _waits(data: RunData) -> list[dict[str, Any]]:
-    return [] if data.run.status == COMPLETED else wait_reason_rows(describe_run(data))
+    return [] if data.run.status == COMPLETED else wait_reason_rows(data)
 
 
-def wait_reason_rows(story: Story) -> list[dict[str, Any]]:
-    """Returns what a run waits for, or the failure that ended it."""
-    if story.cancellation is not None:
-        return [_wait_reason(wait) | {"kind": story.cancellation.name} for wait in wait_reasons(story)]
-    if story.status in ("ERROR", "EXCEPTION"):
-        failure = _failure(story)
-        return [] if failure is None else [failure]
-    return [_wait_reason(wait) for wait in wait_reasons(story)]
+def wait_reason_rows(data: RunData, story: Story | None = None) -> list[dict[str, Any]]:
+    """Returns what a run waits for, or the failure that ended it. `story` saves building it."""
+    if (found := root_failure(data.run, data.nodes)) is not None:
+        return [_failure(data.run, found)]
+    story = story or describe_run(data)
+    kind = {} if story.cancellation is None else {"kind": story.cancellation.name}
+    return [_wait_reason(wait) | kind for wait in wait_reasons(story)]
 
 
-def _failure(story: Story) -> dict[str, Any] | None:
-    """Returns the failure that ended a run, in the format of `_wait_reason`; None if it is unknown.
+def _failure(run: WfRun, found: RootFailure) -> dict[str, Any]:
+    """Returns the failure that ended a run, in the format of `_wait_reason`.
 
-    `thread` is the thread to rescue: threads that failed because of it are rescued, too (03/E-735). `child` is the run
-    in which the failure occurred, if it was another one.
+    `rescued` is the thread to rescue: threads that failed because of it are rescued, too (03/E-735). `child` is the run
+    in which the failure occurred, if it was another one, and `rerun` the one that has taken the place of this one.
     """
-    found = root_failure(story)
-    if found is None:
-        return None
-    step = found.step
-    has_child = isinstance(step.detail, ChildRun) and step.detail.is_awaited
+    outcome = found.outcome
     return {
         "kind": "failure",
         "subject": found.title,
         "words": "",
         "moment": None,
-        "thread": found.thread.number,
-        "position": step.position,
-        "since": to_json_value(story.ended),
+        "thread": outcome.path[-1].thread_run_number,
+        "position": outcome.path[-1].position,
+        "rescued": outcome.failed_thread,
+        "since": to_milliseconds(run.end_time),
         "failure": found.name,
         "text": to_json_value(found.text, LIST_TEXT_MAX),
         "cause": found.cause,
-        "child": to_json_value(step.detail.id) if has_child and isinstance(step.detail, ChildRun) else None,
+        "causeId": found.cause_id,
+        "child": outcome.child or None,
+        "rerun": outcome.rerun or None,
     }
 
 

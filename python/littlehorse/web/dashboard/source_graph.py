@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from littlehorse.model import Node, ThreadSpec
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.program import Frame, Program
 from littlehorse.runs.story.step_order import steps_of
 

@@ -26,7 +26,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
 from littlehorse.model import GetLatestWfSpecRequest, RescueThreadRunRequest, WfSpec, service_pb2
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.rescue_target import rescue_target
 from littlehorse.web.dashboard.forms import FORMS, FormInput, changed_values
 from littlehorse.web.dashboard.graph import inputs_of

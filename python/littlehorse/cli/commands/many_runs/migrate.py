@@ -45,7 +45,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def migrate(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Stores a migration plan, and creates a repair that applies it."""
     from littlehorse.client.migration import fetch_migration  # slow to import
-    from littlehorse.runs.story.generated_names import is_python
+    from littlehorse.runs.fallback.names import is_python
 
     old = get_wf_spec(connection, arguments.wf_spec, *arguments.old)
     new = get_wf_spec(connection, arguments.wf_spec, *(arguments.new or (None, None)))

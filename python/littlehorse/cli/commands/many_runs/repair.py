@@ -27,7 +27,8 @@ from littlehorse.connection.admin.repair_outcome import count_left_behind, is_in
 from littlehorse.model import STARTING, SearchWfRunRequest, SearchWfSpecRequest, VariableMatch
 from littlehorse.runs.display.spelling import status_word, word
 from littlehorse.runs.display.statuses import run_status, status_words
-from littlehorse.runs.story.error_causes import OF_CHILD, OF_TASK_GROUP, node_title
+from littlehorse.runs.fallback.messages import OF_CHILD, OF_TASK_GROUP
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.values.readers.durations import second_text
 from littlehorse.values.readers.timestamps import earliest, latest
 
@@ -102,7 +103,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
     if does in ("rescue", "cancel", "delete", "rerun"):
         parser.add_argument("--failure", metavar="NAME", help="only runs with this failure, e.g. TASK_FAILURE")
         parser.add_argument(
-            "--cause", metavar="TEXT", help="only runs with this error; numbers, ids and quoted words may differ"
+            "--cause", metavar="CAUSE", help="only runs with this cause: its id, such as c-1a2b3c4d, or a pasted error"
         )
     if does in ("cancel", "delete", "rerun"):
         statuses = CANCELLABLE if does == "cancel" else ENDED

@@ -26,12 +26,12 @@ from littlehorse.model import (
 )
 from littlehorse.runs.display.run_tree import RunTree
 from littlehorse.runs.display.spelling import is_current
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
 from littlehorse.runs.story.corrections import describe_tasks
-from littlehorse.runs.story.error_causes import node_title
 from littlehorse.runs.story.failure_trace import failure_traceback
-from littlehorse.runs.story.final_failure import origin_of
+from littlehorse.runs.story.outcome import failure_path, root_failure
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import duration_text
 
@@ -94,7 +94,7 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
 def _repair_command(story: Story) -> str:
     """Returns a rescue, unless the workflow has started operations because of the failure (03/E-1112)."""
     main = story.threads[0]
-    thread, failed = (origin_of(story, main.steps[-1]) if main.steps else None) or (main, None)
+    *_, (thread, failed) = (main, None), *list(failure_path(story))[1:]
     if failed is not None and failed.ended is not None:
         later = [it for it in thread.steps if it.position > failed.position]
         later += [it for it in main.steps if it.arrived.ToNanoseconds() > failed.ended.ToNanoseconds()]
@@ -112,6 +112,7 @@ def _head(story: Story, data: RunData) -> FieldList:
             ("Started", time_text(story.started)),
             ("Ended", end_text(story.started, story.ended)),
             ("Now" if story.ended is None else "Reason", reasons(story)),
+            ("Cause", root.cause_id if is_current() and (root := root_failure(data.run, data.nodes)) else ""),
             ("Code", _activations(data)),
         ]
     )

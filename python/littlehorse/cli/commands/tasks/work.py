@@ -33,7 +33,7 @@ from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.user_code import import_source, output_to_stderr, with_user_location, without_exit
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.runs.display.terminal import one_line
-from littlehorse.runs.story.generated_names import queue_title
+from littlehorse.runs.fallback.names import queue_title
 
 if TYPE_CHECKING:
     from littlehorse.worker import Workers

@@ -65,6 +65,8 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
         for cause, count in failures.causes.items():
             response.failures.append(_to_failure(cause, count, acknowledgement_of(cause, known)))
         response.failures_left_out = failures.left_out
+        if failures.taken_over:
+            response.taken_over = failures.taken_over
         response.late_failures.extend(_late_counts(failures))
         for started, failure in failures.raised_again:
             # The counts were read earlier, and may lack the run.
@@ -93,6 +95,8 @@ def _to_failure(cause: Cause, counted: CauseCount, acknowledgement: Acknowledgem
         step=cause.step,
         failure_name=cause.failure_name,
         cause=cause.cause,
+        cause_id=cause.id,
+        original_cause_id=counted.last.original_cause_id or None,
         runs=counted.runs,
         first_ms=counted.first_ms,
         last_ms=counted.last.ended_ms,

@@ -19,7 +19,7 @@ from littlehorse.model import (
     VariableValue,
     WfSpec,
 )
-from littlehorse.runs.story.generated_names import named_variables
+from littlehorse.runs.fallback.names import named_variables
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord, SpecRecord

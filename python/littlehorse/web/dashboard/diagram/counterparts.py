@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import NodeRun, StartMultipleThreadsRun, StartThreadRun, WfSpec
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_internal, visible_kind
+from littlehorse.runs.fallback.names import is_internal, node_title, visible_kind
 from littlehorse.runs.story.program import thread_title
 from littlehorse.runs.story.step_order import nodes_in_order
 from littlehorse.web.dashboard.diagram.python_flow import report_name

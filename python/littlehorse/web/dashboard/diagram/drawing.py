@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import groupby
 
 from littlehorse.model import NodeRun, ThreadRun
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.web.dashboard.diagram import blocks
 from littlehorse.web.dashboard.diagram.blocks import Block, Lane, Shape
 from littlehorse.web.dashboard.diagram.counterparts import start_of

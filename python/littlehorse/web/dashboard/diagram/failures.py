@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from functools import cached_property
 
 from littlehorse.model import ERROR, EXCEPTION, NodeRun, ThreadRun
-from littlehorse.runs.story.error_causes import OF_TASK_GROUP, node_title
-from littlehorse.runs.story.final_failure import FAILED
-from littlehorse.runs.story.generated_names import is_internal
+from littlehorse.runs.fallback.messages import OF_TASK_GROUP
+from littlehorse.runs.fallback.names import is_internal, node_title
+from littlehorse.runs.story.outcome import FAILED
 from littlehorse.runs.story.python_values import raised_in
 from littlehorse.web.dashboard.diagram.progress import ENDED, Progress, shown_status
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from littlehorse.model import GetLatestWfSpecRequest, LHStatus, NodeRun, RunChildWfNode, ThreadRun, WfRun, WfSpec
-from littlehorse.runs.story.final_failure import FAILED
+from littlehorse.runs.story.outcome import FAILED
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.diagram import blocks
 from littlehorse.web.dashboard.diagram.blocks import Block, Lane, Shape

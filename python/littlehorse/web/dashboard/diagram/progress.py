@@ -16,7 +16,7 @@ from littlehorse.model import (
     ThreadRun,
     WfRun,
 )
-from littlehorse.runs.story.generated_names import is_branch, is_generated
+from littlehorse.runs.fallback.names import is_branch, is_generated
 from littlehorse.runs.story.python_values import raised_in
 from littlehorse.runs.story.run_data import count_steps
 from littlehorse.web.dashboard.gaps import note_gap

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 from littlehorse.definitions.spec_extensions import EXCLUSIVE
 from littlehorse.model import ThreadSpec
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_caught_error, is_generated
+from littlehorse.runs.fallback.names import is_caught_error, is_generated, node_title
+from littlehorse.runs.fallback.names import is_listener as is_listener
 from littlehorse.runs.story.program import Frame, Program
 from littlehorse.runs.story.step_order import steps_of
 from littlehorse.web.dashboard.diagram.flow import OTHERWISE, STARTS, Item, Link, in_order, predecessors, simplified
@@ -22,11 +22,6 @@ _SHOWN = (ast.If, ast.While, ast.For, ast.AsyncFor, ast.Match, ast.ExceptHandler
 def python_flow(name: str, spec: ThreadSpec, program: Program | None) -> list[Item]:
     """Returns the flow of a thread, in order. Without `program`, it has no decisions."""
     return _Reader(name, spec, program).flow()
-
-
-def is_listener(thread: str) -> bool:
-    """Returns whether a thread belongs to an `@on` handler."""
-    return thread.startswith("_on-")
 
 
 def report_name(listener: str) -> str:

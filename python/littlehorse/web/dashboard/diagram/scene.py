@@ -8,7 +8,7 @@ from functools import cached_property
 
 from littlehorse.definitions.spec_extensions import EXCEPTION_TAG, is_resumable
 from littlehorse.model import FailureHandlerDef, NodeRun, ThreadRun, WfRun, WfSpec
-from littlehorse.runs.story.generated_names import is_generated, is_python
+from littlehorse.runs.fallback.names import is_generated, is_python
 from littlehorse.runs.story.program import Program
 from littlehorse.web.dashboard.diagram.flow import plain_flow, simplified
 from littlehorse.web.dashboard.diagram.progress import Progress

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from littlehorse.model import NodeRun
-from littlehorse.runs.story.generated_names import has_timeout
+from littlehorse.runs.fallback.messages import titled
+from littlehorse.runs.fallback.names import has_timeout
+from littlehorse.runs.fallback.tracebacks import reason_of
 from littlehorse.runs.story.program import thread_title
-from littlehorse.runs.story.tracebacks import reason_of
 from littlehorse.web.dashboard.diagram.flow import Item
 from littlehorse.web.dashboard.diagram.scene import Plan
 
@@ -30,4 +31,5 @@ def failure_words(step: NodeRun) -> str:
     """Returns the reason why a step has failed."""
     if not step.failures:
         return "failed earlier"
-    return (reason_of(step.failures[-1].message) or step.failures[-1].failure_name)[:_TITLE_LENGTH_MAX]
+    last = step.failures[-1]
+    return (reason_of(titled(last.failure_name, last.message)) or last.failure_name)[:_TITLE_LENGTH_MAX]

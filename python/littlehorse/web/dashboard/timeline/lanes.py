@@ -10,8 +10,7 @@ from typing import Any
 
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import WfSpec
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_generated, is_python
+from littlehorse.runs.fallback.names import is_generated, is_python, node_title
 from littlehorse.runs.story.program import Program, role_of, thread_title
 from littlehorse.web.dashboard.graph import title_of
 from littlehorse.web.dashboard.timeline.folding import Folding, Loop

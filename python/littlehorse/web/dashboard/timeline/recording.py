@@ -23,8 +23,8 @@ from littlehorse.model import (
     WfRun,
     WfRunId,
 )
+from littlehorse.runs.fallback.names import visible_kind
 from littlehorse.runs.story.build import threads_of
-from littlehorse.runs.story.generated_names import visible_kind
 from littlehorse.web.dashboard.server_client import ServerClient
 
 # A request reads steps for this time. Then the page shows what is there, and requests more.

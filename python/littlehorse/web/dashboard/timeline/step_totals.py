@@ -7,8 +7,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_internal
+from littlehorse.runs.fallback.names import is_internal, node_number, node_title
 from littlehorse.runs.story.program import thread_title
 from littlehorse.web.dashboard.timeline.recording import EXCEPTED, FAILED, NodeKey, Recording
 
@@ -55,18 +54,13 @@ def step_names(keys: list[NodeKey]) -> dict[int, StepName]:
     """Returns the names by which steps of different versions are the same, by the index of their key."""
     seen: Counter[tuple[str, str]] = Counter()
     found = {}
-    for index in sorted(range(len(keys)), key=lambda index: (keys[index][0], _number(keys[index][1]))):
+    for index in sorted(range(len(keys)), key=lambda index: (keys[index][0], node_number(keys[index][1]) or 0)):
         thread, node, kind = keys[index]
         if kind not in PASSING and not is_internal(node):
             title = node_title(node)
             found[index] = (thread, title, seen[thread, title])
             seen[thread, title] += 1
     return found
-
-
-def _number(node: str) -> int:
-    number = node.partition("-")[0]
-    return int(number) if number.isdecimal() else 0
 
 
 def compare_totals(one: dict[StepName, StepTotals], other: dict[StepName, StepTotals]) -> list[dict[str, Any]]:

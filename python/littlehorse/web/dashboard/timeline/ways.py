@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.web.dashboard.timeline.recording import EXCEPTED, FAILED, Recording
 from littlehorse.web.dashboard.timeline.step_totals import PASSING
 

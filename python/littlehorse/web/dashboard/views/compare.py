@@ -22,7 +22,7 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.runs.story.generated_names import is_python
+from littlehorse.runs.fallback.names import is_python
 from littlehorse.runs.story.program import variable_title
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.expressions import condition_of

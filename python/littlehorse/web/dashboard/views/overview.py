@@ -8,7 +8,7 @@ from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, FailureCount
 from littlehorse.model import ERROR, EXCEPTION, HALTED, RUNNING, LHStatus, SearchWfRunRequest, WfSpecId
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.gaps import first_of, note_gap, note_unexamined
 from littlehorse.web.dashboard.incidents import (
@@ -73,6 +73,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
     return {
         "failed": sum(part.runs.get("ERROR", 0) for part in (*counted.counts, *counted.late_failures))
         - sum(it.cause.runs for it in known)
+        - counted.taken_over
         - sum(parent.runs for it in errors for parent in it.parents),
         "failures": [row(it) for it in first_of(failures, CAUSES_MAX, "causes of failures")],
         "share": _share(client, failures[0].cause, counted, first_day) if failures else None,
@@ -145,6 +146,7 @@ def cause_row(found: FailureCount) -> dict[str, Any]:
         "failure": found.failure_name,
         "text": to_json_value(found.last_message, LIST_TEXT_MAX),
         "cause": found.cause,
+        "causeId": found.cause_id,
         "count": found.runs,
         "first": found.first_ms,
         "last": found.last_ms,

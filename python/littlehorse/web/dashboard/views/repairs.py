@@ -7,7 +7,7 @@ from typing import Any
 from littlehorse.connection.admin.admin_pb2 import GetRepairRequest, ListRepairsRequest, ListRepairsResponse, Repair
 from littlehorse.connection.admin.repair_outcome import is_incomplete
 from littlehorse.model import SearchWfRunRequest
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.web.dashboard.gaps import first_of
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value
 from littlehorse.web.dashboard.query import Query

@@ -19,11 +19,11 @@ from littlehorse.model import (
 )
 from littlehorse.runs.display.run_tree import RunTree
 from littlehorse.runs.display.spelling import spelled
+from littlehorse.runs.fallback.messages import titled
 from littlehorse.runs.story import RunData, describe_run, fetch_newest_steps, fetch_run_data
 from littlehorse.runs.story.attempts import equal_attempts
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
 from littlehorse.runs.story.failure_trace import failure_traceback
-from littlehorse.runs.story.generated_names import is_internal, with_titles
 from littlehorse.runs.story.model import Problem, Step, Task, Thread
 from littlehorse.runs.story.positions import positions
 from littlehorse.runs.story.program import Program
@@ -58,7 +58,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     data, left_out = _fetch(client, query)
     run = data.run
     story = describe_run(data)
-    waits, program = wait_reason_rows(story), story.program
+    waits, program = wait_reason_rows(data, story), story.program
     return {
         "id": run_name(run.id),
         "parent": run_name(run.id.parent_wf_run_id) if run.id.HasField("parent_wf_run_id") else None,
@@ -138,14 +138,14 @@ def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
     step = replace(step, failures=failures, error=step.error and _with_titles(step.error))
     details: dict[str, Any] = to_json_value(step, DETAIL_TEXT_MAX)
     # The task of an internal step is not part of the source.
-    details |= {"kind": "nop", "detail": None} if is_internal(step.node) else {}
+    details |= {"kind": "nop", "detail": None} if step.is_internal else {}
     attempts = step.detail.attempts if isinstance(step.detail, Task) else ()
     return details | {"title": step.name, "series": [len(it) for it in equal_attempts(attempts)]}
 
 
 def _with_titles(problem: Problem) -> Problem:
     """Returns a problem whose full message has titles in place of the names of nodes."""
-    return replace(problem, message=with_titles(problem.message))
+    return replace(problem, message=titled(problem.name, problem.message))
 
 
 def _thread(thread: Thread, program: Program | None) -> dict[str, Any]:
@@ -172,7 +172,7 @@ def _step(step: Step) -> dict[str, Any]:
         "position": step.position,
         "node": step.node,
         "title": step.detail.name if isinstance(step.detail, Task) and not step.frames else step.name,
-        "kind": "nop" if is_internal(step.node) else step.kind,
+        "kind": "nop" if step.is_internal else step.kind,
         "status": step.status,
         "arrived": to_milliseconds(step.arrived),
         "ended": to_json_value(step.ended),

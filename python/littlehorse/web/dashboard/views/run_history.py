@@ -6,9 +6,8 @@ from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
 from littlehorse.model import NodeRunId, WfRunId
+from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
 from littlehorse.runs.story.corrections import describe_tasks
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_generated, is_internal
 from littlehorse.runs.story.program import variable_title
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_json_value

@@ -105,7 +105,7 @@ def passes(wait: dict[str, Any], query: Query) -> bool:
     step, cause, error = map(query.text, ("step", "cause", "error"))
     return (
         step in ("", wait.get("subject"))
-        and cause in ("", wait.get("cause"))
+        and cause in ("", wait.get("cause"), wait.get("causeId"))
         and (not error or _folded(error) in _folded(f"{wait.get('failure', '')} {wait.get('text', '')}"))
     )
 

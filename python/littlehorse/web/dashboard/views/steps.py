@@ -13,8 +13,7 @@ from littlehorse.model import (
     WfSpec,
     WfSpecId,
 )
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_internal, is_python
+from littlehorse.runs.fallback.names import is_internal, is_python, node_title
 from littlehorse.runs.story.program import role_of
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.web.dashboard.json_view import to_milliseconds

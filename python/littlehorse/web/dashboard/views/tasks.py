@@ -18,7 +18,7 @@ from littlehorse.model import (
     TaskDefId,
     TaskMetrics,
 )
-from littlehorse.runs.story.generated_names import queue_title
+from littlehorse.runs.fallback.names import queue_title
 from littlehorse.web.dashboard.gaps import first_results
 from littlehorse.web.dashboard.graph import type_name
 from littlehorse.web.dashboard.json_view import to_milliseconds

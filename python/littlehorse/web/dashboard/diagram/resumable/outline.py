@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, cancel_by
 from littlehorse.model import Node, WfSpec
-from littlehorse.runs.story.error_causes import node_title
+from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.story.program import Frame
 from littlehorse.web.dashboard.diagram.flow import Item, Kind, in_order
 

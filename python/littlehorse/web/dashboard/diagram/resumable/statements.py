@@ -12,8 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
 from littlehorse.model import Node, WfSpec
-from littlehorse.runs.story.error_causes import node_title
-from littlehorse.runs.story.generated_names import is_internal
+from littlehorse.runs.fallback.names import is_internal, node_title
 from littlehorse.runs.story.program import Frame, Function, Program, role_of
 from littlehorse.runs.story.step_order import drawn_edges
 from littlehorse.web.dashboard.diagram.flow import OTHERWISE, Item, Kind, Link

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from itertools import groupby
 
 from littlehorse.connection.admin.admin_pb2 import ThreadPlace
+from littlehorse.connection.admin.run_outcome_pb2 import FailedStep, RunOutcome
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, END_NODE, RAISE
 from littlehorse.model import (
     COMPLETED,
@@ -24,8 +25,8 @@ from littlehorse.model import (
     ThreadRun,
     WfRun,
 )
-from littlehorse.runs.story.error_causes import OF_TASK_GROUP
-from littlehorse.runs.story.generated_names import is_internal, visible_kind
+from littlehorse.runs.fallback.names import is_internal, visible_kind
+from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.program import role_of
 from littlehorse.runs.story.python_values import raised_in, raising_function
 from littlehorse.runs.story.resumable.step_context import context_of, traceback_entries
@@ -69,7 +70,7 @@ class BranchProgress(Progress):
         recorded = self._recorded()
         self._last = recorded[0][-1]
         self._is_partial = len(recorded[0]) <= self._last.id.position
-        self._origin = _origin_of(self._last, recorded)
+        self._origin = _origin_of(self._last, outcome_of(run))
         main = _Call(0, outline.branches[0], [], 0)
         self._calls, self._by_branch = {0: main}, defaultdict(list, {main.branch: [main]})
         self._uses = Counter[tuple[int, Branch]]()
@@ -231,8 +232,8 @@ class BranchProgress(Progress):
         origin = next(filter(self._is_origin, self._cause.steps), None) if self._cause else None
         if origin is None or not origin.failures or not self._last.failures:
             return False
-        message = self._last.failures[-1].message
-        return origin.failures[-1].message in message or OF_TASK_GROUP in message or message.endswith("*****")
+        original = outcome_of(self.run).original
+        return not original.earlier_step or original.exception.endswith("ExceptionGroup")
 
     def is_partial(self, thread: ThreadRun, steps: Sequence[NodeRun]) -> bool:
         """Returns whether some steps of a thread are missing."""
@@ -296,16 +297,6 @@ class BranchProgress(Progress):
         return raises.get(program.frame_at(entries[-1])) if program and entries else None
 
 
-def _origin_of(last: NodeRun, recorded: dict[int, list[NodeRun]]) -> ThreadPlace | None:
-    """Returns the step whose failure has led to that of the last step of a run."""
-    awaited = (recorded.get(it.thread_run_number) for it in last.wait_for_threads.threads if last.failures)
-    failed = [steps[-1] for steps in awaited if steps and steps[-1].status in (ERROR, EXCEPTION)]
-    if first := min(failed, key=lambda it: it.end_time.ToNanoseconds(), default=None):
-        return ThreadPlace(thread_run_number=first.id.thread_run_number, position=first.id.position)
-    context = context_of(last)
-    return context.origin if context.HasField("origin") else None
-
-
 def _exception_step(thread: ThreadRun, last: NodeRun, is_end: bool) -> list[NodeRun]:
     """Returns a step that has the exception with which a branch has ended, if any. Unless `is_end`, it has a card."""
     if (raised := raised_in(thread.output)) is None:
@@ -344,3 +335,9 @@ def _covers(step: NodeRun, time: int) -> bool:
 
 def _is_cancelled(step: NodeRun) -> bool:
     return any(it.failure_name == "cancelled" for it in step.failures)
+
+
+def _origin_of(last: NodeRun, outcome: RunOutcome) -> ThreadPlace | FailedStep | None:
+    """Returns the step whose failure has led to that of the last step of a run, even if it has another exception."""
+    context = context_of(last)
+    return outcome.path[-1] if len(outcome.path) > 1 else context.origin if context.HasField("origin") else None

@@ -11,6 +11,8 @@ import re
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, COMPUTING_TASK, PYTHON_RULES, cancel_by
 from littlehorse.model import CHILD, Node, NodeRun, ThreadRun, ThreadVarDef, WfSpec
 
+# The name that the SDK gives a node: a number, the purpose, the kind.
+_NODE_NAME = re.compile(r"\d+-(?P<name>.+)-[A-Z_]+")
 _INTERNAL_SUFFIX = "-INTERNAL"
 _KINDS = "|".join(["INTERNAL", *(field.name.upper() for field in Node.DESCRIPTOR.oneofs_by_name["node"].fields)])
 _NAME = rf"\d{{1,9}}-(?P<title>[\w.-]{{1,300}}?)-(?:{_KINDS})"
@@ -23,6 +25,30 @@ _RETRIES = re.compile(r"-\d+-retries$")
 _EDGE = re.compile(
     r"Failed evaluating edge with sink node \S{1,300}: (?:Mutating variable \S{1,300} with operation [A-Z_]{1,20}: )?"
 )
+
+
+def node_title(name: str, workflow: str = "code") -> str:
+    """Returns the purpose of a node from the name that the SDK gives it; `workflow` for its own code."""
+    match = _NODE_NAME.fullmatch(name)
+    if match is None:
+        return workflow if name.startswith("@") else name
+    return match["name"]
+
+
+def node_number(name: str) -> int | None:
+    """Returns the number that an SDK has given a node, in the order of the program."""
+    number, hyphen, _ = name.partition("-")
+    return int(number) if hyphen and number.isdecimal() else None
+
+
+def is_listener(thread: str) -> bool:
+    """Returns whether a ThreadSpec of a compiled WfSpec belongs to an `@on` handler."""
+    return thread.startswith("_on-")
+
+
+def branch_title(thread: str) -> str:
+    """Returns the name under which people see a ThreadSpec that has no title in a source."""
+    return thread.removeprefix("_").partition("-branch-")[0] if is_generated(thread) else thread
 
 
 def is_internal(node_name: str) -> bool:

@@ -7,8 +7,6 @@ from collections.abc import Iterable
 from itertools import dropwhile
 from typing import TYPE_CHECKING
 
-from littlehorse.runs.story.generated_names import with_titles
-
 if TYPE_CHECKING:
     from littlehorse.runs.story.program import Frame
 
@@ -28,7 +26,11 @@ _REASON_LENGTH_MAX = 500
 
 def reason_of(message: str) -> str:
     """Returns the reason of an error text as one line of limited length."""
-    text = whole_reason_of(message)
+    return shortened(whole_reason_of(message))
+
+
+def shortened(text: str) -> str:
+    """Cuts a line to the length of a reason."""
     return text if len(text) <= _REASON_LENGTH_MAX else f"{text[:_REASON_LENGTH_MAX]}…"
 
 
@@ -38,9 +40,12 @@ def whole_reason_of(message: str) -> str:
     frames = [at for at, line in enumerate(lines) if _FRAME.match(line) or line.endswith(_BEGIN)]
     if frames:
         lines = list(dropwhile(lambda line: line.startswith(" "), lines[frames[-1] + 1 :])) or lines[-1:]
-    words = (line.strip() for line in lines)
-    text = " ".join(each for each in words if each and not each.startswith(_LINK)).removeprefix(_SERVERS_PREFIX)
-    return with_titles(text)
+    return in_one_line("\n".join(lines)).removeprefix(_SERVERS_PREFIX)
+
+
+def in_one_line(text: str) -> str:
+    """Joins the lines of an error text."""
+    return " ".join(each for each in map(str.strip, text.splitlines()) if each and not each.startswith(_LINK))
 
 
 def with_frames(name: str, message: str, frames: Iterable[Frame], task_frames: str = "") -> str:

@@ -1,4 +1,4 @@
-"""Groups errors by cause: removes from their text what differs between runs."""
+"""Reads the messages of failures: groups those without a class, and finds the runs that have a pasted one."""
 
 from __future__ import annotations
 
@@ -8,13 +8,21 @@ import re
 from collections.abc import Iterable
 from http import HTTPStatus
 
-from littlehorse.runs.story.generated_names import without_edges
-from littlehorse.runs.story.tracebacks import whole_reason_of
+from littlehorse.connection.admin.run_outcome_pb2 import RunOutcome
+from littlehorse.model import EXCEPTION, WfRun
+from littlehorse.runs.fallback.names import node_title as node_title
+from littlehorse.runs.fallback.names import with_titles, without_edges
+from littlehorse.runs.fallback.tracebacks import whole_reason_of
 
 OF_CHILD = "Child WfRun failed: "
 """How the server begins the error of a run whose child run has failed (03/E-491)."""
 OF_TASK_GROUP = "unhandled errors in a TaskGroup"
 """Part of the error of a run whose TaskGroup has failed."""
+# Starts of other messages of the server (03/E-710, 04/L-7).
+_CANCELLED = "The WfRun was cancelled"
+_REPLACED = "A newer run has taken the place of this one: "
+_OF_EDGE = "Failed evaluating edge"
+_CAUSE_ID = re.compile(r"c-[0-9a-f]{8}")
 
 # Status and error codes, which name a cause: `HTTP 503`, `status code 404`, `[Errno 111]`, `503 Service Unavailable`.
 _PHRASES = "|".join(f"{status.value} {re.escape(status.phrase)}" for status in HTTPStatus if status >= 400)
@@ -41,24 +49,38 @@ _CONTINUES = " [...]"
 _WORD_LENGTH_MAX = 80
 # The beginning of a quoted value without an end. Quotes that are followed by a digit belong to a code.
 _OPEN_QUOTE = re.compile(r"""(?<!\w)b?['"](?![^'"]{0,40}\d)""")
-# The name that the SDK gives a node: a number, the purpose, the kind.
-_NODE_NAME = re.compile(r"\d+-(?P<name>.+)-[A-Z_]+")
+_OPEN_END = re.compile(r"""(?<!\w)b?['"](?=[^'"]{0,160}$)""")
+_CUT_IN_WORD = re.compile(r"[^\s=/#-]…$")
 _NODE_IN_CAUSE = re.compile(r"…-([\w.…-]{1,160}?)-[A-Z][A-Z_]{2,30}(?![\w-])")
 # What precedes an error in the reason of a run, and in the error of each thread that passes it on (03/E-454).
 _PLACE = re.compile(r"(?:Reason {1,20})?it failed at (?P<step>[\w.-]{1,300})(?:, line \d{1,9})?: ")
 _OF_THREAD = re.compile(r"Child thread \d{1,10} failed with [\w.-]{1,300}: ")
 # What precedes the error of a task in a parent run (03/E-491). In a cause, the number of a thread is an ellipsis.
-_PASSED_ON = re.compile(
-    rf"{OF_CHILD}|Child thread (?:\d{{1,10}}|…) failed with [\w.…-]{{1,300}}: |Task execution failed: "
-)
+_OF_RUN_OR_THREAD = re.compile(rf"{OF_CHILD}|Child thread (?:\d{{1,10}}|…) failed with [\w.…-]{{1,300}}: ")
+_PASSED_ON = re.compile(rf"{_OF_RUN_OR_THREAD.pattern}|Task execution failed: ")
 
 
-def node_title(name: str, workflow: str = "code") -> str:
-    """Returns the purpose of a node from the name that the SDK gives it; `workflow` for its own code."""
-    match = _NODE_NAME.fullmatch(name)
-    if match is None:
-        return workflow if name.startswith("@") else name
-    return match["name"]
+def kind_of(run: WfRun) -> RunOutcome.Kind.ValueType:
+    """Returns whether a run in ERROR or EXCEPTION has failed, or was cancelled or replaced."""
+    message = run.thread_runs[0].error_message if run.status == EXCEPTION and run.thread_runs else ""
+    if message.startswith(_CANCELLED):
+        return RunOutcome.CANCELLED
+    return RunOutcome.REPLACED if message.startswith(_REPLACED) else RunOutcome.FAILED
+
+
+def cancellation_details(run: WfRun) -> str:
+    """Returns who has cancelled or replaced a run and why, as the rest of a sentence."""
+    message = run.thread_runs[0].error_message
+    if message.startswith(_REPLACED):
+        return f" by a newer run: {message.removeprefix(_REPLACED).removesuffix('.')}"
+    details = message.removeprefix(_CANCELLED)
+    return details if ": " in details else details.removesuffix(".")
+
+
+def titled(failure_name: str, message: str) -> str:
+    """Replaces the names of nodes in an error of the server by their titles. Other errors stay as they are."""
+    is_of_server = failure_name.startswith("VAR_") or own_error(message, _OF_RUN_OR_THREAD).startswith(_OF_EDGE)
+    return with_titles(message) if is_of_server else message
 
 
 def cause_of(text: str) -> str:
@@ -78,9 +100,9 @@ def is_cause_cut(text: str) -> bool:
     return cause_of(text) != _general(text)
 
 
-def own_error(text: str) -> str:
+def own_error(text: str, words: re.Pattern[str] = _PASSED_ON) -> str:
     """Returns an error without the words that the server adds for each parent run and thread."""
-    while prefix := _PASSED_ON.match(text):
+    while prefix := words.match(text):
         text = text[prefix.end() :]
     return text
 
@@ -101,9 +123,12 @@ def has_cause(text: str, cause: str) -> bool:
 def pasted_cause(text: str) -> str:
     """Returns the whole cause of an error in any form in which it is shown, after its step if that form names one.
 
-    If the error was shortened for display or is too long to be stored, the cause ends with ` [...]`.
+    If the error was shortened for display or is too long to be stored, the cause ends with ` [...]`. The id of a cause
+    stays as it is.
     """
-    text = whole_reason_of(_without_json_escapes(text.strip()))
+    if _CAUSE_ID.fullmatch(text.strip()):
+        return text.strip()
+    text = with_titles(whole_reason_of(_without_json_escapes(text.strip())))
     place = _PLACE.match(text)
     error = text if place is None else text[place.end() :]
     if place is None or _OF_THREAD.match(error):  # such a step has only waited
@@ -114,6 +139,8 @@ def pasted_cause(text: str) -> str:
     is_shortened = error.endswith("…") and len(own_error(error.split(": ", 1)[-1])) > _CAUSE_LENGTH_MAX
     if is_shortened or len(cause) > _PASTED_LENGTH_MAX:
         return _without_incomplete_end(cause[:_PASTED_LENGTH_MAX]) + _CONTINUES
+    if _CUT_IN_WORD.search(error) and " " in cause:  # by a table
+        return _OPEN_END.split(cause.rpartition(" ")[0])[0].rstrip() + _CONTINUES
     return cause
 
 
@@ -122,11 +149,12 @@ def has_pasted_cause(text: str, labels: Iterable[str], cause: str) -> bool:
 
     `labels` may precede the error: the steps at which it has occurred, and the names of its failures.
     """
+    text = with_titles(text)
     errors = {text, _original(text), own_error(text), whole_reason_of(_without_json_escapes(text))}
     if any(has_cause(error, cause) for error in errors):
         return True
     starts = ["", *(f"{_general(label)}: " for label in labels)]
-    wholes = [start + whole for whole in map(_general, errors) for start in starts]
+    wholes = [start + whole for whole in map(_general, errors | {OF_CHILD + text}) for start in starts]
     if cause.endswith(_CONTINUES):
         return any(whole.startswith(cause.removesuffix(_CONTINUES)) for whole in wholes)
     # Lists of causes show them cut, and earlier releases have cut them together with their step.
@@ -149,7 +177,7 @@ def _original(error: str) -> str:
     """Removes what the server says about the threads and edges that an error has passed."""
     while prefix := _OF_THREAD.match(error):
         error = error[prefix.end() :]
-    return whole_reason_of(without_edges(error))
+    return with_titles(whole_reason_of(without_edges(error)))
 
 
 def _without_json_escapes(text: str) -> str:

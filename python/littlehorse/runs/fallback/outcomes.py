@@ -1,0 +1,94 @@
+"""Derives the outcome of a run that has stored none, from its threads and the failures of its steps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from littlehorse.connection.admin.run_outcome_pb2 import RunOutcome
+from littlehorse.model import ERROR, EXCEPTION, INTERRUPT, NodeRun, ThreadRun, WfRun
+from littlehorse.runs.fallback.names import node_title
+from littlehorse.text.run_ids import run_name
+
+_FAILED = (ERROR, EXCEPTION)
+# Number of characters of an error by which it is recognised in the failure of a parent, which may have cut it.
+_QUOTE_LENGTH = 500
+
+
+def derive_failure(outcome: RunOutcome, run: WfRun, nodes: Sequence[NodeRun]) -> None:
+    """Sets the fields of a run that has FAILED, as far as `nodes` has its steps."""
+    steps = _FailedSteps(run, nodes)
+    path = list(steps.followed(lambda node: steps.failed_handler(node) or steps.failed_child(node)))
+    if not path:
+        return
+    for node in path:
+        id = node.id
+        outcome.path.add(thread_run_number=id.thread_run_number, position=id.position, node_name=node.node_name)
+    *_, waiting = steps.followed(lambda node: it if (it := steps.failed_child(node)) and it.status == ERROR else None)
+    outcome.failed_thread = waiting.id.thread_run_number
+    if waiting.wait_for_child_wf.HasField("child_wf_run_id"):
+        outcome.child = run_name(waiting.wait_for_child_wf.child_wf_run_id)
+    original, failure = outcome.original, path[-1].failures[-1]
+    original.run, original.wf_spec = run_name(run.id), run.wf_spec_id.name
+    original.step = node_title(path[-1].node_name, original.wf_spec)
+    original.name, original.message = failure.failure_name, failure.message
+
+
+class _FailedSteps:
+    """The steps of a run that have a failure."""
+
+    def __init__(self, run: WfRun, nodes: Iterable[NodeRun]) -> None:
+        self._threads = {it.number: it for it in run.thread_runs if it.status in _FAILED}
+        failed = (it for it in nodes if it.failures)
+        self._nodes = sorted(failed, key=lambda it: (it.id.thread_run_number, -it.id.position))
+        self._last = {it.id.thread_run_number: it for it in reversed(self._nodes)}
+
+    def followed(self, next_thread: Callable[[NodeRun], ThreadRun | None]) -> Iterator[NodeRun]:
+        """Yields the last step of thread 0, then that of each thread to which the one before leads."""
+        node = self._last.get(0)
+        while node is not None:
+            yield node
+            if first := self._first_raise(node):
+                yield (node := first)
+            thread = next_thread(node)
+            # A thread has a greater number than the one that has started it. This check prevents cycles.
+            node = self._last.get(thread.number) if thread and thread.number > node.id.thread_run_number else None
+
+    def _first_raise(self, node: NodeRun) -> NodeRun | None:
+        """Returns the step whose failure an exit of a compiled WfSpec raises again, possibly from a branch."""
+        raised = node.failures[-1].failure_name, node.failures[-1].message
+        earlier = (it for it in self._nodes if it.id.thread_run_number >= node.id.thread_run_number)
+        same = (it for it in earlier if any((one.failure_name, one.message) == raised for one in it.failures))
+        return next((it for it in same if not it.HasField("exit")), None) if node.HasField("exit") else None
+
+    def failed_handler(self, node: NodeRun) -> ThreadRun | None:
+        """Returns the handler of a step's failure, or of an interrupt of its thread, if it has failed itself."""
+        number = node.id.thread_run_number
+        rescued = self._threads[number].handled_failed_children if number in self._threads else ()
+        for thread in reversed(self._threads.values()):
+            served = thread.failure_being_handled
+            is_of_step = (served.thread_run_number, served.node_run_position) == (number, node.id.position)
+            is_interrupt = thread.type == INTERRUPT and thread.parent_thread_id == number
+            if thread.number not in rescued and (
+                is_interrupt or (thread.HasField("failure_being_handled") and is_of_step)
+            ):
+                return thread
+        return None
+
+    def failed_child(self, node: NodeRun) -> ThreadRun | None:
+        """Returns the thread that has failed first, of those that a step has waited for."""
+        awaited = {it.thread_run_number for it in node.wait_for_threads.threads}
+        if node.HasField("exit") and node.failures[-1].failure_name == "CHILD_FAILURE":
+            thread = self._threads.get(node.id.thread_run_number, ThreadRun())
+            awaited = set(thread.child_thread_ids) - set(thread.handled_failed_children)
+        failed = (it for it in self._threads.values() if it.number in awaited)
+        return min(failed, key=lambda it: it.end_time.ToNanoseconds(), default=None)
+
+
+def raised_child(run: WfRun, children: Iterable[WfRun]) -> WfRun | None:
+    """Returns the latest child run whose error a compiled WfSpec quotes, and so has raised again (03/E-1003)."""
+    message = run.thread_runs[0].error_message
+    quoted = (
+        it for it in children if it.status == ERROR and it.thread_runs[0].error_message[:_QUOTE_LENGTH] in message
+    )
+    own = (it for it in quoted if it.parent_trigger.triggering_node_run.position > 0)
+    return max(own, key=lambda it: it.start_time.ToNanoseconds(), default=None)
