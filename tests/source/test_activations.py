@@ -95,8 +95,8 @@ def test_a_source_has_the_role_of_each_step() -> None:
     for definition in (twice, sharing, grouped):
         program = program_of(compile_workflow(definition).source)
         assert program is not None
-        placed = (it for it in program.roles if program.frames_of("entrypoint", it))
-        roles |= {(name.split("-")[1], program.roles[name]) for name in placed}
+        placed = (it for it in program.steps if program.frames_of("entrypoint", it))
+        roles |= {(name.split("-")[1], program.steps[name].role) for name in placed}
     assert {("reserve", ""), ("timeout", "deadline"), ("parts", "handler"), ("until", "condition")} <= roles
     assert ("TaskGroup", "join") in roles
 

@@ -32,7 +32,7 @@ def test_the_target_of_a_rescue_is_found_without_listing_the_run(runs: Runs) -> 
         return getattr(stub, rpc)(request)
 
     assert rescue_target(call, runs.broken.wf_run_id) == (runs.broken.wf_run_id, 0)
-    assert called == {"GetWfRun", "GetNodeRun"}
+    assert called == {"GetWfRun"}
 
 
 def test_an_erasure_finds_the_inputs_and_says_what_it_cannot_search(client: Client, lh: Lh) -> None:

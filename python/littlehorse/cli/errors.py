@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 
 import grpc
 
-from littlehorse.cli.input.acls import missing_right
+from littlehorse.cli.input.acls import right_name
 from littlehorse.connection.trouble import explained, is_connection_failure
-from littlehorse.runs.display.spelling import is_current, status_word
+from littlehorse.runs.display.spelling import is_current
+from littlehorse.runs.fallback.refusals import in_current_words, refusal_reason
 
 # The server's messages have the wording of the contract. Kinds of objects -> their name, and the noun that lists them.
 _KINDS = {
@@ -24,8 +24,12 @@ _KINDS = {
     "ScheduledWfRun": ("schedule", "schedules"),
     "BulkJob": ("bulk job", "bulk-jobs"),
 }
-_NOT_FOUND = re.compile(r"Couldn't find (?:specified |provided )?(?P<kind>\w+) (?P<id>.+)\.")
-_STATUS = re.compile(r"(?<=\bis )(?:STARTING|RUNNING|COMPLETED|HALTING|HALTED|ERROR)\b")
+_LOG_IN = ": log in with `lh login`, or set LHC_OAUTH_CLIENT_SECRET and the settings that belong to it"
+_ADVICE = {
+    "INVALID_TOKEN": _LOG_IN,
+    "NO_TOKEN": f"{_LOG_IN}; lh sends tokens only over TLS",
+    "UNKNOWN_TENANT": ": the server has no tenant with the name in LHC_TENANT_ID",
+}
 
 
 class CliError(Exception):
@@ -51,24 +55,19 @@ def explain(error: grpc.RpcError, address: str) -> str:
         return f"The server at {address} did not answer in time: try again."
     if code is grpc.StatusCode.UNIMPLEMENTED:
         return f"{details or 'The server does not support this call'}: the server may be older than this command line."
-    if is_current():
-        if (found := _NOT_FOUND.fullmatch(details)) and found["kind"] in _KINDS:
-            name, noun = _KINDS[found["kind"]]
-            return f"There is no {name} {found['id']}. To see what exists: lh {noun} list"
-        if code is grpc.StatusCode.FAILED_PRECONDITION:
-            details = re.sub(r"^WfRun ", "Run ", details.replace("a thread in ERROR", "a failed thread"))
-            details = _STATUS.sub(lambda status: status_word(status[0]), details)
-    return f"{details or 'The server gave no reason'} ({code.name}){_advice(code, details)}"
-
-
-def _advice(code: grpc.StatusCode, details: str) -> str:
-    """Returns advice on a rejection, or an empty text."""
-    if code is grpc.StatusCode.UNAUTHENTICATED and "Token" in details:
-        advice = ": log in with `lh login`, or set LHC_OAUTH_CLIENT_SECRET and the settings that belong to it"
-        return f"{advice}; lh sends tokens only over TLS" if "Token is empty" in details else advice
-    if code is grpc.StatusCode.PERMISSION_DENIED:
-        if details == "Tenant not allowed":
-            return ": the server has no tenant with the name in LHC_TENANT_ID"
-        if right := missing_right(details):
-            return f": an admin can give you {right} with `lh principals put`"
-    return ""
+    reason = refusal_reason(error)
+    if (
+        is_current()
+        and reason.code == "NOT_FOUND"
+        and reason.parameters["kind"] in _KINDS
+        and "id" in reason.parameters
+    ):
+        name, noun = _KINDS[reason.parameters["kind"]]
+        return f"There is no {name} {reason.parameters['id']}. To see what exists: lh {noun} list"
+    if is_current() and code is grpc.StatusCode.FAILED_PRECONDITION:
+        details = in_current_words(details)
+    advice = _ADVICE.get(reason.code, "")
+    if reason.code == "MISSING_PERMISSION":
+        right = right_name(reason.parameters["resource"], reason.parameters["action"])
+        advice = f": an admin can give you {right} with `lh principals put`"
+    return f"{details or 'The server gave no reason'} ({code.name}){advice}"

@@ -50,12 +50,24 @@ def execute(parsed: argparse.Namespace) -> int:
 
 
 def _carry_out(connection: Connection, parsed: argparse.Namespace) -> CommandResult:
+    for name in ("wf_run", "parent"):
+        if given := getattr(parsed, name, None):
+            setattr(parsed, name, _run_names(connection, given))
     try:
         result: CommandResult = parsed.carry_out(connection, parsed)
     except grpc.RpcError as error:
         raise_if_unknown(connection, parsed, error)
         raise
     return result
+
+
+def _run_names(connection: Connection, given: str | list[str]) -> str | list[str]:
+    """Replaces the keys of runs by their ids."""
+    from littlehorse.runs.story.run_data import run_name_of_key  # slow to import
+
+    if isinstance(given, str):
+        return run_name_of_key(connection.call, given)
+    return [run_name_of_key(connection.call, it) for it in given]
 
 
 def _print_error(message: str, details: Sequence[str] = ()) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import difflib
-import re
 
 import grpc
 
@@ -12,8 +11,8 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.errors import CliError
 from littlehorse.model import SearchWfSpecRequest
 from littlehorse.runs.display.spelling import is_current
+from littlehorse.runs.fallback.refusals import refusal_reason
 
-_MISSING = re.compile(r"Couldn't find (?:\w{1,20} )?[Ww]fSpec '(?P<name>[^']{1,300})'(?: in the version given)?\.")
 _VERSIONS_MAX = 1000
 """Number of versions whose names are compared, which is the most that one search returns."""
 _ADVICE = "To see what exists: lh workflows list"
@@ -21,10 +20,10 @@ _ADVICE = "To see what exists: lh workflows list"
 
 def raise_if_unknown(connection: Connection, arguments: argparse.Namespace, error: grpc.RpcError) -> None:
     """Raises CliError if the error is about a missing workflow, or a missing version of one."""
-    found = _MISSING.fullmatch(error.details() or "") if is_current() else None
-    if found is None:
+    code, parameters = refusal_reason(error)
+    name = parameters.get("name")
+    if not is_current() or code != "NOT_FOUND" or parameters["kind"].lower() != "wfspec" or name is None:
         return
-    name = found["name"]
     searches = SearchWfSpecRequest(name=name, limit=1), SearchWfSpecRequest(limit=_VERSIONS_MAX)
     try:
         names = {it.name for search in searches for it in connection.call("SearchWfSpec", search).results}

@@ -8,8 +8,8 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
 
 from littlehorse.client.errors import Conflict, RequestFailed
-from littlehorse.connection.event_ids import SENT_BEFORE
 from littlehorse.model import CorrelatedEvent, ExternalEvent
+from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.passing.contents import read_data
 
@@ -73,7 +73,8 @@ class SentEvent(_Truth):  # type: ignore[misc]
     def after_conflict(cls, conflict: Conflict, newest: CorrelatedEvent | None) -> Self:
         """Returns the result for an event that its key has refused as a duplicate, from the key's newest event."""
         # A run that has the newest event of a series has the earlier ones. Otherwise, nothing is known about them.
-        is_unknown = conflict.message == SENT_BEFORE and newest is not None and not newest.external_events
+        is_repeated = refusal_reason(conflict.__cause__).code == "SENT_BEFORE"
+        is_unknown = is_repeated and newest is not None and not newest.external_events
         return cls.to_key(None if is_unknown else newest, is_new=False)
 
     @classmethod

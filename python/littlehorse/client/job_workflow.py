@@ -27,6 +27,7 @@ from littlehorse.model import (
     VariableValue,
     WfSpec,
 )
+from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.runs.story.run_data import Call
 from littlehorse.worker.task_registration import TaskDefDiffers
 from littlehorse.workflow.thread import WorkflowThread
@@ -140,7 +141,7 @@ def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobW
         try:
             candidates = [JobWorkflow(task_def, call("PutWfSpec", wanted))]
         except grpc.RpcError as error:
-            if "frozen Variable" in (error.details() or ""):  # 02/V-6
+            if refusal_reason(error).code == "FROZEN_VARIABLE":  # 02/V-6
                 raise TaskDefDiffers(
                     error,
                     f"Earlier jobs of {task_def.id.name} had inputs of other types ({error.details()}). Give the task "

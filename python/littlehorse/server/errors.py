@@ -33,7 +33,12 @@ class RpcError(Exception):
     """
 
     def __init__(
-        self, code: int, message: str, may_retry: bool = False, reason: str = "", parameters: dict[str, str] | None = None
+        self,
+        code: int,
+        message: str,
+        may_retry: bool = False,
+        reason: str = "",
+        parameters: dict[str, str] | None = None,
     ) -> None:
         super().__init__(code, message)
         self.code = int(code)
@@ -53,6 +58,19 @@ def invalid(message: str) -> RpcError:
 def not_found(message: str) -> RpcError:
     """Returns NOT_FOUND: the object of a Get or Delete does not exist."""
     return RpcError(Code.NOT_FOUND, message)
+
+
+def missing(kind: str, name: str, detail: str = "", verb: str = "specified") -> RpcError:
+    """Returns NOT_FOUND for a definition. `kind` is the name of its message, and `detail` names a version."""
+    id = f"'{name}' {detail}".rstrip()
+    parameters = {"kind": kind, "id": id} | ({} if detail else {"name": name})
+    return RpcError(Code.NOT_FOUND, f"Couldn't find {verb} {kind} {id}.", reason="NOT_FOUND", parameters=parameters)
+
+
+def missing_permission(message: str, resource: str, action: str) -> RpcError:
+    """Returns PERMISSION_DENIED for a caller that lacks this action over this resource."""
+    parameters = {"resource": resource, "action": action}
+    return RpcError(Code.PERMISSION_DENIED, message, reason="MISSING_PERMISSION", parameters=parameters)
 
 
 class StartError(Exception):

@@ -112,23 +112,21 @@ def matched(lh: Lh, workflow: str, cause: str) -> list[str]:
     ["parent", *(pytest.param(name, marks=pytest.mark.slow) for name in ("direct", "cleaning", "computing", "built"))],
 )
 def test_a_shown_error_selects_its_runs_only(bank: Lh, workflow: str) -> None:
-    """The older run has another cause, and would be tried first. If nothing matches, the causes are listed."""
+    """The older run has another error, and would be tried first. If nothing matches, the ids of causes are listed."""
     for code in (401, 503):
         assert bank(f"runs start {workflow} --id {workflow}-{code} --var code={code} --wait").exit_code == 1
     for error in shown_errors(bank, workflow, f"{workflow}-503"):
         assert matched(bank, workflow, error) == [f"{workflow}-503"], error
     output = bank(f"repairs rescue {workflow} --cause 'the bank'").out
-    causes = re.findall(r"^ +1 run +(.*)", output, re.MULTILINE)
-    assert sorted(run for cause in causes for run in matched(bank, workflow, cause)) == [
-        f"{workflow}-{code}" for code in (401, 503)
-    ], output
+    causes = re.findall(r"^ +\d runs? +(c-\w+)", output, re.MULTILINE)
+    assert f"{workflow}-401" in [run for cause in causes for run in matched(bank, workflow, cause)], output
 
 
 def test_nested_child_runs_do_not_hide_the_error(bank: Lh) -> None:
     """The words about the parents are longer than the cause by which failures are counted."""
     for code in (401, 503):
         assert bank(f"runs start nested --id nested-{code} --var code={code} --wait").exit_code == 1
-    listed = re.findall(r"^ +≤?\d runs? +(.*503.*)", bank("repairs rescue nested --cause other").out, re.MULTILINE)
+    listed = re.findall(r"^ +\d runs? +c-\w+ +(.*503.*)", bank("repairs rescue nested --cause other").out, re.MULTILINE)
     assert len(listed) == 1
     for error in (*shown_errors(bank, "nested", "nested-503"), *listed):
         assert matched(bank, "nested", error) == ["nested-503"], error

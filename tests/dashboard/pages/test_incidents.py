@@ -51,12 +51,10 @@ def test_a_version_is_named_only_if_the_failures_are_its_own() -> None:
 
 def test_a_parent_that_fails_later_than_its_child_is_not_an_incident() -> None:
     """It has waited for its other branches, so the latest child that failed belongs to another parent."""
-    text = "RuntimeError: broken"
-    children = FailureCount(wf_spec="part", runs=2, first_ms=1, last_ms=2, last_run="b_1", last_message=text)
-    parents = FailureCount(step="part", runs=2, first_ms=3, last_ms=4, last_run="a")
-    parents.last_message = f"Child WfRun failed: {text}"
+    children = FailureCount(wf_spec="part", runs=2, first_ms=1, last_ms=2, last_run="b_1", cause_id="c-1")
+    parents = FailureCount(step="part", runs=2, first_ms=3, last_ms=4, last_run="a", original_cause_id="c-1")
     assert [(it.cause, it.parents) for it in incidents_of([children, parents])] == [(children, [parents])]
-    parents.step = "another-child"
+    parents.original_cause_id = "c-2"
     assert len(incidents_of([children, parents])) == 2
 
 

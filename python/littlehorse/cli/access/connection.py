@@ -25,6 +25,7 @@ from littlehorse.connection.client_settings import OAUTH_AUDIENCE, OAUTH_SCOPE, 
 from littlehorse.connection.server_choice import first_available
 from littlehorse.connection.trouble import check_certificates
 from littlehorse.model import LittleHorseStub, StructDef, StructDefId
+from littlehorse.runs.fallback.refusals import refusal_reason
 
 # Applies to responses only: a list or search may return many objects.
 REPLY_BYTES_MAX = 64 << 20
@@ -95,7 +96,7 @@ class _WithinQuotas(grpc.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]
         deadline = time.monotonic() + CALL_SECONDS
         while True:
             outcome = continuation(client_call_details, request)
-            is_quota = isinstance(outcome, grpc.RpcError) and (outcome.details() or "").startswith("Quota exceeded")
+            is_quota = isinstance(outcome, grpc.RpcError) and refusal_reason(outcome).code == "QUOTA_EXCEEDED"
             delay = retry_delay_seconds(outcome) if is_quota else None
             if delay is None or time.monotonic() + delay > deadline:
                 return outcome

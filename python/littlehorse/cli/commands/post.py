@@ -33,6 +33,7 @@ from littlehorse.model import (
     WfRun,
 )
 from littlehorse.runs.display.spelling import status_word
+from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.text.run_ids import run_name
 
 
@@ -124,7 +125,7 @@ def post_correlated_event(connection: Connection, arguments: argparse.Namespace)
     try:
         reply: CorrelatedEvent = connection.call("PutCorrelatedEvent", request, metadata=metadata)
     except grpc.RpcError as error:
-        if error.details() != SENT_BEFORE:
+        if refusal_reason(error).code != "SENT_BEFORE":
             raise
         return CommandResult(Empty(), [], f"{SENT_BEFORE} Nothing has changed.")
     note = "" if reply.external_events else "No run is waiting for this key. The event is kept until one is."

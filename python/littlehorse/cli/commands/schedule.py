@@ -25,6 +25,7 @@ from littlehorse.model import (
     ScheduleWfRequest,
     SearchScheduledWfRunRequest,
 )
+from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.values.readers.durations import second_text
 from littlehorse.values.readers.timestamps import time_text
 
@@ -65,7 +66,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     try:
         reply: ScheduledWfRun = connection.call("ScheduleWf", request)
     except grpc.RpcError as error:
-        if error.code() is grpc.StatusCode.INVALID_ARGUMENT and "cron" in (error.details() or "").lower():
+        if refusal_reason(error).code == "INVALID_CRON":
             raise CliError(f"{error.details()} A valid expression is {EXAMPLE}.") from error
         raise_if_inputs_are_missing(connection, wf_spec, request.variables, error)
         raise

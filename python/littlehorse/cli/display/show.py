@@ -45,7 +45,7 @@ from littlehorse.runs.fallback.names import (
 )
 from littlehorse.runs.fallback.tracebacks import reason_of
 from littlehorse.runs.story.function_steps import task_run_as_call
-from littlehorse.runs.story.program import Program, role_of, thread_title, variable_title
+from littlehorse.runs.story.program import Program, step_info, thread_title, variable_title
 from littlehorse.runs.story.python_values import raised_in, readable
 from littlehorse.runs.story.step_order import nodes_in_order
 from littlehorse.text.run_ids import run_name
@@ -108,7 +108,7 @@ def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
     for run in runs:
         is_hidden = is_internal(run.node_name) or (is_generated(run.thread_spec_name) and not _is_branch_step(run))
         is_hidden |= bool(program and program.places) and run.HasField("entrypoint") and run.id.thread_run_number > 0
-        is_unused_timer = role_of(program, run.node_name) == "deadline" and run.status == LHStatus.EXCEPTION
+        is_unused_timer = step_info(program, run.node_name).role == "deadline" and run.status == LHStatus.EXCEPTION
         if (is_hidden and run.status == LHStatus.COMPLETED) or is_unused_timer:
             continue
         table.rows.append(

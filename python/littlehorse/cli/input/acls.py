@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import CODE_RIGHT
@@ -39,7 +38,6 @@ _ACTION_WORDS = {
 }
 # An ACL to run the user tasks with this name, or with a group after it, is the right `inbox` (08/A-11).
 INBOX_NAME = "inbox/"
-_NEEDED = re.compile(r"\b(?P<action>[A-Z_]+) over (?P<resource>ACL_[A-Z_]+) is needed")
 
 
 def describe(acls: ServerACLs) -> str:
@@ -59,14 +57,11 @@ def code_acl(workflows: str) -> ServerACL:
     return acl
 
 
-def missing_right(refusal: str) -> str | None:
-    """Returns the missing right that an error message of the server names, e.g. `workflow:run`."""
-    found = _NEEDED.search(refusal)
-    if found is None:
-        return None
+def right_name(resource: str, action: str) -> str:
+    """Returns a right, e.g. `workflow:run`, for the names that its resource and its action have in the contract."""
     actions = {number: name for name, number in ACTIONS.items()}
     resources = {number: name for name, number in RESOURCES.items()}
-    return f"{resources[ACLResource.Value(found['resource'])]}:{actions[ACLAction.Value(found['action'])]}"
+    return f"{resources[ACLResource.Value(resource)]}:{actions[ACLAction.Value(action)]}"
 
 
 def _in_words(acl: ServerACL) -> str:

@@ -14,6 +14,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.parameters import Parameters, fetch_parameters
 from littlehorse.model import VariableDef, WfRunVariableAccessLevel, WfSpec
 from littlehorse.runs.display.spelling import is_current
+from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.values.readers.composites import type_text
 
 # Placeholders by the format or type of a JSON Schema.
@@ -44,7 +45,7 @@ def raise_if_inputs_are_missing(
     connection: Connection, wf_spec: WfSpec, given: Collection[str], error: grpc.RpcError
 ) -> None:
     """Raises CliError with the flags to add, if the server has refused a start or a schedule for lack of them."""
-    is_about_inputs = is_current() and "Missing required variable" in (error.details() or "")
+    is_about_inputs = is_current() and refusal_reason(error).code == "MISSING_INPUT"
     if is_about_inputs and (missing := required_inputs(connection, wf_spec, given)):
         raise CliError(f"Workflow {wf_spec.id.name} needs more inputs: add {missing}") from error
 

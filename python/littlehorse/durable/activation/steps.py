@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+import math
 from asyncio import CancelledError
-from collections import Counter
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import BranchStep
 from littlehorse.definitions.spec_extensions import END_NODE, EXCEPTION_TAG, WORKFLOW_FRAMES
@@ -14,9 +17,9 @@ from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine.async_generators import Advance
 from littlehorse.durable.machine.frames import Awaiting, Frame
-from littlehorse.durable.machine.futures import Task
+from littlehorse.durable.machine.futures import Future, Task
 from littlehorse.durable.machine.loop import Loop
-from littlehorse.durable.machine.operations import CHILD, TASK, Operation
+from littlehorse.durable.machine.operations import ASK, CHILD, DEADLINE, TASK, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.durable.values.assignments import literal
@@ -55,12 +58,37 @@ def frames_of(task: Task) -> list[Frame]:
     return frames
 
 
+def _timed_task(timer: Operation) -> Any:
+    """Returns the asyncio task that the timer of a timeout cancels. Each version has its own class of those."""
+    timeouts = (getattr(getattr(handle, "callback", None), "__self__", None) for handle in timer.callbacks)
+    return next((it._task for it in timeouts if hasattr(it, "_task")), None)
+
+
+def _timers_above(operation: Operation, timers: dict[Any, list[int]]) -> Iterator[int]:
+    """Yields the timers that cancel an operation. `timers` has their numbers by the asyncio task that they cancel."""
+    pending: list[tuple[Future, float]] = [(operation, math.inf)]
+    seen = set()
+    while pending:
+        future, before = pending.pop()
+        yield from (number for number in timers.get(future, ()) if number < before)
+        for callback in () if future in seen else future.callbacks:
+            above: Any = getattr(callback, "__self__", callback)
+            # An asyncio task, a `gather` and a TaskGroup pass a cancellation on, unlike `wait` and `shield`.
+            if isinstance(above, Task) or (isinstance(above, Future) and hasattr(above, "children")):
+                pending.append((above, math.inf))
+            elif isinstance(future, Task) and isinstance(getattr(above, "_parent", None), Task):
+                # A timeout that is younger than the task is inside the block of its group.
+                pending.append((above._parent, math.inf if above._is_exiting else future.branch))
+        seen.add(future)
+
+
 class Steps:
     """Builds the steps of one activation."""
 
     def __init__(self, loop: Loop, program: Program, borders: Borders, masks: Masks) -> None:
         self._loop, self._program, self._borders, self._masks = loop, program, borders, masks
         self._new_threads = 0
+        self._links: dict[int, list[int]] | None = None
         self._steps: list[BranchStep] = []
 
     def call_path(self, task: Task | None) -> list[int]:
@@ -149,6 +177,21 @@ class Steps:
         loop.queued[:] = queued
         scope.changed.add(id(loop.queued))
 
+    def _linked(self, operation: Operation) -> list[int]:
+        """Returns the timers that cancel a user task, or the user tasks that a timer cancels (03/E-1226)."""
+        if operation.kind not in (ASK, DEADLINE):
+            return []
+        if self._links is None:
+            self._links, timers = defaultdict(list), defaultdict(list)
+            for each in self._loop.operations.values():
+                if each.kind == DEADLINE:
+                    timers[_timed_task(each)].append(each.number)
+            for ask in (it for it in self._loop.operations.values() if it.kind == ASK):
+                for timer in _timers_above(ask, timers):
+                    # The step that begins later has the link, because the server keeps the earlier one unchanged.
+                    self._links[max(ask.number, timer)].append(min(ask.number, timer))
+        return self._links[operation.number]
+
     def _enter(self, operation: Operation) -> None:
         task = self._loop.tasks.get(operation.branch)
         step = BranchStep(
@@ -158,6 +201,7 @@ class Steps:
             arguments=operation.arguments,
             call_path=self.call_path(task),
         )
+        step.linked_operations.extend(self._linked(operation))
         self._steps.append(step)
         touch(operation).arguments = None
         if task is not None:

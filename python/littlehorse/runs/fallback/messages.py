@@ -107,6 +107,11 @@ def own_error(text: str, words: re.Pattern[str] = _PASSED_ON) -> str:
     return text
 
 
+def in_own_words(text: str) -> str:
+    """Returns the error of a step without the server's words before that of a child run or thread."""
+    return re.sub("^The WfRun ", "The run ", own_error(text) if _OF_RUN_OR_THREAD.match(text) else text)
+
+
 def has_cause(text: str, cause: str) -> bool:
     """Returns whether an error has this cause, whole or as `cause_of` cuts it; a cause may leave out the error's class.
 

@@ -56,10 +56,12 @@ def is_internal(node_name: str) -> bool:
     return node_name.endswith(_INTERNAL_SUFFIX) or node_name.startswith("@")
 
 
-def role_by_name(node_name: str) -> str:
-    """Returns the role of a node (see `Step`), as far as its name shows it."""
+def role_by_name(node_name: str, thread: str = "") -> str:
+    """Returns the role of a node (see `Step`), as far as its name and that of its ThreadSpec show it."""
     if node_name == ACTIVATION_NODE:
         return "activation"
+    if is_listener(thread) and node_name.endswith("-EXTERNAL_EVENT"):
+        return "handler"
     return "join" if _JOIN.fullmatch(node_name) else "deadline" if _DEADLINE.fullmatch(node_name) else ""
 
 

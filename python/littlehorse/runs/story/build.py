@@ -17,7 +17,7 @@ from littlehorse.model import (
     ThreadType,
     Variable,
 )
-from littlehorse.runs.fallback.names import is_branch, is_generated, is_internal, node_title, without_edges
+from littlehorse.runs.fallback.names import is_branch, is_generated, is_internal, without_edges
 from littlehorse.runs.story.function_steps import as_call
 from littlehorse.runs.story.model import (
     STOPPED,
@@ -33,7 +33,7 @@ from littlehorse.runs.story.model import (
     UnclaimedEvent,
 )
 from littlehorse.runs.story.outcome import cancellation_of, outcome_of
-from littlehorse.runs.story.program import Program, role_of, thread_title, variable_title
+from littlehorse.runs.story.program import Program, step_info, thread_title, variable_title
 from littlehorse.runs.story.python_values import raised_in, raising_function, readable
 from littlehorse.runs.story.resumable.branches import arranged, branch_title, without_repeated_waits
 from littlehorse.runs.story.resumable.step_context import context_of
@@ -183,7 +183,8 @@ def _raising_node(step: Step, variables: list[Variable]) -> str | None:
 
 def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
     kind = node.WhichOneof("node_type") or "nop"
-    internal = is_internal(node.node_name)
+    info = step_info(program, node.node_name, node.thread_spec_name, node.wf_spec_id.name)
+    title, role, internal = info.title, info.role, info.is_internal
     shown = without_edges if internal or program else str
     failures = tuple(
         Failure(problem(failure.failure_name, shown(failure.message), failure.content), failure.was_properly_handled)
@@ -193,12 +194,10 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
     error = "" if any(it.message == node.error_message for it in node.failures) else node.error_message
     status = LHStatus.Name(node.status)
     is_plain = (kind in _PASSING_KINDS and status == "COMPLETED") or (internal and status in ("COMPLETED", "HALTED"))
-    role, context = role_of(program, node.node_name), context_of(node)
     # These waits end like this whenever the workflow no longer needs them.
     if role in ("deadline", "handler") and [it.problem.name for it in failures] == ["cancelled"]:
         status, failures, is_plain = "HALTED", (), True
     detail = details.of(node)
-    title = node_title(node.node_name, node.wf_spec_id.name)
     if isinstance(detail, Task):
         detail = as_call(detail, title)
     return Step(
@@ -215,7 +214,7 @@ def _step(node: NodeRun, details: StepDetails, program: Program | None) -> Step:
         name=title,
         frames=() if program is None else program.frames_of_step(node),
         role=role,
-        is_in_call=bool(context.call_path),
+        is_in_call=bool(context_of(node).call_path),
         is_internal=internal,
     )
 

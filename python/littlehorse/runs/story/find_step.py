@@ -58,7 +58,8 @@ class _Steps:
         """Returns the latest step of this name, or the first of the internal steps that have computed its inputs."""
         found = self._latest(
             lambda it: (
-                not is_internal(it.node_name) and name in (it.node_name, node_title(it.node_name), self.label(it))
+                not is_internal(it.node_name)
+                and name in (it.node_name, node_title(it.node_name), label := self.label(it), label.partition(":")[0])
             )
         )
         if found is None:

@@ -13,6 +13,7 @@ from littlehorse.runs.fallback.names import (
     branch_title,
     handled_step,
     is_generated,
+    is_internal,
     is_node_name,
     node_title,
     role_by_name,
@@ -62,6 +63,15 @@ class Frame:
 
 
 @dataclass(frozen=True, slots=True)
+class StepInfo:
+    """What a node is to people: its title, its role (see `Step`), and whether it is no step of the source."""
+
+    title: str
+    role: str
+    is_internal: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Program:
     """One version of a Python workflow. The first function is the workflow itself."""
 
@@ -74,8 +84,8 @@ class Program:
     """The titles of ThreadSpecs."""
     places: tuple[Frame | None, ...] = ()
     """The lines of the calls and awaits of a resumable WfSpec, by the numbers that call paths have."""
-    roles: Mapping[str, str] = field(default_factory=dict)
-    """The roles of its steps (see `Step`), by the name of the node."""
+    steps: Mapping[str, StepInfo] = field(default_factory=dict)
+    """What the compiler has said about its steps, by the name of the node."""
     call_ends: Mapping[str, tuple[int, int]] = field(default_factory=dict)
     """The line and the column at which the call of each of its operations ends."""
 
@@ -108,7 +118,7 @@ class Program:
 
     def label(self, thread: str, node: str) -> str:
         """Returns the title of a step with its lines, e.g. `charge:12`, or `charge:12:40` within a helper."""
-        return ":".join([node_title(node), *(str(frame.line) for frame in self.frames_of(thread, node))])
+        return ":".join([step_info(self, node).title, *(str(frame.line) for frame in self.frames_of(thread, node))])
 
     def blocks_around(self, frame: Frame) -> tuple[str, ...]:
         """Returns the first lines of the compound statements that contain a line, the innermost first."""
@@ -162,14 +172,16 @@ def program_of(source: WfSpecSource) -> Program | None:
             functions[it.function].frame(it.line) if it.line and it.function in functions else None
             for it in source.places
         ),
-        roles={name: _ROLES.get(node.role, "") for name, node in nodes if node.role},
+        steps={name: StepInfo(it.label, _ROLES.get(it.role, ""), it.is_hidden) for name, it in nodes if it.role},
         call_ends={name: (node.call_end_line, node.call_end_column) for name, node in nodes if node.call_end_line},
     )
 
 
-def role_of(program: Program | None, node: str) -> str:
-    """Returns the role of a node (see `Step`)."""
-    return program.roles[node] if program is not None and node in program.roles else role_by_name(node)
+def step_info(program: Program | None, node: str, thread: str = "", workflow: str = "code") -> StepInfo:
+    """Returns what the source says about a node of a ThreadSpec, or else what their names suggest."""
+    if program is not None and node in program.steps:
+        return program.steps[node]
+    return StepInfo(node_title(node, workflow), role_by_name(node, thread), is_internal(node))
 
 
 def thread_title(program: Program | None, name: str) -> str:

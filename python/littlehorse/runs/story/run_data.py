@@ -59,6 +59,8 @@ from littlehorse.runs.story.outcome import cancellation_of, outcome_of
 from littlehorse.runs.story.program import Program, program_of
 from littlehorse.runs.story.python_values import raised_in
 from littlehorse.runs.story.resumable.step_context import TracebackEntry, traceback_entries
+from littlehorse.text.keys import id_of_key
+from littlehorse.text.run_ids import is_run_name, run_id_of
 
 # Calls an RPC of the contract or an administrative one by name. Raises grpc.RpcError.
 Call = Callable[[str, Any], Any]
@@ -224,6 +226,22 @@ def find_run(call: Call, wf_run_id: WfRunId) -> WfRun | None:
             raise
         return None
     return run
+
+
+def run_name_of_key(call: Call, text: str) -> str:
+    """Returns the id of the run that was started with this key, unless the text is itself the id of a run."""
+    if not text.strip() or (id := id_of_key(text)) == text:
+        return text
+
+    def exists(name: str) -> bool:
+        try:
+            return is_run_name(name) and find_run(call, run_id_of(name)) is not None
+        except grpc.RpcError as error:
+            if error.code() not in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.PERMISSION_DENIED):
+                raise
+            return False
+
+    return id if exists(id) and not exists(text) else text
 
 
 def fetch_current_steps(call: Call, run: WfRun) -> RunData:

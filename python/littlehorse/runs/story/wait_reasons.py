@@ -74,10 +74,16 @@ def wait_reasons(story: Story) -> tuple[WaitReason, ...]:
         return (WaitReason("turn", story.turn.limit, words, 0, 0, None if has_begun else story.started),)
     found = [wait for thread in story.threads for wait in _of_thread(thread)]
     roles = {thread.number: thread.steps[-1].role for thread in story.threads if thread.steps}
+    found = [wait for wait in found if roles.get(wait.thread) != "handler"]
     others = [wait for wait in found if wait.kind != "threads" and roles.get(wait.thread) != "deadline"]
-    # No branch continues before the activation has ended, while a handler only waits beside the workflow.
-    order = {"activation": 0, "handler": 2}
-    return tuple(sorted(others or found, key=lambda wait: order.get(roles.get(wait.thread, ""), 1)))
+    # No branch continues before the activation has ended.
+    return tuple(sorted(others or found, key=lambda wait: roles.get(wait.thread) != "activation"))
+
+
+def handled_events(story: Story) -> list[WaitReason]:
+    """Returns the events that `@on` handlers take now. The run does not wait for them."""
+    handlers = (it for it in story.threads if it.steps and it.steps[-1].role == "handler")
+    return [wait for thread in handlers for wait in _of_thread(thread) if wait.kind == "event"]
 
 
 def _of_thread(thread: Thread) -> Iterator[WaitReason]:

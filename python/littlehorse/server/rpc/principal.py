@@ -28,7 +28,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, MetadataChange, StoredDefinition
-from littlehorse.server.errors import Code, RpcError, invalid, not_found
+from littlehorse.server.errors import Code, RpcError, invalid, missing_permission, not_found
 from littlehorse.server.permissions import ANONYMOUS, GROUP_PREFIX, granting_principal, is_admin, principals_of
 from littlehorse.server.rpc import cluster_objects
 from littlehorse.server.rpc.definitions.deployment import deploy
@@ -134,7 +134,7 @@ def expect_admin(services: Services, call: Call, change: MetadataChange[Any]) ->
     stored = next(iter(principals_of(services, call)), None)
     if stored is None or not is_admin(Principal.FromString(stored.value)):
         text = "Missing permissions: ALL_ACTIONS over ACL_ALL_RESOURCES is needed, and not in this tenant alone"
-        raise RpcError(Code.PERMISSION_DENIED, text)
+        raise missing_permission(text, "ACL_ALL_RESOURCES", "ALL_ACTIONS")
     change.expects.setdefault(stored.key, stored.version)
 
 

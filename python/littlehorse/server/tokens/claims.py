@@ -96,7 +96,7 @@ def require_bearer_token(claims: Claims) -> None:
 
 def rejected_token(text: str) -> RpcError:
     """Returns the error for a token that is not valid."""
-    return RpcError(Code.UNAUTHENTICATED, text)
+    return RpcError(Code.UNAUTHENTICATED, text, reason="INVALID_TOKEN")
 
 
 def provider_unavailable(reason: str) -> RpcError:

@@ -11,7 +11,7 @@ from littlehorse.client.catalog.descriptions import time_text
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed
 from littlehorse.client.events import SentEvent
-from littlehorse.connection.event_ids import OTHER_CONTENT, SENT_BEFORE, event_metadata
+from littlehorse.connection.event_ids import event_metadata
 from littlehorse.model import (
     CorrelatedEventId,
     ExternalEventDefId,
@@ -21,6 +21,7 @@ from littlehorse.model import (
     PutExternalEventRequest,
     VariableValue,
 )
+from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.values.converter.json_schema import record_schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.bodies import process
@@ -50,13 +51,14 @@ async def send_to_key(
     try:
         return SentEvent.to_key(await connection.call(put, request), is_new=True), False
     except (Conflict, InvalidRequest) as conflict:
-        if by_id and conflict.message == OTHER_CONTENT:
+        reason = refusal_reason(conflict.__cause__).code
+        if by_id and reason == "OTHER_CONTENT":
             return SentEvent(is_new=False), False
         if not isinstance(conflict, Conflict):  # only a duplicate has this status (05/E-46, E-87)
             raise
         id = CorrelatedEventId(key=key, external_event_def_id=definition)
         stored = await connection.read(rpcs.GetCorrelatedEvent, id)
-        is_dropped = conflict.message != SENT_BEFORE and stored is not None and differs(content, stored.content)
+        is_dropped = reason != "SENT_BEFORE" and stored is not None and differs(content, stored.content)
         return SentEvent.after_conflict(conflict, stored), is_dropped
 
 

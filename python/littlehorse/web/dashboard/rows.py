@@ -62,6 +62,9 @@ def fetch_waits(client: ServerClient, data: RunData) -> list[dict[str, Any]]:
                 id = node.user_task.user_task_run_id
                 found = client.list_if_permitted(lambda id=id: client.find("GetUserTaskRun", id))  # type: ignore[misc]
                 data.user_tasks += [task for task in found if task is not None]
+        if len(data.nodes) > 1:  # one of the threads may belong to a handler
+            spec = data.run.wf_spec_id
+            data.programs[spec.major_version, spec.revision] = client.program(spec)
         add_workers(lambda name: client.list_if_permitted(lambda: client.workers(name)), data)
     return _waits(data)
 
@@ -76,11 +79,11 @@ def wait_reason_rows(data: RunData, story: Story | None = None) -> list[dict[str
         return [_failure(data.run, found)]
     story = story or describe_run(data)
     kind = {} if story.cancellation is None else {"kind": story.cancellation.name}
-    return [_wait_reason(wait) | kind for wait in wait_reasons(story)]
+    return [wait_reason_row(wait) | kind for wait in wait_reasons(story)]
 
 
 def _failure(run: WfRun, found: RootFailure) -> dict[str, Any]:
-    """Returns the failure that ended a run, in the format of `_wait_reason`.
+    """Returns the failure that ended a run, in the format of `wait_reason_row`.
 
     `rescued` is the thread to rescue: threads that failed because of it are rescued, too (03/E-735). `child` is the run
     in which the failure occurred, if it was another one, and `rerun` the one that has taken the place of this one.
@@ -104,7 +107,8 @@ def _failure(run: WfRun, found: RootFailure) -> dict[str, Any]:
     }
 
 
-def _wait_reason(wait: WaitReason) -> dict[str, Any]:
+def wait_reason_row(wait: WaitReason) -> dict[str, Any]:
+    """Returns a reason as JSON data."""
     return {
         "kind": wait.kind,
         "subject": wait.subject,

@@ -14,7 +14,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
-from littlehorse.server.errors import not_found
+from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs
 from littlehorse.server.search.paging import by_name
@@ -44,7 +44,7 @@ def get(services: Services, call: Call, request: ExternalEventDefId) -> External
     """Returns the ExternalEventDef, or NOT_FOUND (05/E-7)."""
     stored = services.definitions.get(Kind.EXTERNAL_EVENT_DEF, call.tenant, request.name)
     if stored is None:
-        raise not_found(f"Couldn't find specified ExternalEventDef '{request.name}'.")
+        raise missing("ExternalEventDef", request.name)
     return ExternalEventDef.FromString(stored.value)
 
 
@@ -61,7 +61,7 @@ def delete(services: Services, call: Call, request: DeleteExternalEventDefReques
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.EXTERNAL_EVENT_DEF, call.tenant, name)
         if stored is None:
-            raise not_found(f"Couldn't find provided ExternalEventDef '{name}'.")
+            raise missing("ExternalEventDef", name, verb="provided")
         change = MetadataChange(Empty())
         change.delete(stored)
         return change

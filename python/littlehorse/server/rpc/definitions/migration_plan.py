@@ -17,7 +17,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
-from littlehorse.server.errors import RpcError, not_found
+from littlehorse.server.errors import RpcError, missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.search.paging import by_name
@@ -83,4 +83,4 @@ def delete(services: Services, call: Call, request: DeleteWorkflowMigrationPlanR
 
 
 def _no_such_plan(name: str) -> RpcError:
-    return not_found(f"Couldn't find specified WorkflowMigrationPlan '{name}'.")
+    return missing("WorkflowMigrationPlan", name)

@@ -16,7 +16,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
-from littlehorse.server.errors import not_found
+from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import store_once
 from littlehorse.server.search.paging import by_name
@@ -54,7 +54,7 @@ def get(services: Services, call: Call, request: StructDefId) -> StructDef:
     else:
         stored = services.definitions.get(Kind.STRUCT_DEF, call.tenant, request.name, request.version)
     if stored is None:
-        raise not_found(f"Couldn't find specified StructDef '{request.name}' version {request.version}.")
+        raise missing("StructDef", request.name, f"version {request.version}")
     return StructDef.FromString(stored.value)
 
 
@@ -72,7 +72,7 @@ def delete(services: Services, call: Call, request: DeleteStructDefRequest) -> E
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.STRUCT_DEF, call.tenant, name, version)
         if stored is None:
-            raise not_found(f"Couldn't find provided StructDef '{name}' version {version}.")
+            raise missing("StructDef", name, f"version {version}", verb="provided")
         change = MetadataChange(Empty())
         change.delete(stored)
         return change

@@ -14,7 +14,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
-from littlehorse.server.errors import not_found
+from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import expect_struct_defs, require_upgraded_members, store_once
 from littlehorse.server.search.paging import by_name
@@ -50,7 +50,7 @@ def get(services: Services, call: Call, request: TaskDefId) -> TaskDef:
     """Returns the TaskDef, or NOT_FOUND (02/TD-4)."""
     stored = services.definitions.get(Kind.TASK_DEF, call.tenant, request.name)
     if stored is None:
-        raise not_found(f"Couldn't find specified TaskDef '{request.name}'.")
+        raise missing("TaskDef", request.name)
     return TaskDef.FromString(stored.value)
 
 
@@ -67,7 +67,7 @@ def delete(services: Services, call: Call, request: DeleteTaskDefRequest) -> Emp
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.TASK_DEF, call.tenant, name)
         if stored is None:
-            raise not_found(f"Couldn't find provided TaskDef '{name}'.")
+            raise missing("TaskDef", name, verb="provided")
         change = MetadataChange(Empty())
         change.delete(stored)
         return change

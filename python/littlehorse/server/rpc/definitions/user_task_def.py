@@ -15,7 +15,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
-from littlehorse.server.errors import not_found
+from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import store_once
 from littlehorse.server.search.paging import by_name
@@ -39,7 +39,7 @@ def get(services: Services, call: Call, request: UserTaskDefId) -> UserTaskDef:
     """Returns the UserTaskDef of exactly this version, or NOT_FOUND (02/UT-3)."""
     stored = services.definitions.get(Kind.USER_TASK_DEF, call.tenant, request.name, request.version)
     if stored is None:
-        raise not_found(f"Couldn't find specified UserTaskDef '{request.name}' version {request.version}.")
+        raise missing("UserTaskDef", request.name, f"version {request.version}")
     return UserTaskDef.FromString(stored.value)
 
 
@@ -47,7 +47,7 @@ def get_latest(services: Services, call: Call, request: GetLatestUserTaskDefRequ
     """Returns the highest version of a name, or NOT_FOUND (02/UT-3)."""
     stored = services.definitions.latest(Kind.USER_TASK_DEF, call.tenant, request.name)
     if stored is None:
-        raise not_found(f"Couldn't find specified UserTaskDef '{request.name}'.")
+        raise missing("UserTaskDef", request.name)
     return UserTaskDef.FromString(stored.value)
 
 
@@ -67,7 +67,7 @@ def delete(services: Services, call: Call, request: DeleteUserTaskDefRequest) ->
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.USER_TASK_DEF, call.tenant, name, version)
         if stored is None:
-            raise not_found(f"Couldn't find provided UserTaskDef '{name}' version {version}.")
+            raise missing("UserTaskDef", name, f"version {version}", verb="provided")
         change = MetadataChange(Empty())
         change.delete(stored)
         return change

@@ -20,7 +20,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
-from littlehorse.server.errors import RpcError, not_found
+from littlehorse.server.errors import missing, not_found
 from littlehorse.server.internal.check_pb2 import CheckedWfSpec
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
@@ -89,7 +89,7 @@ def get(services: Services, call: Call, request: WfSpecId) -> WfSpec:
     """The WfSpec of exactly this version (unset = 0.0), or NOT_FOUND (02/V-7)."""
     stored = services.definitions.get(Kind.WF_SPEC, call.tenant, request.name, request.major_version, request.revision)
     if stored is None:
-        raise _no_such_spec(f"'{request.name}' version {request.major_version}.{request.revision}")
+        raise missing("WfSpec", request.name, f"version {request.major_version}.{request.revision}")
     return WfSpec.FromString(stored.value)
 
 
@@ -98,7 +98,7 @@ def get_latest(services: Services, call: Call, request: GetLatestWfSpecRequest) 
     major = request.major_version if request.HasField("major_version") else None
     stored = services.definitions.latest(Kind.WF_SPEC, call.tenant, request.name, major)
     if stored is None:
-        raise _no_such_spec(f"'{request.name}'" + ("" if major is None else f" major version {major}"))
+        raise missing("WfSpec", request.name, "" if major is None else f"major version {major}")
     return WfSpec.FromString(stored.value)
 
 
@@ -177,7 +177,3 @@ def _static_task_defs(wf_spec: WfSpec) -> Iterator[str]:
 
 def _id_of(stored: StoredDefinition) -> WfSpecId:
     return WfSpecId(name=stored.name, major_version=stored.numbers[0], revision=stored.numbers[1])
-
-
-def _no_such_spec(description: str) -> RpcError:
-    return not_found(f"Couldn't find specified WfSpec {description}.")

@@ -14,7 +14,7 @@ from littlehorse.model import (
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
-from littlehorse.server.errors import not_found
+from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.store_definition import store_once
 from littlehorse.server.search.paging import by_name
@@ -37,7 +37,7 @@ def get(services: Services, call: Call, request: WorkflowEventDefId) -> Workflow
     """Returns the WorkflowEventDef, or NOT_FOUND (05/E-10)."""
     stored = services.definitions.get(Kind.WORKFLOW_EVENT_DEF, call.tenant, request.name)
     if stored is None:
-        raise not_found(f"Couldn't find specified WorkflowEventDef '{request.name}'.")
+        raise missing("WorkflowEventDef", request.name)
     return WorkflowEventDef.FromString(stored.value)
 
 
@@ -54,7 +54,7 @@ def delete(services: Services, call: Call, request: DeleteWorkflowEventDefReques
     def evaluate() -> MetadataChange[Empty]:
         stored = services.definitions.get(Kind.WORKFLOW_EVENT_DEF, call.tenant, name)
         if stored is None:
-            raise not_found(f"Couldn't find provided WorkflowEventDef '{name}'.")
+            raise missing("WorkflowEventDef", name, verb="provided")
         change = MetadataChange(Empty())
         change.delete(stored)
         return change

@@ -15,7 +15,7 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.model import ASSIGNED, DONE, UNASSIGNED, UserTaskRunId
 from littlehorse.server.data_services import Call
-from littlehorse.server.errors import Code, RpcError, invalid, not_found
+from littlehorse.server.errors import Code, RpcError, invalid, missing_permission, not_found
 from littlehorse.server.search.inbox import listing
 from littlehorse.server.search.inbox.listing import TEXT_CHARS_MAX, Summary, TextFilter
 from littlehorse.server.search.inbox.rows import TaskReader
@@ -111,9 +111,9 @@ def _check_scope(profile: CallerProfile, request: SearchInboxRequest) -> None:
         return
     needed = "Missing permissions: READ over ACL_USER_TASK is needed"
     if not profile.has_inbox or request.user_id not in ("", profile.user_id):
-        raise RpcError(Code.PERMISSION_DENIED, f"{needed} to see the tasks of another user.")
+        raise missing_permission(f"{needed} to see the tasks of another user.", "ACL_USER_TASK", "READ")
     if not set(request.groups) <= set(profile.groups):
-        raise RpcError(Code.PERMISSION_DENIED, f"{needed} to see the tasks of a group that is not yours.")
+        raise missing_permission(f"{needed} to see the tasks of a group that is not yours.", "ACL_USER_TASK", "READ")
 
 
 def _add_page(

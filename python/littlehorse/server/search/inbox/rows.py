@@ -147,6 +147,7 @@ def _deadlines(
     A task that has ended has no timers.
     """
     task, node_run = node.user_task_run, node.node_run
+    yield from (InboxDeadline(due_ms=due_ms, cancels=True) for due_ms in _timeouts(run, node))
     for timer in run.deadlines:
         is_of_node = (timer.thread_run_number, timer.position) == (node_run.id.thread_run_number, node_run.id.position)
         if not is_of_node or not timer.HasField("user_task_trigger"):
@@ -164,6 +165,18 @@ def _deadlines(
             # A reassignment without any name has no effect (06/U-62).
             if (next_owner := next((name for name in owners if name is not None), None)) is not None:
                 yield InboxDeadline(due_ms=timer.due_ms, next_owner=next_owner)
+
+
+def _timeouts(run: RunRecord, node: NodeRecord) -> Iterator[int]:
+    """Yields the times at which the timeouts of a Python workflow cancel an open task (03/E-1226)."""
+    if not node.HasField("operation") or node.user_task_run.status not in (ASSIGNED, UNASSIGNED):
+        return
+    sleeps = {(it.thread_run_number, it.position): it.due_ms for it in run.deadlines if it.HasField("sleep")}
+    for timer in run.nodes if sleeps else ():
+        due_ms = sleeps.get((timer.node_run.id.thread_run_number, timer.node_run.id.position))
+        links = node.step.linked_operations, timer.step.linked_operations
+        if due_ms is not None and (timer.operation.number in links[0] or node.operation.number in links[1]):
+            yield due_ms
 
 
 def _name(assignment: VariableAssignment, variables: Variables) -> str | None:

@@ -22,6 +22,7 @@ from littlehorse.model import (
     SearchTenantRequest,
     SearchUserTaskRunRequest,
 )
+from littlehorse.runs.story.run_data import run_name_of_key
 from littlehorse.text.run_ids import is_run_name, run_id_of, run_name
 from littlehorse.web.dashboard.gaps import first_of, first_results, note_gap
 from littlehorse.web.dashboard.query import Query
@@ -97,9 +98,10 @@ def fetch_known(client: ServerClient) -> Known:
 
 
 def add_exact(client: ServerClient, text: str, known: Known, found: Results) -> None:
-    """Adds the run, schedule, worker or definition with exactly this id or name."""
-    if is_run_name(text) and _exists(lambda: client.find("GetWfRun", run_id_of(text))):
-        found.add(Hit("run", text, "run", {"id": text}))
+    """Adds the run, schedule, worker or definition with exactly this id, key or name."""
+    run = run_name_of_key(client.call, text)
+    if is_run_name(run) and _exists(lambda: client.find("GetWfRun", run_id_of(run))):
+        found.add(Hit("run", text, "run", {"id": run}))
         return
     for id, workflow in known.schedules:
         if id == text:

@@ -11,7 +11,7 @@ from typing import Any
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model import WfSpec
 from littlehorse.runs.fallback.names import is_generated, is_python, node_title
-from littlehorse.runs.story.program import Program, role_of, thread_title
+from littlehorse.runs.story.program import Program, step_info, thread_title
 from littlehorse.web.dashboard.graph import title_of
 from littlehorse.web.dashboard.timeline.folding import Folding, Loop
 from littlehorse.web.dashboard.timeline.loops import loops_of
@@ -63,7 +63,8 @@ class Timeline:
         # Tasks are read last. Until then it is unknown how long they were in the queue.
         waits = _WAITS if recording.is_complete else _WAITS | {"task": "work"}
         self._waits = [
-            "others" if role_of(program, node) == "join" else waits.get(kind, "") for _, node, kind in recording.keys
+            "others" if step_info(program, node, thread).role in ("join", "handler") else waits.get(kind, "")
+            for thread, node, kind in recording.keys
         ]
         loops = {name: loops_of(thread) for name, thread in spec.thread_specs.items()}
         numbers = {(thread, node): number for number, (thread, node, _) in enumerate(recording.keys)}

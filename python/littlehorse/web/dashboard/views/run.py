@@ -19,7 +19,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.display.run_tree import RunTree
 from littlehorse.runs.display.spelling import spelled
-from littlehorse.runs.fallback.messages import titled
+from littlehorse.runs.fallback.messages import in_own_words, titled
 from littlehorse.runs.story import RunData, describe_run, fetch_newest_steps, fetch_run_data
 from littlehorse.runs.story.attempts import equal_attempts
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
@@ -28,6 +28,7 @@ from littlehorse.runs.story.model import Problem, Step, Task, Thread
 from littlehorse.runs.story.positions import positions
 from littlehorse.runs.story.program import Program
 from littlehorse.runs.story.run_data import count_steps, with_programs
+from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.gaps import first_results
 from littlehorse.web.dashboard.graph import type_name, workflow
@@ -39,7 +40,7 @@ from littlehorse.web.dashboard.json_view import (
     to_milliseconds,
 )
 from littlehorse.web.dashboard.query import Query
-from littlehorse.web.dashboard.rows import key_values, wait_reason_rows
+from littlehorse.web.dashboard.rows import key_values, wait_reason_row, wait_reason_rows
 from littlehorse.web.dashboard.run_inputs import inputs_of_run
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.source_graph import lines_of
@@ -69,6 +70,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "result": to_json_value(next((it.output for it in story.threads if it.number == 0), None), DETAIL_TEXT_MAX),
         "about": key_values(client, run),
         "stands": [_with_event_type(client, wait) for wait in waits[:_WAITS_MAX]],
+        "handlers": [_with_event_type(client, wait_reason_row(it)) for it in handled_events(story)[:_WAITS_MAX]],
         "others": max(0, len(waits) - _WAITS_MAX),
         "threads": [_thread(thread, program) for thread in story.threads],
         "positions": [
@@ -144,8 +146,8 @@ def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
 
 
 def _with_titles(problem: Problem) -> Problem:
-    """Returns a problem whose full message has titles in place of the names of nodes."""
-    return replace(problem, message=titled(problem.name, problem.message))
+    """Returns a problem for the page of its step, which already says where it comes from."""
+    return replace(problem, message=titled(problem.name, problem.message), told=in_own_words(problem.told))
 
 
 def _thread(thread: Thread, program: Program | None) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.runs.fallback.names import is_internal, is_python, node_title
-from littlehorse.runs.story.program import role_of
+from littlehorse.runs.story.program import step_info
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.web.dashboard.json_view import to_milliseconds
 from littlehorse.web.dashboard.query import Query
@@ -59,7 +59,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     program = client.program(id) if is_python(wf_spec) else None
     own = {
         (thread, name): (node.WhichOneof("node") not in _OF_OTHERS or node.exit.HasField("failure_def"))
-        and role_of(program, name) not in ("join", "deadline")
+        and step_info(program, name, thread).role not in ("join", "deadline", "handler")
         for thread, spec in wf_spec.thread_specs.items()
         for name, node in spec.nodes.items()
     }

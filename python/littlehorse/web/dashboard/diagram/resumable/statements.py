@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 
 from littlehorse.model import Node, WfSpec
 from littlehorse.runs.fallback.names import is_internal, node_title
-from littlehorse.runs.story.program import Frame, Function, Program, role_of
+from littlehorse.runs.story.program import Frame, Function, Program, step_info
 from littlehorse.runs.story.step_order import drawn_edges
 from littlehorse.web.dashboard.diagram.flow import OTHERWISE, Item, Kind, Link
 from littlehorse.web.dashboard.diagram.labels import case_heading
@@ -269,7 +269,7 @@ class _Walk:
         if not isinstance(call, ast.Call):
             return []
         names = self._source.calls.get((scope.function.file, call.end_lineno, call.end_col_offset), ())
-        return [it for it in names if role_of(self._source.program, it) == role]
+        return [it for it in names if step_info(self._source.program, it).role == role]
 
     def _callee(self, call: ast.Call, scope: _Scope) -> _Definition | None:
         """Returns the function of the workflow that a call names, unless that is recursive."""

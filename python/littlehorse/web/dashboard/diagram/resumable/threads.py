@@ -27,7 +27,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.fallback.names import is_internal, visible_kind
 from littlehorse.runs.story.outcome import outcome_of
-from littlehorse.runs.story.program import role_of
+from littlehorse.runs.story.program import step_info
 from littlehorse.runs.story.python_values import raised_in, raising_function
 from littlehorse.runs.story.resumable.step_context import context_of, traceback_entries
 from littlehorse.runs.story.run_data import count_steps, fetch_exception_fields
@@ -113,7 +113,7 @@ class BranchProgress(Progress):
             if not step.HasField("wait_for_child_wf"):  # that follows the start of the child
                 path = () if program is None else program.frames_of_path(context_of(step).call_path)[:-1]
             is_drawn = visible_kind(step) not in ("entrypoint", "exit", "nop") or step.HasField("run_child_wf")
-            if is_drawn and role_of(program, step.node_name) != "deadline":
+            if is_drawn and step_info(program, step.node_name).role != "deadline":
                 yield step, self._present_node(step), path
 
     def _present_node(self, step: NodeRun) -> str:
@@ -135,7 +135,10 @@ class BranchProgress(Progress):
                 continue
             found.append(shown := copy(step))
             shown.node_name = name or step.node_name
-            if _is_cancelled(step) and role_of(self._client.program(step.wf_spec_id), step.node_name) == "handler":
+            if (
+                _is_cancelled(step)
+                and step_info(self._client.program(step.wf_spec_id), step.node_name).role == "handler"
+            ):
                 shown.status = HALTED
                 del shown.failures[:]
         return found + [it for it in steps[-1:] if it.node_name == ACTIVATION_NODE and not it.HasField("end_time")]

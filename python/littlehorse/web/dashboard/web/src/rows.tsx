@@ -6,11 +6,11 @@ import { type Line, parentOf } from "./folding";
 import { Icon } from "./icons";
 import { Moment, RunName, runTitle, Status, Took } from "./parts";
 import type { Row, WaitReason } from "./shapes";
-import { clock, count, ownError } from "./text";
+import { clock, count } from "./text";
 
 /** Returns the sentence that explains why a run waits or failed. */
 export function sentence(stands: WaitReason): string {
-  if (stands.kind === "failure") return ownError(stands.text ?? "") || stands.failure || "";
+  if (stands.kind === "failure") return stands.text || stands.failure || "";
   if (stands.kind === "resume") return "stopped until it is resumed";
   const words = stands.words.replace(/^it (was )?/, "");
   return stands.moment === null ? words : `${words} ${clock(stands.moment)}`;
@@ -133,6 +133,7 @@ function Reason({ row, stands }: { row: Row; stands: WaitReason }) {
         <a class="plain step" href={narrowed({ workflow: row.workflow, status: row.status, step: stands.subject })}><bdi>{stands.subject}</bdi></a>
       )}
       <bdi class="short" title={text}>{text}</bdi>
+      {stands.rerun && <a class="one-line" href={to("run", { id: stands.rerun })}>was rerun</a>}
       {row.others > 0 && <span class="one-line">and {row.others} more</span>}
     </div>
   );

@@ -8,7 +8,7 @@ export interface Named { name: string; value: Value }
 export interface WaitReason {
   kind: string; subject: string; words: string; moment: number | null;
   thread: number; position: number; since: number | null;
-  failure?: string; text?: string; cause?: string; child?: string | null; carries?: string; queue?: string;
+  failure?: string; text?: string; cause?: string; child?: string | null; rescued?: number; rerun?: string | null; carries?: string; queue?: string;
 }
 
 export interface Row {
@@ -18,7 +18,7 @@ export interface Row {
 }
 
 export interface Failures {
-  workflow: string; status: string; step: string; failure: string; text: string; cause: string;
+  workflow: string; status: string; step: string; failure: string; text: string; cause: string; causeId: string;
   count: number; first: number; last: number; sample: string; acknowledged: { at: number; by: string } | null;
 }
 /** `parents`: the runs that failed only because they waited for these. */
@@ -94,7 +94,7 @@ export interface TaskProgress { thread: number; position: number; task: string; 
 
 export interface Run {
   id: string; parent: string | null; workflow: Workflow; status: string; started: number; ended: number | null;
-  result: Value | null; about: Named[]; stands: WaitReason[]; others: number; threads: Thread[];
+  result: Value | null; about: Named[]; stands: WaitReason[]; handlers: WaitReason[]; others: number; threads: Thread[];
   events: { name: string; guid: string; came: number; content: Value }[];
   children: { id: string; workflow: string; status: string }[];
   origin: { run: string; step: string } | null; reruns: string[];

@@ -5,7 +5,7 @@ import { kindWord } from "./diagram/shapes";
 import { Moment, Status, Values, Waiting } from "./parts";
 import { useView } from "./server";
 import type { Attempt, Detail, Named, Problem, StepDetail } from "./shapes";
-import { clock, count, duration, ownError } from "./text";
+import { clock, count, duration } from "./text";
 
 export function StepPanel({ run, thread, position }: { run: string; thread: number; position: number }) {
   const { data, error } = useView<StepDetail>("step", { id: run, thread: String(thread), position: String(position) }, 3);
@@ -45,7 +45,7 @@ export function StepPanel({ run, thread, position }: { run: string; thread: numb
 export function ErrorText({ problem }: { problem: Problem }) {
   return (
     <div class="problem">
-      <pre tabIndex={0} aria-label="Error"><bdi>{ownError(problem.told) || problem.name}</bdi></pre>
+      <pre tabIndex={0} aria-label="Error"><bdi>{problem.told || problem.name}</bdi></pre>
       {problem.message.trim() !== problem.told.trim() && (
         <details><summary>Full message</summary><pre tabIndex={0}><bdi>{problem.message}</bdi></pre></details>
       )}

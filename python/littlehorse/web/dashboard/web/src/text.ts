@@ -34,11 +34,6 @@ export function showEverything(): void {
   };
 }
 
-/** Removes the server's words before the error of a child. The name of the step already says where it comes from. */
-export function ownError(text: string): string {
-  return text.replace(/^(Child WfRun failed: |Child thread \d+ failed with [A-Z_]+: )+(Task execution failed: )?/, "").replace(/^The WfRun /, "The run ");
-}
-
 /** Formats a duration in its two largest units, or only in the largest. */
 export function duration(ms: number, isRough = false): string {
   if (ms < 1000) return `${Math.max(0, Math.round(ms))} ms`;

@@ -5,7 +5,7 @@ import { deploymentBefore, type History } from "../chart";
 import { Action, Ago } from "../parts";
 import { write } from "../server";
 import type { Failures, Incident, Now, VersionShare } from "../shapes";
-import { clock, count, dayOf, duration, minuteOf, ownError, zone } from "../text";
+import { clock, count, dayOf, duration, minuteOf, zone } from "../text";
 
 /** `isPartial`: the server has not examined all failures, so a cause may have more and earlier ones. */
 interface Context { history: History | undefined; isPartial: boolean }
@@ -47,15 +47,15 @@ export function Causes({ of, hasCards, ...context }: Context & { of: Incident[];
   );
 }
 
-function filterOf({ workflow, status, step, cause }: Failures) {
-  return { workflow, status, step, cause };
+function filterOf({ workflow, status, step, cause, causeId }: Failures) {
+  return { workflow, status, step, cause: causeId || cause };
 }
 
 function Cause({ of: cause, isLarge, history, isPartial }: Context & { of: Incident; isLarge: boolean }) {
   const number = cause.count.toLocaleString("en") + (isPartial ? "+" : "");
   const total = <a class="number plain" href={to("runs", filterOf(cause))} aria-label={`${number} ${cause.count === 1 ? "run" : "runs"}`}>{number}</a>;
   const name = <a href={to("run", { id: cause.sample })} data-row><bdi>{cause.step || "A step"}</bdi> in <bdi>{cause.workflow}</bdi></a>;
-  const error = ownError(cause.text) || cause.failure;
+  const error = cause.text || cause.failure;
   const began = isPartial ? <>seen <Ago at={cause.last} /></> : <Began of={cause} history={history} isBrief={!isLarge} />;
   const last = cause.count > 1 && !isPartial && <>last <Ago at={cause.last} /></>;
   if (!isLarge) {

@@ -121,7 +121,7 @@ function choose(thread: number, position: number): void {
 
 function Actions({ run }: { run: Run }) {
   const wfRunId = runId(run.id);
-  const failed = isCancelled(run.stands[0]) ? undefined : run.threads.find(({ number, status }) => status === "ERROR" && number === (run.stands[0]?.thread ?? 0));
+  const failed = isCancelled(run.stands[0]) ? undefined : run.threads.find(({ number, status }) => status === "ERROR" && number === (run.stands[0]?.rescued ?? 0));
   const awaited = run.stands.filter(({ kind }) => kind === "event");
   const rescue = (skipCurrentNode: boolean) => () =>
     write("RescueThreadRun", { wfRunId, threadRunNumber: failed!.number, skipCurrentNode });
@@ -131,7 +131,8 @@ function Actions({ run }: { run: Run }) {
       {run.stands[0]?.child && <a class="button" href={to("run", { id: run.stands[0].child })}>Open the failed run</a>}
       {failed && <Action isMain act={rescue(false)} done={() => change({ step: undefined })}>Try the step again</Action>}
       {failed && <Action act={rescue(true)} ask={`Continue ${run.id} without ${run.stands[0]?.subject ?? "this step"}?`}>Skip the step</Action>}
-      {awaited.slice(0, 1).map((stands) => <SendEvent key={stands.subject} run={run} stands={stands} />)}
+      {awaited.slice(0, 1).map((stands) => <SendEvent key={stands.subject} run={run} stands={stands} isAwaited />)}
+      {run.handlers.map((stands) => <SendEvent key={`on ${stands.subject}`} run={run} stands={stands} />)}
       {abandoned && <a class="button" href={to("tasks", { name: abandoned.queue })}>Open the queue</a>}
       {run.stands.some(({ kind }) => kind === "person") && <a class="button" href={to("inbox")}>Open the inbox</a>}
       {run.ended !== null && run.workflow.threads.length > 0 && !run.workflow.parent && <a class="button" href={to("workflow", { name: run.workflow.name, like: run.id })}>Start another run with the same input</a>}
@@ -163,13 +164,13 @@ function CancelRun({ run }: { run: Run }) {
   );
 }
 
-/** Sends the event that a run waits for. */
-function SendEvent({ run, stands }: { run: Run; stands: WaitReason }) {
+/** Sends the event that a run waits for, or one that a handler takes. */
+function SendEvent({ run, stands, isAwaited }: { run: Run; stands: WaitReason; isAwaited?: boolean }) {
   const draft = useDraft(`event ${run.id} ${stands.subject}`);
   const [isOpen, open] = useState(Object.keys(draft.texts).length > 0);
   const type = stands.carries ?? "";
   const field = { name: "content", title: `Content of ${stands.subject}`, help: "", type: type || "STR", isRequired: Boolean(type) };
-  if (!isOpen) return <button type="button" class="main" onClick={() => open(true)}>Send the event</button>;
+  if (!isOpen) return <button type="button" class={isAwaited ? "main" : undefined} onClick={() => open(true)}>{isAwaited ? "Send the event" : <>Send <bdi>{stands.subject}</bdi></>}</button>;
   const close = () => {
     draft.discard();
     open(false);
