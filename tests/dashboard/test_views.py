@@ -65,7 +65,7 @@ def test_runs_come_newest_first_and_in_pages(browser: Browser, shop: Client, mon
 
 def test_runs_are_filtered(browser: Browser) -> None:
     """Workflow, status, value, step and cause."""
-    [cause] = [group["cause"] for group in browser.view("now")["failures"] if group["workflow"] == "order"]
+    [cause] = [group["causeId"] for group in browser.view("now")["failures"] if group["workflow"] == "order"]
     assert set(ids(browser.view("runs", status="ERROR", cause=cause)["rows"])) == set(DECLINED)
     assert ids(browser.view("runs", workflow="order", **{"var.order-id": "order-4719"})["rows"]) == ["order-4719"]
     assert "spring" in ids(browser.view("runs", status="RUNNING", step="send-mail")["rows"])

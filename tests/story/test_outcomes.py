@@ -24,7 +24,7 @@ from littlehorse.runs.story.outcome import outcome_of, root_failure
 from littlehorse.runs.story.run_data import list_node_runs
 from littlehorse.testing import Server
 from littlehorse.web.dashboard.incidents import incidents_of
-from littlehorse.workflow import Workflow, WorkflowThread
+from littlehorse.workflow import SpawnedThreads, Workflow, WorkflowThread
 from tests.cli.conftest import Result, lh
 from tests.story import failing
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
@@ -109,12 +109,15 @@ def test_one_outage_is_one_incident(client: Client, call: Any, lh: Lh) -> None:
 
     def built(wf: WorkflowThread) -> None:
         text = wf.declare_str("text").required()
-        wf.wait_for_threads(wf.spawn_thread(lambda thread: thread.execute("transfer", text) and None, "branch"))
+        branch = wf.spawn_thread(lambda thread: thread.execute("transfer", text) and None, "branch")
+        wf.wait_for_threads(SpawnedThreads(fixed_threads=[branch]))
 
     call("PutWfSpec", Workflow("built", built).compile())
     call("PutWfSpec", Workflow("above", _parent_of_built).compile())
     texts = hostile_texts(4)
-    runs = [client.start("above", text=text) for text in texts] + [client.start("built", text="Ann")]
+    runs = [client.start("above", inputs={"text": text}) for text in texts] + [
+        client.start("built", inputs={"text": "Ann"})
+    ]
     assert {run.wait(DEADLINE_SECONDS) for run in runs} == {"ERROR"}
     [incident] = incidents_of(causes_of(call, 9, "built", "above"))
     assert (incident.cause.step, incident.cause.runs, [it.runs for it in incident.parents]) == ("transfer", 5, [4])

@@ -124,7 +124,7 @@ def test_the_main_incident_is_the_headline(
 
     async def charge(number: int) -> None:
         if number % 3 or number == 12:
-            raise ConnectionError("the bank is down" if number % 3 else "the card has expired")
+            raise ConnectionError("the bank is down") if number % 3 else ValueError("the card has expired")
 
     task = shop.work("charge", charge)
     name = shop.deploy("checkout", lambda thread: thread.declare_int("number") and None)

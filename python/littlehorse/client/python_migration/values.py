@@ -15,14 +15,13 @@ from google.protobuf.message import Message
 from littlehorse.client.python_migration.version import NodeKey, Version, started_thread
 from littlehorse.definitions.spec_extensions import FUNCTION_TAG, cancel_by, stored_variable
 from littlehorse.model import Node, VariableMutation, VariableMutationType
-from littlehorse.runs.fallback.names import is_generated, is_internal
+from littlehorse.runs.fallback.names import is_generated, is_internal, without_internal_nodes
 
 _REFERENCE = re.compile(r'^ *(variable_name|node_name|lhs_name|thread_spec_name): "([^"]*)"$', re.MULTILINE)
 OUTPUT = "output of "
 """Prefix of the name under which the output of a node counts as a variable."""
 # In the text form of a message, the rest of the line is the rest of the literal.
 _FUNCTION = re.compile(f"{FUNCTION_TAG}.*")
-_RAISING_NODE = re.compile(r"\d{1,9}-\w{1,200}-INTERNAL")
 _CANCEL_PREFIX = cancel_by("")
 
 # A variable, or the output of a node.
@@ -189,7 +188,7 @@ def _definition(message: Message, thread: str, pairs: Mapping[NodeKey, int]) -> 
             return field
         return found[0] if field == "variable_name" else field
 
-    return _RAISING_NODE.sub("", _REFERENCE.sub(replace, str(message))), tuple(values)
+    return without_internal_nodes(_REFERENCE.sub(replace, str(message))), tuple(values)
 
 
 def equal_values(old: Mapping[Value, list[Definition]], new: Mapping[Value, list[Definition]]) -> set[Value]:

@@ -11,6 +11,7 @@ from littlehorse.model import VariableValue
 from littlehorse.runs.display.terminal import faint, one_line, problem, status, visible
 from littlehorse.runs.display.tree import Branch
 from littlehorse.runs.display.user_task_log import entry_text
+from littlehorse.runs.fallback.messages import is_repeated
 from littlehorse.runs.story.attempts import equal_attempts
 from littlehorse.runs.story.model import (
     Attempt,
@@ -152,7 +153,7 @@ def _is_repeated(step: Step, found: Problem) -> bool:
     """Returns whether the last attempt of the step's task has this message, which the server repeats as failure."""
     attempts = step.detail.attempts if isinstance(step.detail, Task) and not step.is_internal else ()
     last = attempts[-1].problem if attempts else None
-    return last is not None and last.told.endswith(found.told.partition(": ")[2] or found.told)
+    return last is not None and is_repeated(found.told, last.told)
 
 
 _DRAWERS: dict[type, Callable[[Step, Any, Branch, Clock], None]] = {

@@ -16,8 +16,7 @@ from littlehorse.runs.fallback.tracebacks import whole_reason_of
 
 OF_CHILD = "Child WfRun failed: "
 """How the server begins the error of a run whose child run has failed (03/E-491)."""
-OF_TASK_GROUP = "unhandled errors in a TaskGroup"
-"""Part of the error of a run whose TaskGroup has failed."""
+_OF_TASK_GROUP = "unhandled errors in a TaskGroup"
 # Starts of other messages of the server (03/E-710, 04/L-7).
 _CANCELLED = "The WfRun was cancelled"
 _REPLACED = "A newer run has taken the place of this one: "
@@ -105,6 +104,21 @@ def own_error(text: str, words: re.Pattern[str] = _PASSED_ON) -> str:
     while prefix := words.match(text):
         text = text[prefix.end() :]
     return text
+
+
+def is_of_child(error: str) -> bool:
+    """Returns whether an error says that it comes from a child run."""
+    return error.startswith(OF_CHILD)
+
+
+def is_of_task_group(error: str) -> bool:
+    """Returns whether an error says that it comes from a TaskGroup."""
+    return _OF_TASK_GROUP in error
+
+
+def is_repeated(failure: str, attempt: str) -> bool:
+    """Returns whether the message of a step's failure only repeats the end of the error of its last attempt."""
+    return attempt.endswith(failure.partition(": ")[2] or failure)
 
 
 def in_own_words(text: str) -> str:

@@ -18,6 +18,7 @@ _KINDS = "|".join(["INTERNAL", *(field.name.upper() for field in Node.DESCRIPTOR
 _NAME = rf"\d{{1,9}}-(?P<title>[\w.-]{{1,300}}?)-(?:{_KINDS})"
 _NODE = re.compile(rf"(?<![\w-]){_NAME}(?![\w-])")
 _HANDLER = re.compile(rf"(?:exn|error|failure)-handler-{_NAME}(?:-.*)?")
+_INTERNAL_NODE = re.compile(r"\d{1,9}-\w{1,200}-INTERNAL")
 _CAUGHT_ERROR = re.compile(r"_error-\d+")
 _JOIN = re.compile(r"\d{1,9}-(?:gather|each|wait|wait-for|shield|TaskGroup)-WAIT_FOR_CONDITION")
 _DEADLINE = re.compile(r"\d{1,9}-timeout-SLEEP")
@@ -135,6 +136,11 @@ def visible_kind(node: NodeRun) -> str:
 def without_edges(error: str) -> str:
     """Removes from an error of a Python workflow the edge and the variable that the server names. Its line is known."""
     return _EDGE.sub("", error)
+
+
+def without_internal_nodes(text: str) -> str:
+    """Removes the names of the internal nodes of a compiled WfSpec from a text."""
+    return _INTERNAL_NODE.sub("", text)
 
 
 def with_titles(text: str) -> str:

@@ -37,6 +37,12 @@ def raised_in(output: VariableValue) -> Problem | None:
     return Problem(failure["name"], str(failure.get("message", text)), text)
 
 
+def raised_class(output: VariableValue) -> str:
+    """Returns the class of the exception that a branch has ended with, or else the name of its failure."""
+    failure = _failure_in(output)
+    return str([*failure["classes"], failure["name"]][0]).rpartition(".")[2] if _is_failure(failure) else ""
+
+
 def raising_function(output: VariableValue) -> str:
     """Returns the outermost function in the traceback of the exception that a branch has ended with, if any."""
     failure = _failure_in(output)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
 from littlehorse.model import ERROR, LHErrorType, NodeRun, ThreadRun, WfRun, WfRunId
-from littlehorse.runs.fallback.messages import has_pasted_cause
+from littlehorse.runs.fallback.messages import OF_CHILD, has_pasted_cause
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.fallback.outcomes import raised_child
 from littlehorse.runs.fallback.tracebacks import whole_reason_of
@@ -48,7 +48,9 @@ def failure_of(wf_run: WfRun, nodes: list[NodeRun]) -> FailurePoint | None:
     # A workflow raises the failure of an earlier step again at an exit.
     node = outcome.path[-1].node_name if last.HasField("exit") and outcome.path else last.node_name
     failure = last.failures[-1]
-    return FailurePoint(run_name(wf_run.id), thread, node, failure.failure_name, root.text if root else failure.message)
+    prefix = OF_CHILD if outcome.child and failure.failure_name == "CHILD_FAILURE" else ""
+    text = failure.message if root is None else prefix + root.text
+    return FailurePoint(run_name(wf_run.id), thread, node, failure.failure_name, text)
 
 
 def has_failed_with(cause: str, row: RunWithNodes) -> bool:

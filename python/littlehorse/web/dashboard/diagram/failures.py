@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import cached_property
 
 from littlehorse.model import ERROR, EXCEPTION, NodeRun, ThreadRun
-from littlehorse.runs.fallback.messages import OF_TASK_GROUP
+from littlehorse.runs.fallback.messages import is_of_task_group
 from littlehorse.runs.fallback.names import is_internal, node_title
 from littlehorse.runs.story.outcome import FAILED
 from littlehorse.runs.story.python_values import raised_in
@@ -68,7 +68,7 @@ class Failures:
             statuses = self._progress.statuses(_awaited(wait), may_hide_failure=True)
             if not {*FAILED, ENDED}.isdisjoint(statuses.values()):
                 # A failure that is not a Python exception leaves the group unchanged, and no code runs after it.
-                return wait if OF_TASK_GROUP in self._message or wait is last else None
+                return wait if is_of_task_group(self._message) or wait is last else None
         return None
 
 

@@ -28,7 +28,7 @@ from littlehorse.model import (
 from littlehorse.runs.fallback.names import is_internal, visible_kind
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.program import step_info
-from littlehorse.runs.story.python_values import raised_in, raising_function
+from littlehorse.runs.story.python_values import raised_class, raised_in, raising_function
 from littlehorse.runs.story.resumable.step_context import context_of, traceback_entries
 from littlehorse.runs.story.run_data import count_steps, fetch_exception_fields
 from littlehorse.web.dashboard.diagram.counterparts import counterparts_in
@@ -304,7 +304,7 @@ def _exception_step(thread: ThreadRun, last: NodeRun, is_end: bool) -> list[Node
     """Returns a step that has the exception with which a branch has ended, if any. Unless `is_end`, it has a card."""
     if (raised := raised_in(thread.output)) is None:
         return []
-    name = END_NODE if is_end else f"{raising_function(thread.output)} raised {raised.told.partition('(')[0]}".strip()
+    name = END_NODE if is_end else f"{raising_function(thread.output)} raised {raised_class(thread.output)}".strip()
     step = NodeRun(id=last.id, node_name=name, wf_spec_id=last.wf_spec_id, status=shown_status(thread))
     step.id.thread_run_number, step.id.position = thread.number, thread.current_node_position
     step.arrival_time.CopyFrom(thread.end_time)
