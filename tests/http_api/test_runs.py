@@ -110,3 +110,16 @@ def test_searches_have_pages_and_typed_filters(api: httpx.Client) -> None:
     for listed in (path, f"/runs/{runs[0]}/events", "/user-tasks"):
         for bookmark in ("AAAA", "no base64"):
             assert "bookmark" in problem(api.get(listed, params={"bookmark": bookmark}), 400)
+
+
+def test_workflows_and_their_runs_are_listed(api: httpx.Client) -> None:
+    """The newest run comes first, whatever its workflow."""
+    assert ok(api.get("/workflows?prefix=parc")) == {"workflows": [{"workflow": "parcel", "version": "0.0"}]}
+    assert {"invoice", "parcel"} < {each["workflow"] for each in ok(api.get("/workflows"))["workflows"]}
+    older = ok(api.post("/workflows/parcel/runs?wait=0.01"), 201)["run"]
+    newer = ok(api.post("/workflows/invoice/runs", json={"reference": "listed"}), 201)["run"]
+    eventually(lambda: newer in api.get("/runs?limit=1").text, "the list has the run")
+    bookmark = ok(api.get("/runs?limit=1"))["next_bookmark"]
+    for query in (f"bookmark={bookmark}", "workflow=parcel&status=RUNNING"):
+        assert ok(api.get(f"/runs?{query}"))["runs"][0]["run"] == older
+    assert "none" in problem(api.get("/runs?workflow=none"), 400)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -40,6 +41,7 @@ async def rate(currency: str) -> str:
 @task(retries=2, backoff=Backoff(initial=1))
 async def transfer(failures: int, context: WorkerContext = CONTEXT) -> None:
     """Fails in its first attempts."""
+    logging.getLogger("bank").warning("calling the bank")
     if context.attempt_number < failures:
         raise ConnectionError("the bank is busy")
 
@@ -219,6 +221,14 @@ def test_children_do_not_push_their_parent_off_the_start_page(served: Dashboard)
     """Nor the runs before it."""
     latest = {"many", "late", "declined"}
     eventually(lambda: latest <= {it["id"] for it in Browser(served.url).view("now")["recent"]}, "they are listed")
+
+
+def test_each_attempt_shows_its_log(page: Any, served: Dashboard) -> None:
+    """That of the latest one is open; equal failed ones share theirs."""
+    show(page, served, "run?id=retried&view=diagram")
+    page.get_by_role("button", name="transfer, task").click()
+    page.locator(".attempts summary", has_text="Log").click()
+    eventually(lambda: page.locator("pre:visible", has_text="WARNING calling the bank").count() == 2, "both are shown")
 
 
 def test_the_failed_step_is_on_the_screen(page: Any, served: Dashboard) -> None:

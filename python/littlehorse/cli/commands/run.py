@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
+import math
 import sys
 import time
+from collections.abc import Iterator
 
 import grpc
 
@@ -61,10 +64,10 @@ class RunProgress:
     With JSON output it prints nothing unless standard error is a terminal: programs may read both streams.
     """
 
-    def __init__(self, wf_run: WfRun, form: str) -> None:
+    def __init__(self, wf_run: WfRun, form: str, *, is_new: bool = True) -> None:
         self._name = run_name(wf_run.id)
         self._is_silent = form == "json" and not sys.stderr.isatty()
-        self._is_id_printed = False
+        self._is_id_printed = not is_new
         self._wait_reasons = ""
 
     def print_id(self) -> None:
@@ -88,9 +91,14 @@ class RunProgress:
         with CommandConfig(connection.settings) as config:
             print_news(config, self._name, None if self._is_silent else sys.stderr)
 
-    def on_interrupt(self) -> None:
+    @contextlib.contextmanager
+    def noting_interrupt(self) -> Iterator[None]:
         """Prints a note that the run continues after Ctrl-C."""
-        self._write(f"Stopped waiting; the run continues. Next: lh runs describe {self._name}")
+        try:
+            yield
+        except KeyboardInterrupt:
+            self._write(f"Stopped waiting; the run continues. Next: lh runs describe {self._name}")
+            raise
 
     def _write(self, text: str) -> None:
         if not self._is_silent:
@@ -157,18 +165,18 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     if not (arguments.awaited or arguments.wait or arguments.follow):
         return CommandResult(wf_run, show.wf_run(wf_run), note)
     progress = RunProgress(wf_run, arguments.output)
-    try:
-        if arguments.awaited:
+    if arguments.awaited:
+        with progress.noting_interrupt():
             return _await_event(connection, wf_run, arguments.awaited, progress)
-        progress.print_id()
-        if arguments.follow:
-            progress.follow(connection, wf_run)
-        wf_run = _wait(connection, wf_run, progress)
-    except KeyboardInterrupt:
-        progress.on_interrupt()
-        raise
-    is_failed = wf_run.status != COMPLETED
-    reason = current_reasons(connection, wf_run) if is_failed and arguments.output != "json" else ""
+    progress.print_id()
+    wf_run = wait_for_end(connection, wf_run, progress, follows=arguments.follow)
+    return ended_result(connection, wf_run, arguments.output)
+
+
+def ended_result(connection: Connection, wf_run: WfRun, form: str) -> CommandResult:
+    """Shows a run that has ended, and why if it has failed."""
+    is_failed, note = wf_run.status != COMPLETED, f"Next: lh runs describe {run_name(wf_run.id)}"
+    reason = current_reasons(connection, wf_run) if is_failed and form != "json" else ""
     program = fetch_program(connection.call, wf_run.wf_spec_id) if reason else None
     return CommandResult(wf_run, show.wf_run(wf_run, reason, program), note, exit_code=1 if is_failed else 0)
 
@@ -265,13 +273,19 @@ def _await_event(connection: Connection, wf_run: WfRun, names: list[str], progre
             progress.print_wait_reasons(connection, wf_run)
 
 
-def _wait(connection: Connection, wf_run: WfRun, progress: RunProgress) -> WfRun:
-    delay = POLL_SECONDS_MIN
-    while wf_run.status not in FINISHED:
-        time.sleep(delay)
-        delay = min(delay * 1.5, POLL_SECONDS_MAX)
-        wf_run = connection.call("GetWfRun", wf_run.id)
-        # Most runs have ended by now. For the others, the reason why they wait is of interest.
-        if delay >= WAIT_REASON_SECONDS and wf_run.status not in FINISHED:
-            progress.print_wait_reasons(connection, wf_run)
+def wait_for_end(
+    connection: Connection, wf_run: WfRun, progress: RunProgress, *, follows: bool, seconds: float | None = None
+) -> WfRun:
+    """Returns the run when it has ended, or as it is after `seconds`. With `follows`, prints its steps until then."""
+    delay, deadline = POLL_SECONDS_MIN, math.inf if seconds is None else time.monotonic() + seconds
+    with progress.noting_interrupt():
+        if follows:
+            progress.follow(connection, wf_run)
+        while wf_run.status not in FINISHED and (remaining := deadline - time.monotonic()) > 0:
+            time.sleep(min(delay, remaining))
+            delay = min(delay * 1.5, POLL_SECONDS_MAX)
+            wf_run = connection.call("GetWfRun", wf_run.id)
+            # Most runs have ended by now. For the others, the reason why they wait is of interest.
+            if delay >= WAIT_REASON_SECONDS and wf_run.status not in FINISHED:
+                progress.print_wait_reasons(connection, wf_run)
     return wf_run

@@ -154,9 +154,7 @@ def print_result(result: CommandResult, form: str) -> None:
     """Prints the result as "table" or "json" on standard output."""
     screen = Screen.of(sys.stdout)
     if form == "json":
-        text = _text(_json_content(result))
-        # JSON escapes replace characters that the encoding of the output lacks.
-        print(text if "utf" in screen.encoding.lower() else _escaped(text, re.compile(r"[^\x00-\x7f]")))
+        print(json_for(screen, _json_content(result)))
         return
     pieces = [block.render(screen) for block in result.blocks]
     note = "\n".join(filter(None, [result.note, "" if is_current() else result.next_page]))
@@ -164,6 +162,12 @@ def print_result(result: CommandResult, form: str) -> None:
         print(text, flush=True)
     if result.next_page and is_current():
         print(result.next_page, file=sys.stderr)
+
+
+def json_for(screen: Screen, content: Any) -> str:
+    """Returns JSON in which escapes replace the characters that the encoding of the output lacks."""
+    text = _text(content)
+    return text if "utf" in screen.encoding.lower() else _escaped(text, re.compile(r"[^\x00-\x7f]"))
 
 
 def to_json(message: Message) -> str:
@@ -181,7 +185,7 @@ def _json_content(result: CommandResult) -> dict[str, Any]:
     return content
 
 
-def _text(content: dict[str, Any]) -> str:
+def _text(content: Any) -> str:
     return _escaped(json.dumps(content, indent=2, ensure_ascii=False), _CONTROL_CHARACTERS)
 
 

@@ -40,6 +40,13 @@ REASONS_MAX = 20
 FOLLOWERS_MAX = 256
 """Maximum number of event streams. They must leave half of the connections of the web process to other requests."""
 
+SEARCH_QUERY = {
+    "status": schemas.STATUS,
+    "earliest": schemas.described(schemas.TIME, "Only runs that started at or after this time"),
+    "latest": schemas.described(schemas.TIME, "Only runs that started at or before this time"),
+    **schemas.PAGE,
+}
+
 MASK = "*****"
 _VARIABLE = "var."
 _RUN = schemas.reference("Run")
@@ -139,20 +146,25 @@ async def _search(call: Call) -> Response:
     query, connection = call.query, call.connection
 
     async def search(workflow: WorkflowInterface) -> Any:
-        request = SearchWfRunRequest(
-            wf_spec_name=workflow.id.name,
-            status=query.get("status"),
-            earliest_start=_timestamp(query.get("earliest")),
-            latest_start=_timestamp(query.get("latest")),
-            limit=query.get("limit", schemas.PAGE_SIZE),
-            bookmark=schemas.bookmark_in(query),
-            variable_filters=[_match(workflow, name, query[name]) for name in query if name.startswith(_VARIABLE)],
-        )
+        request = search_request(workflow.id.name, query)
+        request.variable_filters.extend(_match(workflow, it, query[it]) for it in query if it.startswith(_VARIABLE))
         return await connection.call(connection.rpcs.SearchWfRun, request)
 
     page = await call.services.workflows.use(connection, call.path["workflow"], search)
     runs = await asyncio.gather(*(_summary_if_present(connection, id) for id in page.results))
     return json_response({"runs": [run for run in runs if run is not None], **schemas.next_page(page.bookmark)})
+
+
+def search_request(workflow: str, query: dict[str, Any]) -> SearchWfRunRequest:
+    """Returns the request for the parameters of `SEARCH_QUERY`."""
+    return SearchWfRunRequest(
+        wf_spec_name=workflow,
+        status=query.get("status"),
+        earliest_start=_timestamp(query.get("earliest")),
+        latest_start=_timestamp(query.get("latest")),
+        limit=query.get("limit", schemas.PAGE_SIZE),
+        bookmark=schemas.bookmark_in(query),
+    )
 
 
 def _timestamp(text: str | None) -> Timestamp | None:
@@ -192,12 +204,7 @@ OPERATIONS = [
         "Search for runs, the oldest first",
         _search,
         {200: ("A page of runs, without results and reasons", schemas.page_of("runs", _RUN))},
-        query={
-            "status": schemas.STATUS,
-            "earliest": schemas.described(schemas.TIME, "Only runs that started at or after this time"),
-            "latest": schemas.described(schemas.TIME, "Only runs that started at or before this time"),
-            **schemas.PAGE,
-        },
+        query=SEARCH_QUERY,
         query_prefix=_VARIABLE,
         typed=_typed_search,
     ),

@@ -116,6 +116,7 @@ function Attempts({ of, series }: { of: Attempt[]; series: number[] }) {
               {length > 1 && last.ended !== null && clock(last.ended) !== clock(first.started ?? 0) && <> to <Moment at={last.ended} /></>}
               {length === 1 && first.started !== null && first.ended !== null && <span class="soft">, took {duration(first.ended - first.started)}</span>}
               {first.problem && last !== of.at(-1) && <details><summary>Error</summary><ErrorText problem={first.problem} /></details>}
+              {first.log && last !== of.at(-1) && <details><summary>Log</summary><pre tabIndex={0}><bdi>{first.log}</bdi></pre></details>}
             </li>
           );
         })}

@@ -1,0 +1,48 @@
+"""`lh workers`: lists the workers of the tenant, with the tasks and workflows that each one executes."""
+
+from __future__ import annotations
+
+import argparse
+from collections import defaultdict
+from collections.abc import Iterator
+
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.display.output import CommandResult, Table
+from littlehorse.cli.input.values import time_text
+from littlehorse.cli.lookup import find, if_permitted
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK
+from littlehorse.model import SearchTaskDefRequest, TaskDefId, TaskWorkerGroup, TaskWorkerMetadata
+
+_OF_WORKFLOW = f"-{COMPUTING_TASK}"
+
+
+def workers(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
+    """Calls GetTaskWorkerGroup for each TaskDef. The JSON has these groups by the names of their TaskDefs."""
+    groups: dict[str, TaskWorkerGroup] = {}
+    served: defaultdict[str, dict[str, TaskWorkerMetadata]] = defaultdict(dict)
+    for id in _task_defs(connection):
+        if (group := _group_of(connection, id)) is not None:
+            groups[id.name] = group
+            for worker, metadata in group.task_workers.items():
+                served[worker][id.name] = metadata
+    table = Table(["WORKER", "LAST SEEN", "WORKFLOWS", "TASKS"], complete=["WORKER", "WORKFLOWS", "TASKS"])
+    for worker, names in sorted(served.items()):
+        seen = max((each.latest_heartbeat for each in names.values()), key=lambda time: time.ToNanoseconds())
+        workflows = [name.removesuffix(_OF_WORKFLOW) for name in names if name.endswith(_OF_WORKFLOW)]
+        tasks = [name for name in names if not name.endswith(COMPUTING_TASK)]
+        table.rows.append([worker, time_text(seen), ", ".join(workflows), ", ".join(tasks)])
+    return CommandResult(groups, [table])
+
+
+def _group_of(connection: Connection, id: TaskDefId) -> TaskWorkerGroup | None:
+    return if_permitted(lambda: find(connection, "GetTaskWorkerGroup", id), otherwise=None)
+
+
+def _task_defs(connection: Connection) -> Iterator[TaskDefId]:
+    request = SearchTaskDefRequest()
+    while True:
+        page = connection.call("SearchTaskDef", request)
+        yield from page.results
+        if not page.bookmark:
+            return
+        request.bookmark = page.bookmark
