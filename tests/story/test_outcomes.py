@@ -180,7 +180,7 @@ def test_an_error_that_a_table_has_cut_matches() -> None:
     for end in range(22, len(error)):
         cause = pasted_cause(f"pay: {error[:end].rstrip()}…")
         assert has_pasted_cause(error, ["pay"], cause), cause
-        assert not has_pasted_cause(error.replace("Connection", "Value"), ["pay"], cause), cause
+        assert not has_pasted_cause(error.replace("bank", "shop"), ["pay"], cause), cause
 
 
 @pytest.mark.parametrize(

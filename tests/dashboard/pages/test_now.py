@@ -24,21 +24,22 @@ def numbers(browser: Browser, workflow: str) -> dict[str, int]:
 
 
 def test_every_cause_has_its_exact_number(browser: Browser, shop: Client) -> None:
-    """Also those that are older than many failures of another cause, and status codes are apart."""
+    """Also those that are older than many failures of another cause. Each class of exceptions is one."""
     is_well = [False]
+    classes = {401: PermissionError, 429: BlockingIOError, 503: ConnectionError}
 
     async def call_bank(code: int) -> None:
         if not is_well[0]:
-            raise ConnectionError(f"HTTP {code} for payment {id(object())}")
+            raise classes[code](f"HTTP {code} for payment {id(object())}")
 
     task = shop.work("call-bank", call_bank)
     name = shop.deploy("paying", lambda thread: thread.execute(task, thread.declare_int("code").required()) and None)
     runs = [shop.start(name, code=code) for code in [401] * 3 + [429] * 2 + [503] * 40]
     for run in runs:
         shop.wait(run, ERROR)
-    expected = {f"ConnectionError: HTTP {code} for payment …": count for code, count in ((401, 3), (429, 2), (503, 40))}
+    expected = {"PermissionError": 3, "BlockingIOError": 2, "ConnectionError": 40}
     eventually(lambda: numbers(browser, name) == expected, "all failures are counted")
-    found = causes(browser, name)["ConnectionError: HTTP 401 for payment …"]
+    found = causes(browser, name)["PermissionError"]
     ends = [shop.stub.GetWfRun(run.id).end_time.ToMilliseconds() for run in runs[:3]]
     assert (found["first"], found["last"]) == (min(ends), max(ends))
     listed = browser.view("runs", workflow=name, status="ERROR", step=task, cause=found["cause"])["rows"]
@@ -46,7 +47,7 @@ def test_every_cause_has_its_exact_number(browser: Browser, shop: Client) -> Non
     is_well[0] = True
     shop.stub.RescueThreadRun(RescueThreadRunRequest(wf_run_id=runs[0].id, thread_run_number=0))
     shop.stub.DeleteWfRun(DeleteWfRunRequest(id=runs[1].id))
-    expected["ConnectionError: HTTP 401 for payment …"] = 1
+    expected["PermissionError"] = 1
     eventually(lambda: numbers(browser, name) == expected, "repaired and deleted runs are not counted")
 
 

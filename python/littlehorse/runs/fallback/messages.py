@@ -159,7 +159,9 @@ def pasted_cause(text: str) -> str:
     if is_shortened or len(cause) > _PASTED_LENGTH_MAX:
         return _without_incomplete_end(cause[:_PASTED_LENGTH_MAX]) + _CONTINUES
     if _CUT_IN_WORD.search(error) and " " in cause:  # by a table
-        return _OPEN_END.split(cause.rpartition(" ")[0])[0].rstrip() + _CONTINUES
+        start, _, word = cause.removesuffix("…").rpartition(" ")
+        is_plain = error[:-1].rpartition(" ")[2].isalpha()
+        return _OPEN_END.split(f"{start} {word}" if is_plain else start)[0].rstrip() + _CONTINUES
     return cause
 
 
@@ -175,7 +177,9 @@ def has_pasted_cause(text: str, labels: Iterable[str], cause: str) -> bool:
     starts = ["", *(f"{_general(label)}: " for label in labels)]
     wholes = [start + whole for whole in map(_general, errors | {OF_CHILD + text}) for start in starts]
     if cause.endswith(_CONTINUES):
-        return any(whole.startswith(cause.removesuffix(_CONTINUES)) for whole in wholes)
+        # The last word may be the beginning of an id or an address.
+        start = cause.removesuffix(_CONTINUES)
+        return any(whole.startswith((start, f"{start.rpartition(' ')[0]} …")) for whole in wholes)
     # Lists of causes show them cut, and earlier releases have cut them together with their step.
     listed = [_general(start + cause_of(error)).strip() for error in errors for start in starts]
     return cause in (*wholes, *listed, *(whole[:_CAUSE_LENGTH_MAX] for whole in wholes))

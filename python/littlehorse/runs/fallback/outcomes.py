@@ -33,6 +33,12 @@ def derive_failure(outcome: RunOutcome, run: WfRun, nodes: Sequence[NodeRun]) ->
     original.name, original.message = failure.failure_name, failure.message
 
 
+def first_raise(message: str, steps: Iterable[NodeRun]) -> NodeRun | None:
+    """Returns the first of these steps with the failure that an exit of a compiled WfSpec raises again."""
+    same = (it for it in steps if any(failure.message == message for failure in it.failures))
+    return next((it for it in same if not it.HasField("exit")), None)
+
+
 class _FailedSteps:
     """The steps of a run that have a failure."""
 
@@ -47,18 +53,13 @@ class _FailedSteps:
         node = self._last.get(0)
         while node is not None:
             yield node
-            if first := self._first_raise(node):
+            # A branch of a compiled WfSpec may keep its failure in a variable, from which its parent raises it.
+            earlier = [it for it in self._nodes if it.id.thread_run_number >= node.id.thread_run_number]
+            if node.HasField("exit") and (first := first_raise(node.failures[-1].message, earlier)):
                 yield (node := first)
             thread = next_thread(node)
             # A thread has a greater number than the one that has started it. This check prevents cycles.
             node = self._last.get(thread.number) if thread and thread.number > node.id.thread_run_number else None
-
-    def _first_raise(self, node: NodeRun) -> NodeRun | None:
-        """Returns the step whose failure an exit of a compiled WfSpec raises again, possibly from a branch."""
-        raised = node.failures[-1].failure_name, node.failures[-1].message
-        earlier = (it for it in self._nodes if it.id.thread_run_number >= node.id.thread_run_number)
-        same = (it for it in earlier if any((one.failure_name, one.message) == raised for one in it.failures))
-        return next((it for it in same if not it.HasField("exit")), None) if node.HasField("exit") else None
 
     def failed_handler(self, node: NodeRun) -> ThreadRun | None:
         """Returns the handler of a step's failure, or of an interrupt of its thread, if it has failed itself."""

@@ -8,6 +8,7 @@ from functools import cached_property
 from littlehorse.model import ERROR, EXCEPTION, NodeRun, ThreadRun
 from littlehorse.runs.fallback.messages import is_of_task_group
 from littlehorse.runs.fallback.names import is_internal, node_title
+from littlehorse.runs.fallback.outcomes import first_raise
 from littlehorse.runs.story.outcome import FAILED
 from littlehorse.runs.story.python_values import raised_in
 from littlehorse.web.dashboard.diagram.progress import ENDED, Progress, shown_status
@@ -30,8 +31,7 @@ class Failures:
             self._message = raised.message
         # A Python workflow raises a failure again after `finally`, or hands it to its group.
         if last.HasField("exit"):
-            same = (it for it in reversed(steps) if it.failures and it.failures[-1].message == self._message)
-            self.cause = next((it for it in same if not it.HasField("exit")), self.cause)
+            self.cause = first_raise(self._message, reversed(steps)) or self.cause
 
     def is_handled(self, step: NodeRun) -> bool:
         """Returns whether a step has failed without ending the thread. It may have been skipped by a rescue."""
