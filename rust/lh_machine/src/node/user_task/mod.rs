@@ -13,7 +13,7 @@ use prost::Message;
 use std::borrow::Cow;
 
 use super::NodeProgress;
-use crate::run::activation::rescue;
+use crate::run::activation::{arguments, rescue};
 use crate::{
     internal::UserTaskState,
     pb::{self, LhStatus, UserTaskRunStatus, node::Node, node_run::NodeType, user_task_event::Event},
@@ -56,6 +56,7 @@ pub(super) fn arrive(
         id: Some(id.clone()),
         user_task_def_id: Some(pb::UserTaskDefId { name: name.clone(), version: user_task_def.version }),
         notes,
+        results: arguments::prefilled_results(run, node_ref),
         scheduled_time: Some(timestamp(context.now_ms)),
         node_run_id: Some(node_run_id),
         ..pb::UserTaskRun::default()
@@ -226,7 +227,7 @@ pub fn cancel_orphaned(run: &mut Run, context: &Context<'_>) {
 
 /// Returns the USER_TASK node of a NodeRun.
 fn definition<'a>(spec: &'a CompiledWfSpec, run: &Run, node_ref: NodeRunRef) -> Option<Cow<'a, pb::UserTaskNode>> {
-    if let Some(Node::UserTask(node)) = crate::run::activation::arguments::chosen_node(run, node_ref) {
+    if let Some(Node::UserTask(node)) = arguments::chosen_node(run, node_ref) {
         return Some(Cow::Owned(node));
     }
     let node_run = run.node_run(node_ref)?;

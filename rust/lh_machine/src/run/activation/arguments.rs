@@ -2,9 +2,12 @@
 //!
 //! The WfSpec alone decides what a node refers to: its TaskDef, event, form or child workflow.
 
+use std::collections::BTreeMap;
+
 use prost::Message;
 
 use crate::{
+    admin::UserTaskPrefill,
     pb::{self, node::Node, ut_action_trigger::Action, variable_assignment::Source, variable_value::Value},
     run::{NodeRunRef, Run},
     value,
@@ -14,6 +17,12 @@ use crate::{
 pub fn chosen_node(run: &Run, node_ref: NodeRunRef) -> Option<Node> {
     let step = run.nodes.get(&node_ref)?.step.as_deref()?;
     combine(run.node_of(node_ref)?, &step.arguments)
+}
+
+/// Returns the results with which the step of a NodeRun fills in its user task (03/E-1270).
+pub fn prefilled_results(run: &Run, node_ref: NodeRunRef) -> BTreeMap<String, pb::VariableValue> {
+    let step = run.nodes.get(&node_ref).and_then(|record| record.step.as_deref());
+    step.and_then(|step| UserTaskPrefill::decode(step.arguments.as_slice()).ok()).unwrap_or_default().results
 }
 
 /// Drops the inputs of a task from the step of its NodeRun, once its TaskRun has them.
