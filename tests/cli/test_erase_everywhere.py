@@ -8,6 +8,7 @@ import string
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import grpc
 import pytest
@@ -112,7 +113,9 @@ def in_tasks(client: Client, call: Call) -> list[WfRunId]:
     looking, mailing = client.work("look-up", look_up), client.work("mail", mail)
     by_hand = client.register("by-hand", mail)
     call("PutLimit", admin.Limit(name="polite", task=mailing, by="email", starts=5, period_ms=86_400_000))
-    failed = client.run(client.deploy("mails", mails), ERROR, to=ANN)
+    # As with a worker in another language, no class is known, so the cause has the text. The rescue stores both.
+    with mock.patch("littlehorse.worker.execution.describe", return_value=b""):
+        failed = client.run(client.deploy("mails", mails), ERROR, to=ANN)
     [cause] = eventually(lambda: call("CountWfRuns", admin.CountWfRunsRequest(by_cause=True)).failures, "it is counted")
     with receiver() as (url, _):
         assert main(["notify", "put", "on-call", url]) == 0
