@@ -9,6 +9,7 @@ from littlehorse.client.errors import InvalidRequest
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
+from littlehorse.utils import to_variable_value
 from littlehorse.values.converter.type_hints import type_definition, value_writer
 from littlehorse.values.passing.passage import Passage, is_checked
 from littlehorse.worker.task_definition import input_name
@@ -48,6 +49,8 @@ def inputs_of_call(
 def checked_input(value: Any, annotation: Any, name: str) -> VariableValue:
     """Returns an argument of a decorated function. Raises InvalidRequest unless it would arrive unchanged."""
     try:
+        if type(value) is annotation and annotation in (str, int, bool):
+            return to_variable_value(value)
         if is_checked(annotation):
             return Passage(annotation, "the argument").send(value)
         return value_writer(annotation, type_definition(annotation))(value)

@@ -90,7 +90,7 @@ class Previews:
             if preview.request.state == before:
                 preview.request.state = after
                 for name in ("variables", "assignments", "changes", "older"):
-                    preview.request.ClearField(name)  # type: ignore[arg-type]
+                    preview.request.ClearField(name)
 
     def add_late(self, key: bytes, late: LateActivation) -> None:
         """Keeps an activation for its task, so that its code does not run twice if this worker gets that."""

@@ -21,7 +21,7 @@ class Versions:
     """The programs of a workflow. A *header* is the first input of a version's activations, and has its digests."""
 
     def __init__(self, own: OwnCode) -> None:
-        self._own = own
+        self._own, self._own_header = own, own.bundle.header
         self._programs: OrderedDict[tuple[Trust, str], Program] = OrderedDict()
         self._changing, self._loading = threading.Lock(), threading.Lock()
 
@@ -44,7 +44,7 @@ class Versions:
 
     async def own_program(self, call: ActivationCall, header: str) -> Program | None:
         """Returns the program of a version if it is exactly the worker's own. Raises CannotExecute."""
-        is_own = header == self._own.bundle.header
+        is_own = header == self._own_header
         return await self.program(call, call.task.source.wf_spec_id, header) if is_own else None
 
     def forget(self, program: Program) -> None:

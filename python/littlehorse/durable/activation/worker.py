@@ -32,6 +32,8 @@ CACHED_SECONDS = 60
 _CACHED_RUNS_MAX = 1_024
 _CACHED_BYTES_MAX = 64 << 20
 """Size of the rows of the runs that a worker keeps for a workflow, apart from the latest one."""
+_RELOADED_BYTES_MAX = 8 << 10
+"""Size up to which a state comes with the next request, so that loading it costs little."""
 
 
 class _Cache:
@@ -68,6 +70,8 @@ class Activations:
 
     def __init__(self, own: OwnCode) -> None:
         self.versions, self.cache, self._previews = Versions(own), _Cache(), Previews(self)
+        self._resumed_nodes: set[str | None] = set()
+        """The nodes at which the workflow function was in the states that had to be loaded."""
 
     async def __call__(self, call: ActivationCall) -> bytes:
         """Returns the output of the report. Raises CannotExecute, after which the server offers the task again."""
@@ -100,8 +104,14 @@ class Activations:
             self.versions.forget(state.program)
         elif result.HasField("change"):
             _trust(call).sign_rows(state.program.bundle.code_digest, result.change)
-            self.cache.put(call.run_key, state)
+            if self._may_resume(state, result):
+                self.cache.put(call.run_key, state)
             self._previews.on_activated(call.run_key, request.state, state.id)
+
+    def _may_resume(self, state: RunState, result: ActivationResult) -> bool:
+        """Returns whether a state is worth its memory. Shortcuts may end its run, of which no worker learns."""
+        is_small = state.whole_bytes + state.chain_bytes <= _RELOADED_BYTES_MAX
+        return not (result.allows_shortcuts and is_small) or _node_of(state) in self._resumed_nodes
 
     async def local_state(self, call: ActivationCall, program: Program, request: ActivationRequest) -> RunState | None:
         """Like `state`, but returns None if rows would have to be read from the server."""
@@ -159,11 +169,16 @@ class Activations:
                 state = kept if kept.catch_up(changes) else None
             else:
                 state = RunState.load(program, changes)
+                self._resumed_nodes.add(_node_of(state))
         except DamagedRows as error:
             raise CannotExecute(f"The state of the run cannot be loaded here: {error}") from error
         if state is not None and trust.keys and signers != {trust.keys[0]}:
             state.must_write_whole = True  # so that the present key has signed all of it
         return state
+
+
+def _node_of(state: RunState) -> str | None:
+    return state.loop.main.node if state.loop.main is not None else None
 
 
 def _trust(call: ActivationCall) -> Trust:
