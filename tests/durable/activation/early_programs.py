@@ -1,6 +1,7 @@
 """Workflows whose code between awaits records that it has run. That also keeps shortcuts from executing it."""
 
 import asyncio
+import contextvars
 import threading
 import time
 from dataclasses import dataclass
@@ -11,10 +12,16 @@ from littlehorse.durable import receive, task, workflow
 SECONDS = 60
 seen: list[Any] = []
 has_begun, may_end = threading.Event(), threading.Event()
+pair = threading.Barrier(2)
+tenant = contextvars.ContextVar("tenant", default="none")
 
 
 def see(what: Any) -> None:
     seen.append(what)
+
+
+def see_tenant() -> None:
+    seen.append(tenant.get())
 
 
 def see_slowly(what: Any) -> None:
@@ -40,6 +47,13 @@ def double(number: int) -> int:
 
 
 @task
+def meet(number: int) -> int:
+    """Ends when the worker has both tasks of a pair."""
+    pair.wait(SECONDS)
+    return number
+
+
+@task
 def held(number: int) -> int:
     has_begun.set()
     may_end.wait(SECONDS)
@@ -56,6 +70,7 @@ async def nested() -> dict[str, Any]:
 
 @task
 async def clock() -> float:
+    tenant.set("of the task")
     return time.time()
 
 
@@ -73,9 +88,9 @@ async def rounds(count: int) -> int:
 async def pairs(count: int) -> int:
     total = 0
     for number in range(count):
-        parcel, doubled = await asyncio.gather(pack(number), double(number))
-        see(doubled)
-        total += parcel.number + doubled
+        first, second = await asyncio.gather(meet(number), meet(2 * number))
+        see(second)
+        total += first + second
     return total
 
 
@@ -108,5 +123,5 @@ async def slow() -> int:
 @workflow
 async def timed() -> bool:
     before = await clock()
-    see(before)
+    see_tenant()
     return time.time() > before - 0.002

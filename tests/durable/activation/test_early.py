@@ -176,9 +176,10 @@ def test_a_slow_activation_delays_no_report_and_runs_once(served: Served, monkey
     assert (run.result(timeout=SECONDS), seen) == (2, [2])
 
 
-def test_the_time_of_an_early_activation_follows_its_task(served: Served) -> None:
+def test_an_early_activation_follows_its_task_in_time_but_not_in_its_context(served: Served) -> None:
     """03/E-1183"""
     assert served.client.start(programs.timed).result(timeout=SECONDS)
+    assert seen == ["none"]
 
 
 def test_the_server_checks_the_right_and_the_assumptions(server: ServerProcess) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
 import threading
 import time
 from collections.abc import Callable
@@ -62,9 +61,9 @@ class ActivationThreads:
         self._all: list[SimpleQueue[_Job | None]] = []
         self._waits_from = 0.0
 
-    def start(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
+    def start(self, call: Callable[[], T]) -> asyncio.Future[T]:
         """Calls a function in a thread. The future of a short call is done at once."""
-        job = _Job(partial(contextvars.copy_context().run, function, *arguments))
+        job = _Job(call)
         (self._idle.pop() if self._idle else self._new_thread()).put(job)
         waits = time.monotonic() >= self._waits_from
         job.wait(_WAIT_SECONDS * waits)

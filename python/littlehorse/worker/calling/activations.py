@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Protocol, TypeVar
 
@@ -47,6 +48,8 @@ class ActivationCall:
     task: ScheduledTask
     config: LHConfig
     host: ActivationHost
+    variables: contextvars.Context = field(default_factory=contextvars.copy_context)
+    """The context variables at its arrival. An early activation must not get those that its task has set since."""
 
     @property
     def run_key(self) -> bytes:
@@ -68,7 +71,7 @@ class ActivationCall:
 
     def in_thread(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         """Calls a function in a thread. After a cancellation it continues, but its result is never reported."""
-        return self.host.threads.start(function, *arguments)
+        return self.host.threads.start(partial(self.variables.copy().run, function, *arguments))
 
     def in_hooks(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         """Does the same inside the hooks of the application, and in the trace of the run."""
