@@ -127,7 +127,7 @@ class JobCall:
         if missing := [keyword for keyword in keywords if keyword not in values]:
             raise TypeError(f"{name} needs its input {', '.join(missing)}")
         annotations = {parameter.name: parameter.annotation for parameter in parameters}
-        if isinstance(self.task, TaskDefinition) and not self.task.is_external:
+        if not (isinstance(self.task, TaskDefinition) and self.task.is_external):
             for keyword in keywords:
                 if is_checked(annotations.get(keyword)) and not isinstance(values[keyword], VariableValue):
                     checked_input(values[keyword], annotations[keyword], keyword)

@@ -22,6 +22,7 @@ from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.stored_code import put_with_code, waiting_runs
+from littlehorse.durable.task_schemas import put_with_schemas
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (
     ExternalEventDefId,
@@ -195,7 +196,7 @@ class Deployment:
             if task.is_external:
                 _check_external(task, config)
             else:
-                create_task_def(task.implementation, task.name, config, _CALL_SECONDS)
+                put_with_schemas(task, config, _CALL_SECONDS)
         for workflow in self._workflows.values():
             for request in workflow.compiled.definitions:
                 _register_event_or_form(request, config)

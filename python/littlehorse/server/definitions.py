@@ -57,6 +57,7 @@ class Kind(IntEnum):
     ARCHIVE = 22
     WF_SPEC_SOURCE = 23
     WF_SPEC_CODE = 24
+    TASK_DEF_SCHEMA = 25
 
     @property
     def version_numbers(self) -> int:

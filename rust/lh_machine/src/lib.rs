@@ -34,6 +34,7 @@ pub mod rejection;
 mod request_size;
 pub mod run;
 pub mod salvage;
+pub mod schema;
 pub mod spec;
 mod spec_registry;
 pub mod state;

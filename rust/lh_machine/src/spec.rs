@@ -2,13 +2,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use crate::{
     extensions,
     next_tasks::{self, NextTaskDefs},
     pb,
+    schema::Schemas,
 };
 
 /// Name of the variable that receives the input of a thread that was started for a failure, an event or an element.
@@ -52,6 +53,8 @@ pub struct CompiledWfSpec {
     /// Description of a feature that the WfSpec uses and this server does not support;
     /// `None` if it supports all of them.
     pub unsupported_feature: Option<String>,
+    /// Compiled when a value first needs them, because most stored versions get no more values.
+    schemas: OnceLock<Option<Schemas>>,
 }
 
 /// Data derived from one ThreadSpec.
@@ -137,7 +140,25 @@ impl CompiledWfSpec {
             is_resumable,
             reads_failures,
             unsupported_feature,
+            schemas: OnceLock::new(),
         }
+    }
+
+    /// Returns the schemas of its values, which its registration has checked (03/E-1240).
+    pub fn schemas(&self) -> Option<&Schemas> {
+        self.schemas.get_or_init(|| Schemas::of(&self.wf_spec).unwrap_or_default()).as_ref()
+    }
+
+    /// Returns the names of the events that its nodes and interrupts take.
+    pub fn received_events(&self) -> impl Iterator<Item = &str> {
+        let ids = self.wf_spec.thread_specs.values().flat_map(|thread| {
+            let awaited = thread.nodes.values().filter_map(|node| match &node.node {
+                Some(pb::node::Node::ExternalEvent(it)) => it.external_event_def_id.as_ref(),
+                _ => None,
+            });
+            awaited.chain(thread.interrupt_defs.iter().filter_map(|it| it.external_event_def_id.as_ref()))
+        });
+        ids.map(|id| id.name.as_str())
     }
 
     /// Creates the empty WfSpec of records that are no runs, such as those of events that were posted in advance.

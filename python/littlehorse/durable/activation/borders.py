@@ -37,6 +37,7 @@ from littlehorse.durable.values.assignments import argument, literal
 from littlehorse.durable.values.assignments import call as server_call
 from littlehorse.durable.values.failures import failure_of, failure_of_class
 from littlehorse.exceptions import SerdeException
+from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model import TypeDefinition, UTActionTrigger, VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.text.keys import id_of_key
@@ -121,7 +122,8 @@ def result_argument(value: Any, definition: Definition, is_masked: bool) -> Vari
         _passage(annotation, what).check_json(value)
         codec = codec_for(annotation)
         data = {WRAPPER: value} if isinstance(codec, UnionCodec) and not codec.stands_alone else value
-        return argument(VariableValue(bytes=data) if isinstance(data, bytes) else json_value(data), is_masked)
+        is_native = isinstance(data, bytes) or (codec.definition.HasField("struct_def_id") and is_lh_struct(data))
+        return argument(to_typed_value(data, TypeDefinition()) if is_native else json_value(data), is_masked)
 
 
 @functools.lru_cache(maxsize=4096)

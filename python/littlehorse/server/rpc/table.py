@@ -19,6 +19,7 @@ from littlehorse import model
 from littlehorse.connection.admin import admin_pb2 as admin
 from littlehorse.connection.admin import workflow_code_pb2 as code
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
+from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest
 from littlehorse.server.cluster.membership.server_calls import ServerCalls
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import Code, RpcError, invalid
@@ -42,6 +43,7 @@ from littlehorse.server.rpc.definitions import (
     migration_plan,
     struct_def,
     task_def,
+    task_def_schema,
     user_task_def,
     wf_spec,
     wf_spec_code,
@@ -162,6 +164,7 @@ ADMIN_TABLE = {
     "GetInboxTask": RpcEntry(model.UserTaskRunId, inbox.get),
     "GetLimit": RpcEntry(admin.GetLimitRequest, limit.get),
     "GetRepair": RpcEntry(admin.GetRepairRequest, repair.get),
+    "GetTaskDefSchema": RpcEntry(model.TaskDefId, task_def_schema.get),
     "GetWfSpecCode": RpcEntry(model.WfSpecId, wf_spec_code.get),
     "GetWfSpecSource": RpcEntry(admin.GetWfSpecSourceRequest, wf_spec_source.get),
     "Join": RpcEntry(admin.JoinRequest, cluster.join),
@@ -181,6 +184,7 @@ ADMIN_TABLE = {
     "PutLimit": RpcEntry(admin.Limit, limit.put, is_strict=True),
     "PutNotificationChannel": RpcEntry(admin.PutNotificationChannelRequest, notification_channel.put, is_strict=True),
     "PutSavedView": RpcEntry(admin.PutSavedViewRequest, saved_view.put, is_strict=True),
+    "PutTaskDefWithSchema": RpcEntry(PutTaskDefWithSchemaRequest, task_def_schema.put),
     "PutWebhook": RpcEntry(admin.PutWebhookRequest, changes.put_webhook, is_strict=True),
     "PutWfSpecSource": RpcEntry(admin.PutWfSpecSourceRequest, wf_spec_source.put),
     "PutWfSpecWithCode": RpcEntry(code.PutWfSpecWithCodeRequest, wf_spec_code.put),

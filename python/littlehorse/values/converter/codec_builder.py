@@ -273,16 +273,24 @@ def _record(kind: Any) -> RecordCodec:
             f"Type {kind} not supported: its constructor needs {sorted(unknown)}, which is not a field"
         )
 
+    # Many programs omit the fields that are null.
+    nulls = {name: None for name, hint in hints_of(kind).items() if name in needed and _is_optional(hint)}
+
     def make(values: dict[str, Any]) -> Any:
-        instance = kind(**{name: values[name] for name in init_fields if name in values})
+        instance = kind(**nulls | {name: values[name] for name in init_fields if name in values})
         for name in computed:
             if name in values:
                 object.__setattr__(instance, name, values[name])  # works for frozen dataclasses, too
         return instance
 
     record = RecordCodec(kind, make)
-    record.required = needed
+    record.required = needed - nulls.keys()
     return record
+
+
+def _is_optional(annotation: Any) -> bool:
+    plain = get_args(annotation)[0] if get_origin(annotation) is typing.Annotated else annotation
+    return get_origin(plain) in (typing.Union, types.UnionType) and types.NoneType in get_args(plain)
 
 
 def _struct_class(kind: Any) -> StructCodec:

@@ -97,8 +97,9 @@ def _of_class(cls: Any, enclosing: tuple[type, ...]) -> Type:
     if issubclass(cls, tuple) and hasattr(cls, "_fields") and cls not in enclosing:
         hints = hints_of(cls)
         return Type(Kind.ROW, tuple(type_of(hints.get(name, Any), (*enclosing, cls)) for name in cls._fields), cls)
-    is_model = is_pydantic_model(cls) and not cls.__pydantic_root_model__
-    if (is_model or dataclasses.is_dataclass(cls)) and not is_lh_struct(cls):
+    if is_lh_struct(cls):
+        return Type(Kind.ANY, cls=cls)
+    if (is_pydantic_model(cls) and not cls.__pydantic_root_model__) or dataclasses.is_dataclass(cls):
         require_distinct_members(cls)
         return Type(Kind.RECORD, cls=cls)
     instead = "a dataclass or a pydantic model"

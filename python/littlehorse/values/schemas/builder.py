@@ -135,6 +135,7 @@ class SchemaBuilder:
         has_own_form = {
             str: self._config.get("coerce_numbers_to_str"),
             bytes: bool(self._config),  # Pydantic has several encodings
+            timedelta: self._config.get("strict"),  # it writes years, which the server reads only in lax models
             float: self._config.get("ser_json_inf_nan", "null") != "null",
         }
         return _SINGLE[cls] | ({UNCHECKED: True} if has_own_form.get(cls) else {})

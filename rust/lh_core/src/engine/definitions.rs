@@ -62,6 +62,10 @@ impl DefinitionLookup for DefinitionSnapshot<'_> {
         self.exact(self.key(MetaKind::TaskDef, name, &[]))
     }
 
+    fn has_task_schema(&self, name: &str) -> bool {
+        self.exact::<lh_machine::admin::TaskDefSchema>(self.key(MetaKind::TaskDefSchema, name, &[])).is_some()
+    }
+
     fn external_event_def(&self, name: &str) -> Option<pb::ExternalEventDef> {
         self.exact(self.key(MetaKind::ExternalEventDef, name, &[]))
     }

@@ -305,7 +305,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 65] = [
+pub const ADMIN_ROUTES: [Route; 67] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -331,6 +331,7 @@ pub const ADMIN_ROUTES: [Route; 65] = [
     row("GetLimit", READ, Cold, grant(AclTask, Read)),
     row("GetPermitWait", READ, Hot(GetPermitWait), grant(AclWorkflow, Read)),
     row("GetRepair", READ, Cold, grant(AclWorkflow, Read)),
+    row("GetTaskDefSchema", READ, Cold, grant(AclTask, Read)),
     row("GetWfRunHistory", READ, Hot(GetWfRunHistory), grant(AclWorkflow, Read)),
     row("GetWfRunMoment", READ, Hot(GetWfRunMoment), grant(AclWorkflow, Read)),
     row("GetWfSpecCode", READ, Cold, grant(AclTask, Run)),
@@ -353,6 +354,7 @@ pub const ADMIN_ROUTES: [Route; 65] = [
     row("PutLimit", ADMIN_WRITE, Cold, NO_GRANT),
     row("PutNotificationChannel", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("PutSavedView", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
+    row("PutTaskDefWithSchema", ADMIN_WRITE, Cold, grant(AclTask, WriteMetadata)),
     row("PutWebhook", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("PutWfSpecSource", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),
     row("PutWfSpecWithCode", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),
@@ -379,10 +381,12 @@ pub const ADMIN_ROUTES: [Route; 65] = [
 /// RPCs in Python that no released program calls at [`STRUCT_ADMIN_PATH`].
 const TYPED_ONLY: &[&str] = &[
     "GetInboxTask",
+    "GetTaskDefSchema",
     "GetWfSpecCode",
     "GetWfSpecSource",
     "ListChildWorkflows",
     "ListWfSpecCode",
+    "PutTaskDefWithSchema",
     "PutWfSpecSource",
     "PutWfSpecWithCode",
     "SearchInbox",
@@ -516,6 +520,7 @@ mod tests {
             "PutLimit",
             "PutNotificationChannel",
             "PutSavedView",
+            "PutTaskDefWithSchema",
             "PutWebhook",
             "PutWfSpecSource",
             "PutWfSpecWithCode",

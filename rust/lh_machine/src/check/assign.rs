@@ -16,6 +16,19 @@ pub(super) fn require(
     assignment: &pb::VariableAssignment,
     target: &pb::TypeDefinition,
 ) -> Result<(), Reason> {
+    require_argument(view, assignment, target, &|| false)
+}
+
+/// Does the same for an argument. If its receiver `is_python`, JSON is converted to its type, and back (03/E-1247).
+///
+/// # Errors
+/// As [`require`].
+pub(super) fn require_argument(
+    view: &ThreadSpecView<'_>,
+    assignment: &pb::VariableAssignment,
+    target: &pb::TypeDefinition,
+    is_python: &dyn Fn() -> bool,
+) -> Result<(), Reason> {
     if assignment.path.is_none() && assignment.target_type.is_none() {
         match &assignment.source {
             Some(Source::StructBuilder(built)) => return builder::require_struct(view, built, target),
@@ -26,7 +39,10 @@ pub(super) fn require(
     let before = static_type::before_cast(view, assignment)?;
     let Some(cast) = &assignment.target_type else {
         let is_converted = before.as_ref().is_some_and(|before| value::json_conversion::exists(before, target));
-        return if is_converted && view.has_python_rules() { Ok(()) } else { require_type(before.as_ref(), target) };
+        if is_converted && (view.has_python_rules() || is_python() || is_result_of_python(view, assignment)) {
+            return Ok(());
+        }
+        return require_type(before.as_ref(), target);
     };
     require_castable(before.as_ref(), cast)?;
     if value::types::assignable(target, cast) {
@@ -34,6 +50,16 @@ pub(super) fn require(
     }
     let (from, to) = (value::types::name(cast), value::types::name(target));
     Err(format!("Cannot assign {from} to {to}: cannot use a {from} as a {to}"))
+}
+
+/// Returns whether an expression reads the output of a task that has a schema.
+fn is_result_of_python(view: &ThreadSpecView<'_>, assignment: &pb::VariableAssignment) -> bool {
+    let Some(Source::NodeOutput(reference)) = &assignment.source else { return false };
+    let Some(pb::node::Node::Task(task)) = view.node(&reference.node_name).ok().and_then(|it| it.node.as_ref()) else {
+        return false;
+    };
+    let Some(pb::task_node::TaskToExecute::TaskDefId(id)) = &task.task_to_execute else { return false };
+    view.definitions().has_task_schema(&id.name)
 }
 
 /// Rejects a known type that cannot be assigned to `target` without a cast (CST-6).

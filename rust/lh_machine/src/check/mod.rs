@@ -50,6 +50,10 @@ pub use wf_spec::put_wf_spec;
 pub trait DefinitionLookup {
     /// Returns the TaskDef.
     fn task_def(&self, name: &str) -> Option<pb::TaskDef>;
+    /// Returns whether the TaskDef has a schema.
+    fn has_task_schema(&self, _name: &str) -> bool {
+        false
+    }
     /// Returns the ExternalEventDef.
     fn external_event_def(&self, name: &str) -> Option<pb::ExternalEventDef>;
     /// Returns the WorkflowEventDef.

@@ -56,12 +56,14 @@ pub(super) struct Inputs {
     pub types: BTreeMap<String, pb::TypeDefinition>,
     /// Names of the mandatory inputs.
     pub required: BTreeSet<String>,
+    /// Whether they are the parameters of a Python workflow.
+    pub is_python: bool,
 }
 
 impl Inputs {
     /// Returns the inputs of a thread.
     pub fn of(thread: &pb::ThreadSpec) -> Self {
-        let mut inputs = Self { types: BTreeMap::new(), required: BTreeSet::new() };
+        let mut inputs = Self { types: BTreeMap::new(), required: BTreeSet::new(), is_python: false };
         for (declaration, variable) in declarations(thread) {
             inputs.types.insert(variable.name.clone(), value::types::var_def_type(variable));
             if declaration.required {

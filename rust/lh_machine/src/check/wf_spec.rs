@@ -68,7 +68,7 @@ fn check(mut request: pb::PutWfSpecRequest, definitions: &dyn DefinitionLookup) 
     variables::require_declared(&request.thread_specs, &references)?;
     normalize::normalize(&mut request.thread_specs, definitions)?;
     require_threads(&request, &references, definitions)?;
-    Ok(pb::WfSpec {
+    let spec = pb::WfSpec {
         id: None,
         created_at: None,
         frozen_variables: Vec::new(),
@@ -78,7 +78,9 @@ fn check(mut request: pb::PutWfSpecRequest, definitions: &dyn DefinitionLookup) 
         retention_policy: request.retention_policy,
         migration: None,
         parent_wf_spec: request.parent_wf_spec,
-    })
+    };
+    crate::schema::Schemas::of(&spec).map_err(|reason| format!("its schemas cannot be read: {reason}"))?;
+    Ok(spec)
 }
 
 fn require_threads(

@@ -304,5 +304,5 @@ fn check_content(
         let text = format!("Invalid type of content for ExternalEventDef {name}: expected no content");
         return Err(Rejection::invalid(text));
     }
-    put_external_event::content(state, tenant, definition, content)
+    put_external_event::content(state, tenant, definition, content, None)
 }

@@ -7,7 +7,8 @@ use crate::{
     missing_records::ancestor_records,
     node::run_child_wf::require_depth,
     pb, request_size,
-    run::{advance, early_events::EarlyEvents, edge, events, interrupt, timestamp},
+    run::{Run, advance, early_events::EarlyEvents, edge, events, interrupt, timestamp},
+    schema::entrances,
     value,
 };
 
@@ -54,7 +55,8 @@ impl CommandBehavior for pb::PutExternalEventRequest {
         require_depth(wf_run_id, MachineVersion::from_stamp(stamp))?;
         let run_key = key::run(tenant, wf_run_id);
         check_new(state, &run_key, &id, self)?;
-        let content = content(state, tenant, &definition, self.content.clone().unwrap_or_default())?;
+        let content =
+            content(state, tenant, &definition, self.content.clone().unwrap_or_default(), state.run(&run_key))?;
         let event = pb::ExternalEvent {
             id: Some(id.clone()),
             created_at: Some(timestamp(stamp.now_ms)),
@@ -105,18 +107,26 @@ fn check_new(
     Ok(())
 }
 
-/// Returns the content as it is stored, checked against the type of the definition, if it has one (05/E-14, E-15).
+/// Returns the content as it is stored, checked against the type of the definition, if it has one (05/E-14, E-15),
+/// and against the schema of the `receiver`, or else of the versions that take such events (03/E-1243).
 pub(super) fn content(
     state: &State,
     tenant: &str,
     definition: &pb::ExternalEventDef,
     content: pb::VariableValue,
+    receiver: Option<&Run>,
 ) -> Result<pb::VariableValue, Rejection> {
     let name = definition.id.as_ref().map_or("", |id| id.name.as_str());
     let bytes = prost::Message::encoded_len(&content);
     request_size::check("event", bytes, [(format_args!("The content of ExternalEvent {name}"), &content)])?;
     let definitions = state.definitions.of(tenant);
-    match definition.type_information.as_ref().and_then(|declared| declared.return_type.as_ref()) {
+    let declared = definition.type_information.as_ref().and_then(|declared| declared.return_type.as_ref());
+    let typed = declared.map(|declared| (declared, &definitions as &dyn value::StructDefs));
+    let content = match receiver {
+        Some(run) => entrances::event(std::iter::once(&run.spec), name, content, typed)?,
+        None => entrances::event(state.definitions.event_receivers(tenant, name), name, content, typed)?,
+    };
+    match declared {
         Some(declared) => value::ingress::accept(declared, content, &definitions)
             .map_err(|error| format!("Invalid type of content for ExternalEventDef {name}: {}", error.message)),
         None => value::ingress::accept_untyped(content, &definitions)

@@ -13,6 +13,7 @@ use crate::{
         Run, TaskRunRef, activation, advance, cause, edge, milliseconds, scope::masking, size_limit, task_run_ref,
         timestamp,
     },
+    schema::entrances,
     value,
 };
 
@@ -217,6 +218,7 @@ fn record_result(
     let definitions = context.definitions.of(&tenant);
     // The worker does not know that the node masks the output, so its error may quote that.
     let hides_error = reported.status == TaskStatus::TaskOutputSerdeError && masking::is_marked(run, at.node_run);
+    let spec = run.spec_of(at.node_run.thread).clone();
     let Some((task_run, task_state)) = run.task_mut(at) else { return };
     let return_type = task_state.return_type.as_ref();
     let masked = task::is_masked(task_state);
@@ -227,13 +229,22 @@ fn record_result(
     if status == TaskStatus::TaskSuccess
         && let Some(task_attempt::Result::Output(output)) = result.take()
     {
-        match value::ingress::task_output(return_type, output, &definitions) {
+        // A result that contradicts its annotation is retried like an exception (03/E-1245).
+        let name = task::task_def_name(task_run);
+        let accepted = entrances::task_result(spec.schemas(), name, output, (return_type, &definitions))
+            .map_err(|message| (TaskStatus::TaskFailed, message))
+            .and_then(|output| {
+                value::ingress::task_output(return_type, output, &definitions)
+                    .map_err(|message| (TaskStatus::TaskOutputSerdeError, message))
+            });
+        match accepted {
             Ok(output) => result = Some(task_attempt::Result::Output(output)),
-            Err(mut message) => {
-                if masked && context.machine_version.masks_output_in_reports() {
+            Err((failed, mut message)) => {
+                // The refusal of a schema quotes no value.
+                if masked && failed != TaskStatus::TaskFailed && context.machine_version.masks_output_in_reports() {
                     message = value::mask::mask_operands(&message);
                 }
-                status = TaskStatus::TaskOutputSerdeError;
+                status = failed;
                 result = Some(task_attempt::Result::Error(error(pb::LhErrorType::VarSubError, message)));
             }
         }

@@ -12,6 +12,7 @@ use crate::{
     read::{public_wf_run, response_size::fit},
     request_size,
     run::{Run, control::cancellation, early_events::EarlyEvents, events, related_runs, scope::masking, start},
+    schema::entrances,
     spec::CompiledWfSpec,
     trace,
 };
@@ -49,12 +50,11 @@ impl CommandBehavior for internal::RunWf {
         let request = self.request.as_ref().ok_or_else(|| Rejection::invalid("The request is empty."))?;
         let (spec, id) = check(state, tenant, request, MachineVersion::from_stamp(stamp))?;
         let definitions = state.definitions.of(tenant);
-        let values = start::initial_values(
-            &spec,
-            &spec.wf_spec.entrypoint_thread_name,
-            request.variables.clone(),
-            &definitions,
-        )?;
+        let inputs = match request.variables.clone() {
+            inputs if self.is_from_node => inputs, // the node has checked them
+            inputs => entrances::inputs(&spec, inputs, &state.definitions, tenant)?,
+        };
+        let values = start::initial_values(&spec, &spec.wf_spec.entrypoint_thread_name, inputs, &definitions)?;
         let run_key = key::run(tenant, &id);
         let early_events = EarlyEvents::take(state, &run_key);
         let below = match &early_events {

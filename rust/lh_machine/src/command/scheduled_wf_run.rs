@@ -139,7 +139,8 @@ fn require_startable(
         require_parent(&spec.wf_spec, None)?;
     }
     let thread = &spec.wf_spec.entrypoint_thread_name;
-    initial_values(spec, thread, request.variables.clone(), &state.definitions.of(tenant)).map(drop)
+    let inputs = crate::schema::entrances::inputs(spec, request.variables.clone(), &state.definitions, tenant)?;
+    initial_values(spec, thread, inputs, &state.definitions.of(tenant)).map(drop)
 }
 
 impl CommandBehavior for pb::DeleteScheduledWfRunRequest {

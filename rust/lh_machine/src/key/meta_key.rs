@@ -54,6 +54,8 @@ pub enum MetaKind {
     WfSpecSource = 23,
     /// The frozen code of a WfSpec, with the same key. Run shards do not get it either.
     WfSpecCode = 24,
+    /// The schemas of a TaskDef, with the same key.
+    TaskDefSchema = 25,
 }
 
 impl MetaKind {
@@ -64,7 +66,7 @@ impl MetaKind {
         let kinds = [
             TaskDef, WfSpec, StructDef, ExternalEventDef, WorkflowEventDef, UserTaskDef, Tenant, Principal, Quota, Server,
             BulkJob, MigrationPlan, Repair, Webhook, Acknowledgement, RepairResults, Placement, Limit,
-            NotificationChannel, SlotTable, SavedView, Archive, WfSpecSource, WfSpecCode,
+            NotificationChannel, SlotTable, SavedView, Archive, WfSpecSource, WfSpecCode, TaskDefSchema,
         ];
         kinds.into_iter().find(|kind| *kind as u8 == byte)
     }

@@ -35,7 +35,11 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_
                 if let Some(state) = run.threads.get_mut(&node_ref.thread) {
                     state.has_masked_output = output.is_masked && context.machine_version.masks_all_by_source();
                 }
-                NodeProgress::Finished { output: Some(output.value), end_ms: context.now_ms }
+                let output = match output.value {
+                    value if node_ref.thread == 0 => crate::schema::entrances::run_result(&spec, value),
+                    value => value,
+                };
+                NodeProgress::Finished { output: Some(output), end_ms: context.now_ms }
             }
             Err(error) => NodeProgress::Failed(failure::value_failure("VAR_ERROR", error)),
         },

@@ -90,7 +90,9 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Contex
         waiting.external_event_id = event.id;
     }
     deadline::clear(run, node_ref);
-    NodeProgress::Finished { output: Some(event.content.unwrap_or_default()), end_ms: context.now_ms }
+    let content = event.content.unwrap_or_default();
+    let content = crate::schema::entrances::claimed_event(run.spec_of(node_ref.thread), &definition, content);
+    NodeProgress::Finished { output: Some(content), end_ms: context.now_ms }
 }
 
 /// Returns whether another running thread can claim an event that arrived before the one of this node (03/E-1009).

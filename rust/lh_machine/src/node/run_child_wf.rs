@@ -59,7 +59,12 @@ fn checked_inputs(
     let entrypoint = spec.wf_spec.entrypoint_thread_name.as_str();
     let inputs = start::evaluate_inputs(run, thread, (&spec, entrypoint), &node.inputs, context).map_err(invalid)?;
     let shown = shown_inputs(&inputs, &spec, context);
-    let values = start::initial_values(&spec, entrypoint, inputs.values, &context.definitions.of(&run.tenant))
+    let values = match inputs.values {
+        values if run.spec_of(thread).has_python_rules => Ok(values), // Python passes its own values unchecked
+        values => crate::schema::entrances::inputs(&spec, values, context.definitions, &run.tenant),
+    };
+    let values = values
+        .and_then(|values| start::initial_values(&spec, entrypoint, values, &context.definitions.of(&run.tenant)))
         .map_err(|rejected| invalid(VarSubError::new(rejected.message)))?;
     Ok(CheckedInputs { spec, values, masked: inputs.masked, shown })
 }

@@ -8,11 +8,12 @@ use prost::Message;
 
 use super::CorruptRecord;
 use crate::{
-    Rejection, internal,
+    Rejection, admin, internal,
     key::{self, MetaKind},
     limits::LimitIndex,
     pb,
     run::encoding::record,
+    schema::Schemas,
     spec::CompiledWfSpec,
     spec_registry,
     value::StructDefs,
@@ -24,6 +25,9 @@ pub struct Definitions {
     specs: BTreeMap<Vec<u8>, Arc<CompiledWfSpec>>,
     specs_by_uid: BTreeMap<u64, Arc<CompiledWfSpec>>,
     task_defs: BTreeMap<Vec<u8>, Arc<pb::TaskDef>>,
+    task_schemas: BTreeMap<Vec<u8>, Schemas>,
+    /// The WfSpecs that take each event, by the key of its definition and by their uids.
+    event_receivers: BTreeMap<Vec<u8>, BTreeMap<u64, Arc<CompiledWfSpec>>>,
     struct_defs: BTreeMap<Vec<u8>, pb::StructDef>,
     external_event_defs: BTreeMap<Vec<u8>, Arc<pb::ExternalEventDef>>,
     workflow_event_defs: BTreeMap<Vec<u8>, Arc<pb::WorkflowEventDef>>,
@@ -57,6 +61,17 @@ impl Definitions {
     /// Returns the TaskDef with this name.
     pub fn task_def(&self, tenant: &str, name: &str) -> Option<Arc<pb::TaskDef>> {
         self.task_defs.get(&key::meta(MetaKind::TaskDef, tenant, name, &[])).cloned()
+    }
+
+    /// Returns the schemas of the TaskDef with this name.
+    pub fn task_schemas(&self, tenant: &str, name: &str) -> Option<&Schemas> {
+        self.task_schemas.get(&key::meta(MetaKind::TaskDefSchema, tenant, name, &[]))
+    }
+
+    /// Returns the versions of all WfSpecs that take this event, the newest first.
+    pub fn event_receivers(&self, tenant: &str, name: &str) -> impl Iterator<Item = &Arc<CompiledWfSpec>> + use<'_> {
+        let receivers = self.event_receivers.get(&key::meta(MetaKind::ExternalEventDef, tenant, name, &[]));
+        receivers.into_iter().flat_map(|by_uid| by_uid.values().rev())
     }
 
     /// Returns the ExternalEventDef with this name.
@@ -172,8 +187,10 @@ impl Definitions {
             Some((_, Some(MetaKind::WfSpec))) => {
                 let record: internal::SpecRecord = super::decode(value)?;
                 let spec = spec_registry::compile(record.uid, &record.wf_spec).map_err(|_| damaged("WfSpec"))?;
-                self.specs_by_uid.insert(record.uid, spec.clone());
-                self.specs.insert(key.to_vec(), spec);
+                self.show(key, spec);
+            }
+            Some((_, Some(MetaKind::TaskDefSchema))) => {
+                self.put_task_schemas(key, &super::decode(value)?);
             }
             Some((_, Some(MetaKind::TaskDef))) => {
                 self.task_defs.insert(key.to_vec(), Arc::new(super::decode(value)?));
@@ -195,7 +212,7 @@ impl Definitions {
             }
             Some((_, Some(MetaKind::Limit))) => {
                 let record: internal::LimitRecord = super::decode(value)?;
-                let limit = crate::admin::Limit::decode(&*record.limit).map_err(|_| damaged("limit"))?;
+                let limit = admin::Limit::decode(&*record.limit).map_err(|_| damaged("limit"))?;
                 self.limits.put(key, record.uid, limit);
             }
             Some((_, Some(MetaKind::Tenant))) => {
@@ -218,8 +235,12 @@ impl Definitions {
                 self.hide(key, writes);
                 let record = internal::SpecRecord { uid, wf_spec: value.to_vec(), hidden: false };
                 writes.insert(stored, Some(record::with_format(&record)));
-                self.specs_by_uid.insert(uid, spec.clone());
-                self.specs.insert(key.to_vec(), spec);
+                self.show(key, spec);
+            }
+            Some(MetaKind::TaskDefSchema) => {
+                let schema = admin::TaskDefSchema::decode(value).map_err(damaged)?;
+                writes.insert(stored, Some(record::with_format(&schema)));
+                self.put_task_schemas(key, &schema);
             }
             Some(MetaKind::TaskDef) => {
                 let task_def = pb::TaskDef::decode(value).map_err(damaged)?;
@@ -252,7 +273,7 @@ impl Definitions {
                 self.migration_plans.insert(key.to_vec(), Arc::new(plan));
             }
             Some(MetaKind::Limit) => {
-                let limit = crate::admin::Limit::decode(value).map_err(damaged)?;
+                let limit = admin::Limit::decode(value).map_err(damaged)?;
                 let record = internal::LimitRecord { uid, limit: value.to_vec() };
                 writes.insert(stored, Some(record::with_format(&record)));
                 self.limits.put(key, uid, limit);
@@ -284,6 +305,10 @@ impl Definitions {
                 self.task_defs.remove(key);
                 writes.insert(key::with_table(key::TABLE_DEFINITION, key), None);
             }
+            Some(MetaKind::TaskDefSchema) => {
+                self.task_schemas.remove(key);
+                writes.insert(key::with_table(key::TABLE_DEFINITION, key), None);
+            }
             Some(MetaKind::ExternalEventDef) => {
                 self.external_event_defs.remove(key);
                 writes.insert(key::with_table(key::TABLE_DEFINITION, key), None);
@@ -308,11 +333,34 @@ impl Definitions {
         }
     }
 
+    /// Compiles the schemas of a TaskDef, which its registration has checked.
+    fn put_task_schemas(&mut self, key: &[u8], schema: &admin::TaskDefSchema) {
+        self.task_schemas.insert(key.to_vec(), Schemas::parse(&schema.json).unwrap_or_default());
+    }
+
+    /// Makes a WfSpec available to new runs.
+    fn show(&mut self, key: &[u8], spec: Arc<CompiledWfSpec>) {
+        for event in event_keys(key, &spec) {
+            self.event_receivers.entry(event).or_default().insert(spec.uid, spec.clone());
+        }
+        self.specs_by_uid.insert(spec.uid, spec.clone());
+        self.specs.insert(key.to_vec(), spec);
+    }
+
     /// Hides the WfSpec under this key: no new run can use it, and runs that are bound to it continue.
     fn hide(&mut self, key: &[u8], writes: &mut Writes) {
         let Some(spec) = self.specs.remove(key) else { return };
+        for event in event_keys(key, &spec) {
+            self.event_receivers.entry(event).or_default().remove(&spec.uid);
+        }
         writes.insert(key::with_table(key::TABLE_DEFINITION, key), None);
         let record = internal::SpecRecord { uid: spec.uid, wf_spec: spec.wf_spec.encode_to_vec(), hidden: true };
         writes.insert(key::hidden_wf_spec(spec.uid), Some(record::with_format(&record)));
     }
+}
+
+/// Returns the keys of the definitions of the events that the WfSpec under this key takes.
+fn event_keys(key: &[u8], spec: &CompiledWfSpec) -> Vec<Vec<u8>> {
+    let tenant = key.get(1..).and_then(key::take_text).map(|(tenant, _)| tenant).unwrap_or_default();
+    spec.received_events().map(|name| key::meta(MetaKind::ExternalEventDef, &tenant, name, &[])).collect()
 }

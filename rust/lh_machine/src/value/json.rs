@@ -127,7 +127,7 @@ pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Checks the nesting by counting brackets outside of strings, without recursion.
-pub(super) fn check_depth(text: &str) -> Result<(), VarSubError> {
+pub(crate) fn check_depth(text: &str) -> Result<(), VarSubError> {
     let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
     for byte in text.bytes() {
         match byte {

@@ -49,7 +49,7 @@ pub fn convert(
 }
 
 /// Converts what has a native form. [`ingress::accept`] rejects the rest, and adds the types.
-fn to_native(
+pub(crate) fn to_native(
     json: &Json,
     target: Option<&TypeDefinition>,
     defs: &dyn StructDefs,

@@ -70,7 +70,8 @@ impl std::fmt::Display for VarSubError {
 pub trait StructDefs {
     /// Returns the StructDef with this name and exact version.
     fn struct_def(&self, id: &pb::StructDefId) -> Option<&pb::StructDef>;
-    /// Returns whether JSON is converted to Arrays, Maps and Structs, and back (CST-7). Values of clients never are.
+    /// Returns whether JSON is converted to Arrays, Maps and Structs, and back (CST-7). Values of clients
+    /// are only converted by a schema.
     fn converts_json(&self) -> bool {
         false
     }

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.model import (
@@ -24,7 +26,12 @@ OPTIONAL_INPUTS_SINCE = 9
 """First machine version in which a TASK node may omit inputs (`allows_omitted_inputs` in version.rs)."""
 
 
-def put(services: Services, call: Call, request: PutTaskDefRequest) -> TaskDef:
+def put(
+    services: Services,
+    call: Call,
+    request: PutTaskDefRequest,
+    extend: Callable[[MetadataChange[TaskDef]], None] = lambda _: None,
+) -> TaskDef:
     """Stores a TaskDef, or adds optional inputs and defaults to it. ALREADY_EXISTS if more differs (02/TD-2, TD-5)."""
     serialized = request.SerializeToString()
     key = services.definitions.key(Kind.TASK_DEF, call.tenant, request.name)
@@ -43,7 +50,11 @@ def put(services: Services, call: Call, request: PutTaskDefRequest) -> TaskDef:
             expect_struct_defs(services, call.tenant, checked, change)
         return change
 
-    return deploy(services, evaluate)
+    def extended() -> MetadataChange[TaskDef]:
+        extend(change := evaluate())
+        return change
+
+    return deploy(services, extended)
 
 
 def get(services: Services, call: Call, request: TaskDefId) -> TaskDef:
@@ -70,6 +81,10 @@ def delete(services: Services, call: Call, request: DeleteTaskDefRequest) -> Emp
             raise missing("TaskDef", name, verb="provided")
         change = MetadataChange(Empty())
         change.delete(stored)
+        if (schema := services.definitions.get(Kind.TASK_DEF_SCHEMA, call.tenant, name)) is not None:
+            change.delete(schema)
+        else:
+            change.expects[services.definitions.key(Kind.TASK_DEF_SCHEMA, call.tenant, name)] = 0
         return change
 
     return deploy(services, evaluate)

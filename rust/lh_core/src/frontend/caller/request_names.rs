@@ -120,8 +120,8 @@ fn search_extractor(rpc: &str) -> Option<NameExtractor> {
             let request: lh_machine::admin::GetWfSpecSourceRequest = nesting::decode(request)?;
             Ok(RequestedName::Exact(request.wf_spec_id.unwrap_or_default().name))
         },
-        "ListWfSpecCode" | "PutWfSpecWithCode" => |request| {
-            // Both requests begin with the name.
+        "GetTaskDefSchema" | "ListWfSpecCode" | "PutTaskDefWithSchema" | "PutWfSpecWithCode" => |request| {
+            // These requests begin with the name.
             Ok(RequestedName::Exact(nesting::decode::<lh_machine::admin::ListWfSpecCodeRequest>(request)?.name))
         },
         // Workers have the right to run the TaskDef of the workflow's activations (03/E-1124).

@@ -54,7 +54,10 @@ pub(super) fn require_run(view: &ThreadSpecView<'_>, node: &pb::RunChildWfNode) 
             let inputs = view.spec.inputs(StartTarget::WfSpec(name.clone(), node.major_version), || {
                 let spec = find(name, node.major_version, view.definitions())?;
                 let entrypoint = spec.thread_specs.get(&spec.entrypoint_thread_name);
-                entrypoint.map(Inputs::of).ok_or_else(|| format!("WfSpec {name} has no entrypoint thread"))
+                let is_python = crate::extensions::is_resumable(&spec);
+                entrypoint
+                    .map(|it| Inputs { is_python, ..Inputs::of(it) })
+                    .ok_or_else(|| format!("WfSpec {name} has no entrypoint thread"))
             })?;
             threads::require_inputs(view, &node.inputs, &inputs, false)
         }

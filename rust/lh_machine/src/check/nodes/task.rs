@@ -53,8 +53,9 @@ fn require_inputs(
     given: &[pb::VariableAssignment],
     task_def: &pb::TaskDef,
 ) -> Result<(), Reason> {
+    let name = task_def.id.as_ref().map_or("", |id| id.name.as_str());
+    let is_python = || view.definitions().has_task_schema(name);
     if !(required_inputs(&task_def.input_vars)..=task_def.input_vars.len()).contains(&given.len()) {
-        let name = task_def.id.as_ref().map_or("", |id| id.name.as_str());
         return Err(format!(
             "TaskDef {name} takes {} input variables, but {} were given",
             task_def.input_vars.len(),
@@ -62,7 +63,7 @@ fn require_inputs(
         ));
     }
     for (position, (assignment, declared)) in given.iter().zip(&task_def.input_vars).enumerate() {
-        assign::require(view, assignment, &value::types::var_def_type(declared))
+        assign::require_argument(view, assignment, &value::types::var_def_type(declared), &is_python)
             .map_err(|reason| format!("Input variable {} at position {position} invalid: {reason}", declared.name))?;
     }
     Ok(())

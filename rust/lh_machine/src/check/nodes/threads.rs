@@ -80,7 +80,8 @@ pub(super) fn require_inputs(
         let Some(declared) = inputs.types.get(name) else {
             return Err(format!("Variable {name} was provided but not needed"));
         };
-        assign::require(view, assignment, declared).map_err(|reason| format!("Variable {name} invalid: {reason}"))?;
+        assign::require_argument(view, assignment, declared, &|| inputs.is_python)
+            .map_err(|reason| format!("Variable {name} invalid: {reason}"))?;
     }
     let is_missing = |name: &&String| !(given.contains_key(*name) || input_is_supplied && *name == INPUT);
     match inputs.required.iter().find(is_missing) {

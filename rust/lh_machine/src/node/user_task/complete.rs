@@ -43,7 +43,10 @@ pub fn complete(
     // Saved results were not checked when they were saved (06/U-38).
     results.retain(|name, value| type_mismatch(&definition, name, value).is_none());
     results.extend(request.results.clone());
-    let output = output(&results).map_err(|error| Rejection::invalid(error.message))?;
+    let output = match crate::schema::entrances::answer(run.spec_of(node_ref.thread), &id.name, &results)? {
+        Some(output) => output,
+        None => output(&results).map_err(|error| Rejection::invalid(error.message))?,
+    };
     if task.user_id.as_ref() != Some(&request.user_id) {
         let owner = assign::Assignee { user_id: Some(request.user_id.clone()), user_group: task.user_group.clone() };
         assign::assign(run, node_ref, owner, context.now_ms);

@@ -1,0 +1,44 @@
+"""PutTaskDefWithSchema and GetTaskDefSchema: the JSON Schemas of a task in Python (03/E-1249)."""
+
+from __future__ import annotations
+
+from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
+from littlehorse.model import TaskDef, TaskDefId
+from littlehorse.server.data_services import Call
+from littlehorse.server.definitions import Kind, MetadataChange
+from littlehorse.server.errors import Code, invalid
+from littlehorse.server.rpc.definitions import task_def
+from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
+from littlehorse.server.services import Services
+
+SCHEMAS_SINCE = 12
+"""First machine version whose run shards store the schemas of TaskDefs."""
+
+
+def put(services: Services, call: Call, request: PutTaskDefWithSchemaRequest) -> TaskDef:
+    """Stores a TaskDef like PutTaskDef, and its schemas in the same write."""
+    if request.name != request.task_def.name:
+        raise invalid("task_def must have the name of the request.")
+    # Clients get the same status as from a server of an earlier release.
+    require_upgraded_members(
+        services, SCHEMAS_SINCE, f"TaskDef '{request.name}' cannot have a schema", Code.UNIMPLEMENTED
+    )
+    value = services.engine.check("TaskDefSchema", call.tenant, request.schema.SerializeToString(), services.clock_ms())
+
+    def add_schema(change: MetadataChange[TaskDef]) -> None:
+        stored = services.definitions.get(Kind.TASK_DEF_SCHEMA, call.tenant, request.name)
+        if stored is None or stored.value != value:
+            change.put(services.definitions.key(Kind.TASK_DEF_SCHEMA, call.tenant, request.name), value, stored)
+            owner = services.definitions.get(Kind.TASK_DEF, call.tenant, request.name)
+            key = services.definitions.key(Kind.TASK_DEF, call.tenant, request.name)
+            change.is_stale |= owner is None and key not in change.expects
+            change.expects.setdefault(key, owner.version if owner else 0)
+
+    return task_def.put(services, call, request.task_def, add_schema)
+
+
+def get(services: Services, call: Call, request: TaskDefId) -> TaskDefSchema:
+    """Returns the schemas, which are empty if the TaskDef has none. NOT_FOUND if there is no such TaskDef."""
+    task_def.get(services, call, request)
+    stored = services.definitions.get(Kind.TASK_DEF_SCHEMA, call.tenant, request.name)
+    return TaskDefSchema.FromString(stored.value if stored else b"")

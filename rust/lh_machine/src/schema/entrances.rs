@@ -1,0 +1,189 @@
+//! Checks values at each place where they enter a run (03/E-1241 to E-1250). Without a schema, each function returns
+//! its value as it is. The checks of the contract follow.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::{
+    Schemas,
+    data::{Data, quoted},
+    reader::{Mismatch, PathStep, Strictness},
+    rule::{Rule, RuleKind, Schema},
+    wire::{self, DeclaredType},
+};
+use crate::{
+    Rejection,
+    pb::{self, VariableValue, variable_value::Value},
+    spec::CompiledWfSpec,
+    state::Definitions,
+    value::StructDefs,
+};
+
+/// Start of the name of the workflow whose runs are the jobs of a task, and a variable that only it has (09/PY-60).
+const JOB_PREFIX: &str = "task-";
+const JOB_VARIABLE: &str = "delay-seconds";
+
+type Values = BTreeMap<String, VariableValue>;
+
+/// Returns the refusal of a value. Unless it `shows_keys`, `*` stands for the keys of maps.
+fn refusal(mismatch: Mismatch, shows_keys: bool) -> Rejection {
+    let names = mismatch.path.iter().rev().map(|step| match step {
+        PathStep::Key(_) if !shows_keys => "*",
+        PathStep::Key(name) | PathStep::Name(name) => name,
+    });
+    let path: Vec<&str> = names.collect();
+    let place = if path.is_empty() { "the answer".to_owned() } else { path.join(".") };
+    Rejection::invalid(format!("Invalid value of {place}: it {}.", mismatch.allowed)).because(
+        "INVALID_VALUE",
+        &[("path", &serde_json::Value::from(path).to_string()), ("allowed", &mismatch.allowed)],
+    )
+}
+
+fn read_named(
+    rule: (&Schema, &Rule),
+    name: &str,
+    value: VariableValue,
+    declared: DeclaredType<'_>,
+    shows_keys: bool,
+) -> Result<VariableValue, Rejection> {
+    let stored = wire::read(rule, &value, declared, Strictness::Strict);
+    stored.map(|it| it.unwrap_or(value)).map_err(|mismatch| refusal(mismatch.inside(name), shows_keys))
+}
+
+/// Returns the inputs of a run or a job in their stored form.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` with the path of the first wrong part.
+pub fn inputs(
+    spec: &CompiledWfSpec,
+    mut values: Values,
+    definitions: &Definitions,
+    tenant: &str,
+) -> Result<Values, Rejection> {
+    let task = spec.id.name.strip_prefix(JOB_PREFIX).filter(|_| spec.variable_types.contains_key(JOB_VARIABLE));
+    let schemas = spec.schemas().or_else(|| definitions.task_schemas(tenant, task?));
+    let Some(schema) = schemas.and_then(|it| it.inputs.as_ref()) else { return Ok(values) };
+    let defs = definitions.of(tenant);
+    for field in schema.fields() {
+        let Some(declared) = spec.variable_types.get(&field.name) else { continue };
+        let mut aliases = field.aliases.iter().filter(|path| path.len() == 1).filter_map(|path| path[0].as_str());
+        let Some(value) = values.remove(&field.name).or_else(|| aliases.find_map(|it| values.remove(it))) else {
+            continue;
+        };
+        let value = match value.value {
+            None if !field.is_required => value, // it stands for the default
+            _ => read_named((schema, &field.rule), &field.name, value, Some((declared, &defs)), !declared.masked)?,
+        };
+        values.insert(field.name.clone(), value);
+    }
+    Ok(values)
+}
+
+/// Returns the corrected value of an input or a local in its stored form. Only an input has a `declared` type.
+///
+/// # Errors
+/// As [`inputs`].
+pub fn variable(
+    spec: &CompiledWfSpec,
+    name: &str,
+    value: VariableValue,
+    declared: DeclaredType<'_>,
+) -> Result<VariableValue, Rejection> {
+    let rule = spec.schemas().and_then(|schemas| {
+        let input = |schema| Some((schema, &Schema::fields(schema).iter().find(|it| it.name == name)?.rule));
+        schemas.inputs.as_ref().and_then(input).or_else(|| schemas.variables.get(name).map(|it| (it, &it.root)))
+    });
+    match rule {
+        Some(rule) => read_named(rule, name, value, declared, false),
+        None => Ok(value),
+    }
+}
+
+/// Returns the content of an event that a run of one of these versions will get. It must fit one of them, and gets its
+/// stored form only if all agree on that.
+///
+/// # Errors
+/// As [`inputs`], for the first version.
+pub fn event<'a>(
+    receivers: impl Iterator<Item = &'a Arc<CompiledWfSpec>>,
+    name: &str,
+    content: VariableValue,
+    declared: DeclaredType<'_>,
+) -> Result<VariableValue, Rejection> {
+    let mut schemas: Vec<&Schema> = Vec::new();
+    for spec in receivers {
+        let Some(schema) = spec.schemas().and_then(|it| it.events.get(name)) else { return Ok(content) };
+        if schemas.iter().all(|known| known.digest != schema.digest) {
+            schemas.push(schema);
+        }
+    }
+    let fits = |schema: &&&Schema| wire::read((schema, &schema.root), &content, None, Strictness::Strict).is_ok();
+    match (schemas.first(), if schemas.len() > 1 { schemas.iter().find(fits) } else { None }) {
+        (_, Some(schema)) if wire::has_long_number(schema, &content) => {
+            Err(refusal(wire::long_number().inside("content"), false))
+        }
+        (Some(schema), None) => read_named((schema, &schema.root), "content", content, declared, false),
+        _ => Ok(content),
+    }
+}
+
+/// Returns the content of an event for the node that has claimed it. It may have been sent before the version of its run
+/// was known. If it does not fit, the workflow's own reader reports that.
+pub fn claimed_event(spec: &CompiledWfSpec, name: &str, content: VariableValue) -> VariableValue {
+    let Some(schema) = spec.schemas().and_then(|it| it.events.get(name)) else { return content };
+    match wire::read((schema, &schema.root), &content, None, Strictness::Strict) {
+        Ok(Some(stored)) => stored,
+        Ok(None) | Err(_) => content,
+    }
+}
+
+/// Returns the output of a user task with these results; `None` if its form has no schema. A text in a field that is no
+/// text is JSON.
+///
+/// # Errors
+/// As [`inputs`].
+pub fn answer(spec: &CompiledWfSpec, form: &str, results: &Values) -> Result<Option<VariableValue>, Rejection> {
+    let Some(schema) = spec.schemas().and_then(|it| it.forms.get(form)) else { return Ok(None) };
+    let mut members = Vec::new();
+    for (name, value) in results {
+        let field = schema.fields().iter().find(|it| it.name == *name);
+        let text = match (&value.value, field) {
+            (Some(Value::Str(text)), Some(field)) if !field.rule.is_textual() && Data::parse(text).is_some() => {
+                text.into()
+            }
+            (Some(Value::Str(text)), Some(field))
+                if field.is_required && matches!(field.rule.kind, RuleKind::Text(..)) && text.trim().is_empty() =>
+            {
+                return Err(refusal(Mismatch::new("must not be blank").inside(name), true));
+            }
+            _ => wire::text_of(value).ok_or_else(|| refusal(Mismatch::new("must be finite").inside(name), true))?,
+        };
+        members.push(format!("{}:{text}", quoted(name)));
+    }
+    let text = format!("{{{}}}", members.join(","));
+    let given = crate::value::of(Value::JsonObj(text.clone()));
+    let stored = wire::read((schema, &schema.root), &given, None, Strictness::Strict);
+    stored.and_then(|it| it.map_or_else(|| wire::value_of(&text, None), Ok)).map(Some).map_err(|it| refusal(it, true))
+}
+
+/// Returns the result of a task in its stored form.
+///
+/// # Errors
+/// The message for the failed attempt.
+pub fn task_result(
+    schemas: Option<&Schemas>,
+    task_def: &str,
+    output: VariableValue,
+    (return_type, defs): (Option<&pb::ReturnType>, &dyn StructDefs),
+) -> Result<VariableValue, String> {
+    let Some(expected) = schemas.and_then(|it| it.task_results.get(task_def)) else { return Ok(output) };
+    let declared = return_type.and_then(|it| it.return_type.as_ref()).map(|it| (it, defs));
+    let strictness = if expected.is_external { Strictness::Strict } else { Strictness::Python };
+    let stored = wire::read((&expected.schema, &expected.schema.root), &output, declared, strictness);
+    stored.map(|it| it.unwrap_or(output)).map_err(|mismatch| refusal(mismatch.inside("result"), false).message)
+}
+
+/// Returns the result of a run in the form of its type, whether a worker or a shortcut has computed it.
+pub fn run_result(spec: &CompiledWfSpec, output: VariableValue) -> VariableValue {
+    let schema = spec.schemas().and_then(|it| it.result.as_ref());
+    schema.and_then(|it| wire::result_of(&it.root, &output)).unwrap_or(output)
+}

@@ -1,0 +1,94 @@
+//! Checks the values that enter a run against the JSON Schemas of its version, and gives them their one stored form (03
+//! section 14, decision 057).
+//!
+//! ```text
+//!   value ──► wire (JSON text) ──► data (tree) ──► reader (check, normalise) ──► wire (the declared type)
+//!   schema ──► rule (compiled once) ─────────────────┘  └── formats, decimal
+//! ```
+//!
+//! `entrances.rs` has one function for each place at which a value enters.
+
+mod data;
+mod decimal;
+pub mod entrances;
+mod formats;
+mod reader;
+mod rule;
+mod wire;
+
+use std::collections::BTreeMap;
+
+use serde_json::Value as Json;
+
+use self::rule::Schema;
+use crate::{extensions, pb};
+
+/// The schemas of a version of a workflow, or of a TaskDef. Python's `definitions/spec_schemas.py` describes their text.
+#[derive(Debug, Default)]
+pub struct Schemas {
+    inputs: Option<Schema>,
+    result: Option<Schema>,
+    variables: BTreeMap<String, Schema>,
+    task_results: BTreeMap<String, TaskResult>,
+    events: BTreeMap<String, Schema>,
+    forms: BTreeMap<String, Schema>,
+}
+
+#[derive(Debug)]
+struct TaskResult {
+    schema: Schema,
+    /// Whether a program without the workflow's annotations executes the task.
+    is_external: bool,
+}
+
+impl Schemas {
+    /// Compiles the schemas in a text.
+    ///
+    /// # Errors
+    /// The text is no JSON, or a `$ref` names none of the definitions beside it.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let json: Json = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        let compile = |schema: &Json| Schema::compile(schema, &json["definitions"]);
+        let members = |part: &str| json[part].as_object().into_iter().flatten();
+        let named = |part: &str| -> Result<BTreeMap<String, Schema>, String> {
+            members(part).map(|(name, schema)| Ok((name.clone(), compile(schema)?))).collect()
+        };
+        let mut task_results = BTreeMap::new();
+        for (name, task) in members("tasks") {
+            let (schema, is_external) = (compile(&task["result"])?, task["external"] == true);
+            if schema.has_rules_for_result(is_external) {
+                task_results.insert(name.clone(), TaskResult { schema, is_external });
+            }
+        }
+        Ok(Self {
+            inputs: json.get("inputs").map(compile).transpose()?,
+            result: json.get("result").map(compile).transpose()?,
+            variables: named("variables")?,
+            task_results,
+            events: named("events")?,
+            forms: named("forms")?,
+        })
+    }
+
+    /// Compiles the schemas of a WfSpec; `None` if it has none. Only a resumable one can, so that no earlier machine
+    /// version has seen any.
+    ///
+    /// # Errors
+    /// As [`Self::parse`].
+    pub fn of(wf_spec: &pb::WfSpec) -> Result<Option<Self>, String> {
+        text_in(wf_spec).filter(|_| extensions::is_resumable(wf_spec)).map(Self::parse).transpose()
+    }
+}
+
+fn text_in(wf_spec: &pb::WfSpec) -> Option<&str> {
+    use pb::{exit_node::Result::ReturnContent, variable_assignment::Source, variable_value::Value};
+    wf_spec.thread_specs.get(extensions::PYTHON_RULES)?.nodes.values().find_map(|node| {
+        let pb::node::Node::Exit(pb::ExitNode { result: Some(ReturnContent(content)) }) = node.node.as_ref()? else {
+            return None;
+        };
+        match content.source.as_ref()? {
+            Source::LiteralValue(pb::VariableValue { value: Some(Value::Str(text)) }) => Some(text.as_str()),
+            _ => None,
+        }
+    })
+}

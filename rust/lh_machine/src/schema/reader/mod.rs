@@ -1,0 +1,243 @@
+//! Checks JSON against rules, and writes its stored form. `scalars.rs` reads single values, and `records.rs` objects
+//! with fields. No refusal quotes a value, because it may be masked.
+
+mod records;
+mod scalars;
+
+use std::collections::BTreeSet;
+
+use super::{
+    data::{Content, Data, quoted},
+    rule::{LengthBounds, ListRule, MapRule, Rule, RuleKind, Schema},
+};
+
+/// The steps that any value may take, and those that each of its bytes adds. A step is the visit of a part or a field.
+/// Only unions whose members look the same, inside each other, need more.
+const STEPS_MIN: usize = 200_000;
+const STEPS_PER_BYTE: usize = 8;
+
+/// Maximum sum, over the texts in a value, of their bytes times the positions of their patterns.
+const PATTERN_STEPS_MAX: u64 = 1 << 25;
+
+/// Maximum number of rules inside each other. JSON has 64 levels, each with a union, a reference and a record.
+const DEPTH_MAX: usize = 256;
+
+/// The reason why a value is refused.
+#[derive(Debug)]
+pub struct Mismatch {
+    /// The way to the wrong part, the innermost step first.
+    pub path: Vec<PathStep>,
+    /// What follows "it" in a sentence: "must be at least 1".
+    pub allowed: String,
+    /// Whether Python's converter raises an exception for the value.
+    is_unreadable: bool,
+}
+
+#[derive(Debug)]
+pub enum PathStep {
+    /// A field of the schema, or a position.
+    Name(String),
+    /// A key of a map, which is a part of the value.
+    Key(String),
+}
+
+impl Mismatch {
+    pub fn new(allowed: impl Into<String>) -> Self {
+        Self { path: Vec::new(), allowed: allowed.into(), is_unreadable: false }
+    }
+
+    pub fn inside(mut self, name: impl ToString) -> Self {
+        self.path.push(PathStep::Name(name.to_string()));
+        self
+    }
+
+    fn unreadable(self) -> Self {
+        Self { is_unreadable: true, ..self }
+    }
+}
+
+/// How strictly a part is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strictness {
+    /// As Pydantic's strict mode reads JSON.
+    Strict,
+    /// With Pydantic's conversions.
+    Lax,
+    /// As Python passes its own values: nothing is checked that the converter does not convert.
+    Python,
+}
+
+/// The stored form of a value.
+pub struct Reading {
+    pub text: String,
+    /// Whether it differs from the value in more than space and the order of fields.
+    pub is_changed: bool,
+    /// Whether a decimal came as a number with more digits than a double has.
+    pub has_long_number: bool,
+}
+
+struct Reader<'a> {
+    schema: &'a Schema,
+    reading: Reading,
+    /// `None` once they are used up.
+    steps: Option<usize>,
+    pattern_steps: u64,
+    depth: usize,
+}
+
+/// Returns the stored form of data under a rule of a schema.
+///
+/// # Errors
+/// The first part that does not fit.
+pub fn read(schema: &Schema, rule: &Rule, data: &Data<'_>, strictness: Strictness) -> Result<Reading, Mismatch> {
+    let mut reader = Reader {
+        schema,
+        reading: Reading { text: String::with_capacity(data.raw.len()), is_changed: false, has_long_number: false },
+        steps: Some(STEPS_MIN + STEPS_PER_BYTE * data.raw.len()),
+        pattern_steps: PATTERN_STEPS_MAX,
+        depth: 0,
+    };
+    let outcome = reader.read(rule, data, strictness);
+    reader.spend(0).and(outcome).map(|()| reader.reading)
+}
+
+impl Reader<'_> {
+    fn spend(&mut self, steps: usize) -> Result<(), Mismatch> {
+        self.steps = self.steps.and_then(|left| left.checked_sub(steps));
+        self.steps.map(drop).ok_or_else(|| Mismatch::new("must be simpler: checking it would take too long"))
+    }
+
+    fn write(&mut self, text: &str) {
+        self.reading.text.push_str(text);
+    }
+
+    fn copy(&mut self, data: &Data<'_>) -> Result<(), Mismatch> {
+        self.write(data.raw);
+        self.spend(data.raw.len() / 64)
+    }
+
+    /// Writes the comma before a part of an array or an object, unless it is the first.
+    fn separate(&mut self) {
+        if !self.reading.text.ends_with(['[', '{']) {
+            self.write(",");
+        }
+    }
+
+    fn read(&mut self, rule: &Rule, data: &Data<'_>, outer: Strictness) -> Result<(), Mismatch> {
+        self.spend(if self.depth < DEPTH_MAX { 1 } else { usize::MAX })?;
+        if rule.is_unchecked || (outer == Strictness::Python && matches!(data.content, Content::Null)) {
+            return self.copy(data);
+        }
+        let strictness = rule.is_lax.map_or(outer, |is_lax| if is_lax { Strictness::Lax } else { Strictness::Strict });
+        let start = self.reading.text.len();
+        self.depth += 1;
+        let outcome = match (&rule.kind, &data.content) {
+            (RuleKind::Any, _) => self.copy(data),
+            (RuleKind::Reference(_), _) => self.read(self.schema.resolve(rule), data, strictness),
+            (RuleKind::Union(members), _) => self.read_union(members, data, strictness),
+            (RuleKind::List(list), Content::Items(items)) => self.read_list(list, items, strictness),
+            (RuleKind::List(_), _) => Err(Mismatch::new("must be an array")),
+            (RuleKind::Map(map), Content::Members(members)) => self.read_map(map, members, strictness),
+            (RuleKind::Record(record), Content::Members(members)) => self.read_record(record, members, strictness),
+            (RuleKind::Map(_) | RuleKind::Record(_), _) => Err(Mismatch::new("must be an object")),
+            (kind, _) => self.read_scalar(kind, data, strictness),
+        };
+        self.depth -= 1;
+        let Err(mismatch) = outcome else { return Ok(()) };
+        self.reading.text.truncate(start);
+        match strictness {
+            Strictness::Python if !mismatch.is_unreadable => self.copy(data),
+            _ => Err(mismatch.unreadable()),
+        }
+    }
+
+    /// Reads data as the member that the converter or Pydantic chooses.
+    fn read_union(&mut self, members: &[Rule], data: &Data<'_>, strictness: Strictness) -> Result<(), Mismatch> {
+        let is_single = !matches!(data.content, Content::Items(_) | Content::Members(_));
+        if is_single && members.iter().any(|member| self.takes_unchanged(member, data)) {
+            return Ok(());
+        }
+        let mut ranked = Vec::with_capacity(members.len());
+        for member in members {
+            ranked.push((self.distance(member, data)?, member));
+        }
+        ranked.sort_by_key(|(distance, _)| *distance);
+        let mut reasons: Vec<String> = Vec::new();
+        let mut inner = None;
+        for (distance, member) in ranked {
+            // The converter tries only the closest record, and Pydantic all that have the right tags and fields.
+            if inner.is_some() && (strictness != Strictness::Lax || !distance.is_possible()) {
+                break;
+            }
+            match self.read(member, data, strictness) {
+                Ok(()) => return Ok(()),
+                Err(mismatch) if !mismatch.path.is_empty() => inner = inner.or(Some(mismatch)),
+                Err(mismatch) if !reasons.contains(&mismatch.allowed) => reasons.push(mismatch.allowed),
+                Err(_) => {}
+            }
+        }
+        Err(inner
+            .unwrap_or_else(|| Mismatch::new(reasons.join(", or ").replace(", or must be ", ", or ")).unreadable()))
+    }
+
+    /// Copies a single value if a rule needs no conversion for it, and returns whether it has.
+    fn takes_unchanged(&mut self, rule: &Rule, data: &Data<'_>) -> bool {
+        let (start, was_changed) = (self.reading.text.len(), self.reading.is_changed);
+        let is_taken = self.read(rule, data, Strictness::Strict).is_ok() && self.reading.text[start..] == *data.raw;
+        self.reading.is_changed = was_changed;
+        if !is_taken {
+            self.reading.text.truncate(start);
+        }
+        is_taken
+    }
+
+    fn read_list(&mut self, list: &ListRule, items: &[Data<'_>], strictness: Strictness) -> Result<(), Mismatch> {
+        let (mut seen, mut count) = (BTreeSet::new(), 0);
+        self.write("[");
+        for (index, item) in items.iter().enumerate() {
+            let before = self.reading.text.len();
+            self.separate();
+            let start = self.reading.text.len();
+            self.read(list.first.get(index).unwrap_or(&list.other), item, strictness).map_err(|it| it.inside(index))?;
+            if list.is_set && !seen.insert(self.reading.text[start..].to_owned()) {
+                self.reading.text.truncate(before);
+                self.reading.is_changed = true;
+            } else {
+                count += 1;
+            }
+        }
+        self.write("]");
+        check_length(count, list.length, "item")
+    }
+
+    fn read_map(
+        &mut self,
+        map: &MapRule,
+        members: &records::Members<'_>,
+        strictness: Strictness,
+    ) -> Result<(), Mismatch> {
+        self.write("{");
+        for (key, item) in members {
+            self.separate();
+            let (raw, content) = (quoted(key), Content::Text(key.as_ref().into()));
+            self.read(&map.key, &Data { raw: &raw, content }, strictness)
+                .map_err(|it| Mismatch { allowed: format!("has a key that {}", it.allowed), ..it })?;
+            self.write(":");
+            self.read(&map.item, item, strictness).map_err(|mut mismatch| {
+                mismatch.path.push(PathStep::Key(key.chars().take(100).collect()));
+                mismatch
+            })?;
+        }
+        self.write("}");
+        check_length(members.len(), map.length, "key")
+    }
+}
+
+fn check_length(length: usize, bounds: LengthBounds, noun: &str) -> Result<(), Mismatch> {
+    let (words, bound) = match length as u64 {
+        length if length < bounds.min => ("at least", bounds.min),
+        length if length > bounds.max => ("at most", bounds.max),
+        _ => return Ok(()),
+    };
+    Err(Mismatch::new(format!("must have {words} {bound} {noun}{}", if bound == 1 { "" } else { "s" })))
+}

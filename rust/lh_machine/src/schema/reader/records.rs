@@ -1,0 +1,149 @@
+//! Reads objects with fields: finds each under its aliases, and fills in omitted ones.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use serde_json::Value as Json;
+
+use super::{Mismatch, Reader, Strictness};
+use crate::schema::{
+    data::{Content, Data, quoted},
+    rule::{FieldRule, RecordRule, Rule, RuleKind},
+};
+
+pub(super) type Members<'a> = [(Cow<'a, str>, Data<'a>)];
+
+type ByName<'a> = BTreeMap<&'a str, &'a Data<'a>>;
+
+/// How badly data fits a member of a union.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct MemberDistance {
+    wrong_tags: usize,
+    missing_fields: usize,
+    /// The number of unknown and omitted fields.
+    differences: usize,
+}
+
+impl MemberDistance {
+    pub(super) fn is_possible(self) -> bool {
+        self.wrong_tags == 0 && self.missing_fields == 0
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn distance(&mut self, member: &Rule, data: &Data<'_>) -> Result<MemberDistance, Mismatch> {
+        let mut distance = MemberDistance::default();
+        let (RuleKind::Record(record), Content::Members(members)) = (&self.schema.resolve(member).kind, &data.content)
+        else {
+            return Ok(distance);
+        };
+        let given = self.index(record, members)?;
+        distance.differences = given.len() + record.fields.len();
+        for field in &record.fields {
+            let Some((_, found)) = find(field, &given) else {
+                distance.missing_fields += usize::from(field.is_required && !field.rule.is_optional());
+                continue;
+            };
+            distance.differences = distance.differences.saturating_sub(2);
+            if matches!(field.rule.kind, RuleKind::Choice(_)) {
+                let start = self.reading.text.len();
+                distance.wrong_tags += usize::from(self.read(&field.rule, found, Strictness::Lax).is_err());
+                self.reading.text.truncate(start);
+            }
+        }
+        Ok(distance)
+    }
+
+    fn index<'a>(&mut self, record: &RecordRule, members: &'a Members<'a>) -> Result<ByName<'a>, Mismatch> {
+        self.spend(record.fields.len() + members.len())?;
+        Ok(members.iter().map(|(name, member)| (name.as_ref(), member)).collect())
+    }
+
+    pub(super) fn read_record(
+        &mut self,
+        record: &RecordRule,
+        members: &Members<'_>,
+        strictness: Strictness,
+    ) -> Result<(), Mismatch> {
+        let given = self.index(record, members)?;
+        let (mut used, mut omitted) = (BTreeSet::new(), Vec::new());
+        self.write("{");
+        for field in &record.fields {
+            let start = self.reading.text.len();
+            used.insert(field.name.as_str());
+            self.separate();
+            self.write(&quoted(&field.name));
+            self.write(":");
+            if let Some((key, found)) = find(field, &given) {
+                // Pydantic would prefer any alias that remained.
+                used.extend(field.aliases.iter().filter_map(|path| path.first()?.as_str()));
+                self.reading.is_changed |= key != field.name;
+                self.read(&field.rule, found, strictness).map_err(|it| it.inside(&field.name))?;
+                continue;
+            }
+            omitted.push(field);
+            if self.fill(field, strictness)? {
+                self.reading.is_changed = true;
+            } else {
+                self.reading.text.truncate(start);
+            }
+        }
+        let unknown: Vec<_> = members.iter().filter(|(name, _)| !used.contains(name.as_ref())).collect();
+        if strictness != Strictness::Python {
+            check_omitted(&omitted, unknown.iter().map(|(name, _)| name.as_ref()))?;
+        }
+        if record.is_closed && !unknown.is_empty() {
+            let names: Vec<&str> = record.fields.iter().map(|it| it.name.as_str()).collect();
+            return Err(Mismatch::new(format!("must have no other fields than {}", names.join(", "))));
+        }
+        for (name, member) in unknown {
+            self.separate();
+            self.write(&quoted(name));
+            self.write(":");
+            self.copy(member)?;
+        }
+        self.write("}");
+        Ok(())
+    }
+
+    /// Writes the value of an omitted field, and returns whether there is one. Many programs omit nulls.
+    fn fill(&mut self, field: &FieldRule, strictness: Strictness) -> Result<bool, Mismatch> {
+        let null = (field.is_required && field.rule.is_optional()).then_some("null");
+        let Some(text) = field.default.as_deref().or(null) else { return Ok(false) };
+        self.spend(text.len() / 8)?;
+        // Python checks no default. One that does not fit its own type is left to the worker.
+        Ok(Data::parse(text).is_some_and(|default| self.read(&field.rule, &default, strictness).is_ok()))
+    }
+}
+
+/// Returns the value of a field, and the member of the object that has it.
+fn find<'a, 'b>(field: &'b FieldRule, given: &ByName<'a>) -> Option<(&'b str, &'a Data<'a>)> {
+    let at_alias = field.aliases.iter().find_map(|path| {
+        let key = path.first()?.as_str()?;
+        Some((key, path[1..].iter().try_fold(*given.get(key)?, part)?))
+    });
+    at_alias.or_else(|| Some((field.name.as_str(), *given.get(field.name.as_str())?)))
+}
+
+fn part<'a>(data: &'a Data<'a>, step: &Json) -> Option<&'a Data<'a>> {
+    let Content::Items(items) = &data.content else { return data.member(step.as_str()?) };
+    let index = step.as_i64()?;
+    items.get(usize::try_from(if index < 0 { index + items.len() as i64 } else { index }).ok()?)
+}
+
+/// Refuses an omitted field that is needed, or that the sender has spelled in another way and would lose.
+fn check_omitted<'a>(omitted: &[&FieldRule], unknown: impl Iterator<Item = &'a str>) -> Result<(), Mismatch> {
+    let letters = |name: &str| name.replace(['_', '-'], "").to_ascii_lowercase();
+    let unknown: BTreeSet<String> = unknown.filter(|_| !omitted.is_empty()).map(letters).collect();
+    for field in omitted {
+        if !unknown.is_empty() && unknown.contains(&letters(&field.name)) {
+            return Err(Mismatch::new("must be given under exactly this name").inside(&field.name));
+        }
+        if field.is_required && !field.rule.is_optional() {
+            return Err(Mismatch::new("must be given").inside(&field.name));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,164 @@
+//! Reads single values: booleans, numbers, texts and choices.
+
+use serde_json::Value as Json;
+
+use super::{Mismatch, Reader, Strictness, check_length};
+use crate::schema::{
+    data::{Content, Data, quoted},
+    decimal::ExactNumber,
+    rule::{NumberBounds, RuleKind, TextPattern},
+};
+
+/// Maximum number of choices that a refusal lists.
+const LISTED_MAX: usize = 30;
+
+/// The distance from a multiple that Pydantic tolerates in a double.
+const MULTIPLE_TOLERANCE: f64 = 1e-9;
+
+impl Reader<'_> {
+    pub(super) fn read_scalar(
+        &mut self,
+        kind: &RuleKind,
+        data: &Data<'_>,
+        strictness: Strictness,
+    ) -> Result<(), Mismatch> {
+        if !matches!(data.content, Content::Items(_) | Content::Members(_)) {
+            self.spend(data.raw.len() / 16)?;
+        }
+        let is_lax = strictness == Strictness::Lax;
+        let must_be = |what: &str| Mismatch::new(format!("must be {what}"));
+        let stored = match (kind, &data.content) {
+            (RuleKind::Null, Content::Null) | (RuleKind::Bool, Content::Bool(_)) => return self.copy(data),
+            (RuleKind::Bool, _) => {
+                lax_bool(data).filter(|_| is_lax).ok_or_else(|| must_be("true or false"))?.to_string()
+            }
+            (RuleKind::Integer(bounds), _) => {
+                let number = number_in(data, is_lax).ok_or_else(|| must_be("a whole number"))?;
+                let what = if number.places().1 == 0 { "a whole number of at most 64 bits" } else { "a whole number" };
+                let integer = number.to_integer().ok_or_else(|| must_be(what))?;
+                check_bounds(&number, bounds, false)?;
+                integer.to_string()
+            }
+            (RuleKind::Double(bounds), _) => {
+                let double = number_in(data, is_lax).map(|it| it.to_double()).and_then(serde_json::Number::from_f64);
+                let text = double.ok_or_else(|| must_be("a number"))?.to_string();
+                ExactNumber::parse(&text).map_or(Ok(()), |it| check_bounds(&it, bounds, true))?;
+                // Outside a model, a whole number stays one, as in Python.
+                if is_lax { text } else { data.raw.to_owned() }
+            }
+            (RuleKind::Decimal(bounds), _) => return self.read_decimal(bounds, data, strictness),
+            (RuleKind::Text(length, pattern), Content::Text(text)) => {
+                check_length(text.chars().count(), *length, "character")?;
+                pattern.iter().try_for_each(|pattern| self.check_pattern(pattern, text))?;
+                return self.copy(data);
+            }
+            (RuleKind::Text(..), _) => return Err(must_be("text")),
+            (RuleKind::Formatted(format), _) => {
+                quoted(&format.read(data, is_lax).ok_or_else(|| must_be(format.description()).unreadable())?)
+            }
+            (RuleKind::Choice(choices), _) => {
+                self.spend(choices.len() / 64)?;
+                chosen(choices, data, is_lax).ok_or_else(|| must_be(&listed(choices)).unreadable())?.to_string()
+            }
+            _ => return Err(must_be("null")),
+        };
+        self.replace(data, &stored);
+        Ok(())
+    }
+
+    fn replace(&mut self, data: &Data<'_>, stored: &str) {
+        self.reading.is_changed |= stored != data.raw;
+        self.write(stored);
+    }
+
+    fn read_decimal(&mut self, bounds: &NumberBounds, data: &Data<'_>, strictness: Strictness) -> Result<(), Mismatch> {
+        let Some(number) = data.number().or(data.text()).and_then(ExactNumber::parse) else {
+            // Python programs use them for "no limit" and "unknown".
+            let is_special = matches!(data.text(), Some("Infinity" | "-Infinity" | "NaN"));
+            if is_special && strictness != Strictness::Lax && bounds.limits.is_empty() {
+                return self.copy(data);
+            }
+            return Err(Mismatch::new(r#"must be a decimal number such as "9.90""#).unreadable());
+        };
+        check_bounds(&number, bounds, false)?;
+        let as_double = || ExactNumber::parse(&format!("{:e}", number.to_double()));
+        self.reading.has_long_number |=
+            data.number().is_some() && as_double().is_none_or(|it| it.compare(&number).is_ne());
+        self.replace(data, &format!("\"{number}\""));
+        Ok(())
+    }
+
+    fn check_pattern(&mut self, pattern: &TextPattern, text: &str) -> Result<(), Mismatch> {
+        let steps = pattern.size.saturating_mul(text.len() as u64 + 1);
+        let too_long = || Mismatch::new(format!("must be shorter to be compared with {}", pattern.regex));
+        self.pattern_steps = self.pattern_steps.checked_sub(steps).ok_or_else(too_long)?;
+        if pattern.regex.is_match(text) { Ok(()) } else { Err(Mismatch::new(format!("must match {}", pattern.regex))) }
+    }
+}
+
+fn number_in(data: &Data<'_>, is_lax: bool) -> Option<ExactNumber> {
+    match &data.content {
+        Content::Number => ExactNumber::parse(data.raw),
+        Content::Text(text) if is_lax => ExactNumber::parse(text),
+        Content::Bool(value) if is_lax => ExactNumber::parse(if *value { "1" } else { "0" }),
+        _ => None,
+    }
+}
+
+fn lax_bool(data: &Data<'_>) -> Option<bool> {
+    let number = number_in(data, false).and_then(|it| it.to_integer()).map(|it| it.to_string());
+    match number.or_else(|| data.text().map(str::to_ascii_lowercase))?.as_str() {
+        "0" | "f" | "false" | "n" | "no" | "off" => Some(false),
+        "1" | "on" | "t" | "true" | "y" | "yes" => Some(true),
+        _ => None,
+    }
+}
+
+fn chosen<'a>(choices: &'a [Json], data: &Data<'_>, is_lax: bool) -> Option<&'a Json> {
+    let equal = choices.iter().find(|choice| match (choice, &data.content) {
+        (Json::Null, Content::Null) => true,
+        (Json::Bool(choice), Content::Bool(given)) => choice == given,
+        (Json::String(choice), Content::Text(given)) => choice == given,
+        _ => false,
+    });
+    equal.or_else(|| {
+        let number = number_in(data, is_lax)?.to_integer()?;
+        choices.iter().find(|choice| choice.as_i64() == Some(number))
+    })
+}
+
+fn listed(choices: &[Json]) -> String {
+    let texts: Vec<String> = choices.iter().take(LISTED_MAX).map(Json::to_string).collect();
+    match choices.len() {
+        1 => texts.concat(),
+        count if count <= LISTED_MAX => format!("one of {}", texts.join(", ")),
+        count => format!("one of {} and {} more", texts.join(", "), count - LISTED_MAX),
+    }
+}
+
+fn check_bounds(number: &ExactNumber, bounds: &NumberBounds, is_double: bool) -> Result<(), Mismatch> {
+    let is_multiple = |step: &ExactNumber| {
+        let (value, size) = (number.to_double(), step.to_double());
+        if is_double {
+            (value - (value / size).round() * size).abs() <= MULTIPLE_TOLERANCE
+        } else {
+            number.is_multiple_of(step)
+        }
+    };
+    let (whole, places) = number.places();
+    let whole_max = bounds.digits_max.zip(bounds.places_max).map(|(digits, places)| digits.saturating_sub(places));
+    let allowed = if let Some(limit) = bounds.limits.iter().find(|it| !(it.allows)(number.compare(&it.bound))) {
+        format!("must be {} {}", limit.words, limit.bound)
+    } else if let Some(step) = bounds.step.as_ref().filter(|step| !is_multiple(step)) {
+        format!("must be a multiple of {step}")
+    } else if let Some(max) = bounds.digits_max.filter(|max| whole + places > *max) {
+        format!("must have at most {max} digits")
+    } else if let Some(max) = bounds.places_max.filter(|max| places > *max) {
+        format!("must have at most {max} digits after the point")
+    } else if let Some(max) = whole_max.filter(|max| whole > *max) {
+        format!("must have at most {max} digits before the point")
+    } else {
+        return Ok(());
+    };
+    Err(Mismatch::new(allowed))
+}

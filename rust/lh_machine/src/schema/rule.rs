@@ -1,0 +1,301 @@
+//! Compiles a JSON Schema into rules. It knows the keywords that Python's `values/schemas/` writes, and ignores others.
+
+use std::cmp::Ordering;
+
+use regex_syntax::hir::{Hir, HirKind};
+use serde_json::Value as Json;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::{decimal::ExactNumber, formats::TextFormat};
+
+/// Keywords for bounds, each with the results of a comparison that it allows, and its words in a refusal.
+const LIMITS: [(&str, fn(Ordering) -> bool, &str); 4] = [
+    ("minimum", Ordering::is_ge, "at least"),
+    ("maximum", Ordering::is_le, "at most"),
+    ("exclusiveMinimum", Ordering::is_gt, "greater than"),
+    ("exclusiveMaximum", Ordering::is_lt, "less than"),
+];
+
+/// A compiled schema with its definitions.
+#[derive(Debug)]
+pub struct Schema {
+    pub root: Rule,
+    pub definitions: Vec<Rule>,
+    /// Equal for equal schemas.
+    pub digest: u128,
+}
+
+/// A part of a schema.
+#[derive(Debug, Default)]
+pub struct Rule {
+    pub kind: RuleKind,
+    /// Whether Pydantic's conversions apply from here on; `None` outside a model, or if that does not change.
+    pub is_lax: Option<bool>,
+    /// Whether code of the user decides which values are valid.
+    pub is_unchecked: bool,
+    /// Whether the contract has the value inside `{"value": ...}`.
+    pub is_wrapped: bool,
+    /// Whether the value is stored as it comes.
+    pub is_as_sent: bool,
+}
+
+#[derive(Debug, Default)]
+pub enum RuleKind {
+    #[default]
+    Any,
+    Null,
+    Bool,
+    Integer(NumberBounds),
+    Double(NumberBounds),
+    Decimal(NumberBounds),
+    Text(LengthBounds, Option<TextPattern>),
+    Formatted(TextFormat),
+    Choice(Vec<Json>),
+    Union(Vec<Rule>),
+    /// The index of a definition.
+    Reference(usize),
+    List(Box<ListRule>),
+    Map(Box<MapRule>),
+    Record(RecordRule),
+}
+
+#[derive(Debug)]
+pub struct NumberBounds {
+    pub limits: Vec<NumberLimit>,
+    pub step: Option<ExactNumber>,
+    pub digits_max: Option<u64>,
+    pub places_max: Option<u64>,
+}
+
+#[derive(Debug)]
+pub struct NumberLimit {
+    pub bound: ExactNumber,
+    pub allows: fn(Ordering) -> bool,
+    pub words: &'static str,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct LengthBounds {
+    pub min: u64,
+    pub max: u64,
+}
+
+#[derive(Debug)]
+pub struct TextPattern {
+    pub regex: regex::Regex,
+    /// Number of its positions. A match visits each at most once for a character.
+    pub size: u64,
+}
+
+#[derive(Debug)]
+pub struct ListRule {
+    pub first: Vec<Rule>,
+    pub other: Rule,
+    pub length: LengthBounds,
+    pub is_set: bool,
+}
+
+#[derive(Debug)]
+pub struct MapRule {
+    pub key: Rule,
+    pub item: Rule,
+    pub length: LengthBounds,
+}
+
+#[derive(Debug)]
+pub struct RecordRule {
+    pub fields: Vec<FieldRule>,
+    pub is_closed: bool,
+}
+
+#[derive(Debug)]
+pub struct FieldRule {
+    pub name: String,
+    pub rule: Rule,
+    pub is_required: bool,
+    /// Other places of the field, which take precedence: paths of names and indexes.
+    pub aliases: Vec<Vec<Json>>,
+    /// The JSON text that replaces an omitted value.
+    pub default: Option<String>,
+}
+
+impl Schema {
+    /// Compiles a schema. Each member of its `$defs` is a schema, or the index of one in `shared`.
+    ///
+    /// # Errors
+    /// A `$ref` names none of these. Nothing else is ever resolved.
+    pub fn compile(schema: &Json, shared: &Json) -> Result<Self, String> {
+        let named = schema["$defs"].as_object().into_iter().flatten();
+        let (names, bodies): (Vec<&str>, Vec<&Json>) =
+            named.map(|(name, it)| (name.as_str(), it.as_u64().map_or(it, |index| &shared[index as usize]))).unzip();
+        let own = schema.as_object().into_iter().flatten().filter(|(keyword, _)| *keyword != "$defs");
+        let text = serde_json::to_vec(&(own.collect::<Vec<_>>(), &names, &bodies)).map_err(|it| it.to_string())?;
+        let definitions = bodies.iter().map(|it| Rule::compile(it, &names)).collect::<Result<_, _>>()?;
+        Ok(Self { root: Rule::compile(schema, &names)?, definitions, digest: xxh3_128(&text) })
+    }
+
+    /// Returns the definition that a rule refers to, or else the rule.
+    pub fn resolve<'a>(&'a self, rule: &'a Rule) -> &'a Rule {
+        if let RuleKind::Reference(index) = rule.kind { &self.definitions[index] } else { rule }
+    }
+
+    /// Returns the properties of an object.
+    pub fn fields(&self) -> &[FieldRule] {
+        if let RuleKind::Record(record) = &self.root.kind { &record.fields } else { &[] }
+    }
+
+    /// Returns whether the result of a task can be wrong. Nobody reads one that is declared as None.
+    pub fn has_rules_for_result(&self, is_external: bool) -> bool {
+        !matches!(self.root.kind, RuleKind::Any | RuleKind::Null) && (is_external || !self.root.is_plain())
+    }
+}
+
+impl Rule {
+    fn compile(schema: &Json, names: &[&str]) -> Result<Self, String> {
+        Ok(Self {
+            kind: kind_of(schema, names)?,
+            is_lax: schema["x-lax"].as_bool(),
+            is_unchecked: schema["x-unchecked"] == true,
+            is_wrapped: schema["x-wrapped"] == true,
+            is_as_sent: schema["x-as-sent"] == true,
+        })
+    }
+
+    /// Returns the members of a union; for any other rule, that one.
+    pub fn members(&self) -> &[Self] {
+        if let RuleKind::Union(members) = &self.kind { members } else { std::slice::from_ref(self) }
+    }
+
+    /// Returns the members other than null.
+    pub fn present_members(&self) -> impl Iterator<Item = &Self> {
+        self.members().iter().filter(|it| !matches!(it.kind, RuleKind::Null))
+    }
+
+    /// Returns whether the rule names null among its values.
+    pub fn is_optional(&self) -> bool {
+        match &self.kind {
+            RuleKind::Null => true,
+            RuleKind::Choice(choices) => choices.contains(&Json::Null),
+            RuleKind::Union(members) => members.iter().any(Self::is_optional),
+            _ => false,
+        }
+    }
+
+    /// Returns whether all its values other than null are strings.
+    pub fn is_textual(&self) -> bool {
+        match &self.kind {
+            RuleKind::Null | RuleKind::Text(..) | RuleKind::Formatted(_) | RuleKind::Decimal(_) => true,
+            RuleKind::Choice(choices) => choices.iter().all(|it| it.is_string() || it.is_null()),
+            RuleKind::Union(members) => members.iter().all(Self::is_textual),
+            _ => false,
+        }
+    }
+
+    /// Returns whether Python uses the values as they are in JSON.
+    fn is_plain(&self) -> bool {
+        match &self.kind {
+            RuleKind::Any | RuleKind::Null | RuleKind::Bool => true,
+            RuleKind::Integer(_) | RuleKind::Double(_) | RuleKind::Text(..) => true,
+            RuleKind::Union(members) => members.iter().all(Self::is_plain),
+            RuleKind::List(list) => list.first.is_empty() && list.other.is_plain(),
+            RuleKind::Map(map) => map.key.is_plain() && map.item.is_plain(),
+            _ => false,
+        }
+    }
+}
+
+fn kind_of(schema: &Json, names: &[&str]) -> Result<RuleKind, String> {
+    let part = |keyword: &str| Rule::compile(&schema[keyword], names);
+    let parts = |keyword: &str| items(&schema[keyword]).map(|it| Rule::compile(it, names)).collect::<Result<_, _>>();
+    let length = |noun: &str| LengthBounds {
+        min: schema[format!("min{noun}")].as_u64().unwrap_or(0),
+        max: schema[format!("max{noun}")].as_u64().unwrap_or(u64::MAX),
+    };
+    if let Some(reference) = schema["$ref"].as_str() {
+        let index = names.iter().position(|name| reference.strip_prefix("#/$defs/") == Some(name));
+        return index.map(RuleKind::Reference).ok_or_else(|| format!("$ref {reference} is none of its $defs"));
+    }
+    if schema["anyOf"].is_array() {
+        return parts("anyOf").map(RuleKind::Union);
+    }
+    if let Some(choices) = schema["enum"].as_array() {
+        return Ok(RuleKind::Choice(choices.clone()));
+    }
+    let format = schema["format"].as_str().unwrap_or_default();
+    Ok(match schema["type"].as_str().unwrap_or_default() {
+        "null" => RuleKind::Null,
+        "boolean" => RuleKind::Bool,
+        "integer" => RuleKind::Integer(bounds_of(schema)),
+        "number" => RuleKind::Double(bounds_of(schema)),
+        "string" if format == "decimal" => RuleKind::Decimal(bounds_of(&schema["x-bounds"])),
+        "string" => match TextFormat::from_name(format) {
+            Some(format) => RuleKind::Formatted(format),
+            None => RuleKind::Text(length("Length"), schema["pattern"].as_str().and_then(pattern_of)),
+        },
+        "array" => RuleKind::List(Box::new(ListRule {
+            first: parts("prefixItems")?,
+            other: part("items")?,
+            length: length("Items"),
+            is_set: schema["uniqueItems"] == true,
+        })),
+        "object" if schema["properties"].is_object() => RuleKind::Record(record_of(schema, names)?),
+        "object" => RuleKind::Map(Box::new(MapRule {
+            key: part("propertyNames")?,
+            item: part("additionalProperties")?,
+            length: length("Properties"),
+        })),
+        _ => RuleKind::Any,
+    })
+}
+
+fn items(json: &Json) -> impl Iterator<Item = &Json> {
+    json.as_array().into_iter().flatten()
+}
+
+fn record_of(schema: &Json, names: &[&str]) -> Result<RecordRule, String> {
+    let fields = schema["properties"].as_object().into_iter().flatten().map(|(name, property)| {
+        let rule = Rule::compile(property, names)?;
+        let is_filled = !rule.is_unchecked && schema["x-own-defaults"] != true;
+        Ok(FieldRule {
+            name: name.clone(),
+            is_required: items(&schema["required"]).any(|it| it == name),
+            aliases: items(&property["x-aliases"]).filter_map(Json::as_array).cloned().collect(),
+            default: property.get("default").filter(|_| is_filled).map(Json::to_string),
+            rule,
+        })
+    });
+    Ok(RecordRule {
+        fields: fields.collect::<Result<_, String>>()?,
+        is_closed: schema["additionalProperties"] == false,
+    })
+}
+
+fn bounds_of(schema: &Json) -> NumberBounds {
+    let number = |keyword: &str| ExactNumber::parse(schema[keyword].to_string().trim_matches('"'));
+    let limits =
+        LIMITS.iter().filter_map(|&(name, allows, words)| Some(NumberLimit { bound: number(name)?, allows, words }));
+    NumberBounds {
+        // The limits of 64 bits hold for every integer that is read.
+        limits: limits.filter(|it| !matches!(it.bound.to_integer(), Some(i64::MIN | i64::MAX))).collect(),
+        step: number("multipleOf"),
+        digits_max: schema["maxDigits"].as_u64(),
+        places_max: schema["decimalPlaces"].as_u64(),
+    }
+}
+
+/// Compiles a pattern with the engine of Pydantic. One that it refuses, such as a look-ahead, is left to the worker.
+fn pattern_of(pattern: &str) -> Option<TextPattern> {
+    Some(TextPattern { size: positions(&regex_syntax::parse(pattern).ok()?), regex: regex::Regex::new(pattern).ok()? })
+}
+
+fn positions(hir: &Hir) -> u64 {
+    match hir.kind() {
+        HirKind::Literal(literal) => literal.0.len() as u64,
+        HirKind::Repetition(it) => positions(&it.sub).saturating_mul(it.max.unwrap_or(it.min).max(1).into()),
+        HirKind::Capture(it) => positions(&it.sub),
+        HirKind::Concat(parts) | HirKind::Alternation(parts) => {
+            parts.iter().map(positions).fold(1, u64::saturating_add)
+        }
+        HirKind::Empty | HirKind::Class(_) | HirKind::Look(_) => 1,
+    }
+}

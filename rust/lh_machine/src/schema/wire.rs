@@ -1,0 +1,168 @@
+//! Takes a value in any form of the contract through the reader, and returns it in the form of its declared type.
+
+use std::{borrow::Cow, collections::BTreeSet};
+
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+
+use super::{
+    data::{Content, Data, quoted},
+    formats::{TextFormat, date_time_text},
+    reader::{self, Mismatch, Strictness},
+    rule::{Rule, RuleKind, Schema},
+};
+use crate::{
+    node::instant,
+    pb::{TypeDefinition, VariableType, VariableValue, variable_value::Value},
+    value::{self, StructDefs, json, json_conversion, types},
+};
+
+/// The only key of the object around a value of a union without a common type.
+const WRAPPER: &str = "value";
+
+/// The type that the contract declares for a value, if any, with the StructDefs that it may refer to.
+pub type DeclaredType<'a> = Option<(&'a TypeDefinition, &'a dyn StructDefs)>;
+
+/// Checks a value against a rule of a schema. Returns its stored form; `None` if it has that already. What JSON cannot
+/// express, such as NaN or malformed text, is left to the checks of the contract.
+///
+/// # Errors
+/// The first part that does not fit.
+pub fn read(
+    (schema, rule): (&Schema, &Rule),
+    value: &VariableValue,
+    declared: DeclaredType<'_>,
+    strictness: Strictness,
+) -> Result<Option<VariableValue>, Mismatch> {
+    let Some(text) = text_of(value) else { return Ok(None) };
+    let Some(data) = Data::parse(&text).filter(has_distinct_keys) else { return Ok(None) };
+    let wrapped = match &data.content {
+        Content::Members(members) if rule.is_wrapped && members.len() == 1 => data.member(WRAPPER),
+        _ => None,
+    };
+    // Each member of such a union has its own reader, so that all of them are tried.
+    let mut reading = match rule
+        .members()
+        .iter()
+        .filter(|_| rule.is_as_sent)
+        .find_map(|member| reader::read(schema, member, &data, strictness).ok())
+    {
+        Some(reading) => reading,
+        None => reader::read(schema, rule, wrapped.unwrap_or(&data), strictness)?,
+    };
+    // Only a Struct can say which of its fields are masked.
+    if strictness == Strictness::Python || has_struct(value) {
+        return Ok(None);
+    }
+    if rule.is_as_sent {
+        return if reading.has_long_number { Err(long_number()) } else { Ok(None) };
+    }
+    if rule.is_wrapped && reading.text != "null" {
+        reading.text = format!("{{\"{WRAPPER}\":{}}}", reading.text);
+        reading.is_changed |= wrapped.is_none();
+    }
+    let is_native = matches!(value.value, Some(Value::UtcTimestamp(_))) && reading.text.starts_with('"');
+    if (!reading.is_changed || is_native) && declared.is_none_or(|(declared, _)| has_form(value, declared)) {
+        return Ok(None);
+    }
+    value_of(&reading.text, declared).map(Some)
+}
+
+/// Returns the refusal of a decimal that the server would round, because it cannot rewrite the value.
+pub fn long_number() -> Mismatch {
+    Mismatch::new("must have decimal numbers of more than 15 digits as text")
+}
+
+/// Returns whether a value has a decimal that a double would round.
+pub fn has_long_number(schema: &Schema, value: &VariableValue) -> bool {
+    let Some(text) = text_of(value) else { return false };
+    let reading = Data::parse(&text).and_then(|it| reader::read(schema, &schema.root, &it, Strictness::Strict).ok());
+    reading.is_some_and(|it| it.has_long_number)
+}
+
+fn has_distinct_keys(data: &Data<'_>) -> bool {
+    let Content::Members(members) = &data.content else { return true };
+    members.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len() == members.len()
+}
+
+/// Returns whether a value needs no conversion to a type. An INT is a DOUBLE, and keeps its class.
+fn has_form(value: &VariableValue, declared: &TypeDefinition) -> bool {
+    match (&value.value, types::kind(declared)) {
+        (None, _) | (Some(Value::Int(_)), types::TypeKind::Primitive(VariableType::Double)) => true,
+        (_, types::TypeKind::Primitive(target)) => types::primitive_of_value(value) == Some(target),
+        (Some(Value::Array(array)), types::TypeKind::Array(element)) => {
+            element.is_none_or(|element| array.items.iter().all(|item| has_form(item, element)))
+        }
+        (Some(Value::Map(map)), types::TypeKind::Map(key, item)) => map.entries.iter().all(|entry| {
+            let fits = |part: &Option<VariableValue>, declared: Option<&TypeDefinition>| {
+                part.as_ref().zip(declared).is_none_or(|(part, declared)| has_form(part, declared))
+            };
+            fits(&entry.key, key) && fits(&entry.value, item)
+        }),
+        _ => false,
+    }
+}
+
+fn has_struct(value: &VariableValue) -> bool {
+    match &value.value {
+        Some(Value::Struct(_)) => true,
+        Some(Value::Array(array)) => array.items.iter().any(has_struct),
+        Some(Value::Map(map)) => map.entries.iter().filter_map(|entry| entry.value.as_ref()).any(has_struct),
+        _ => false,
+    }
+}
+
+/// Returns the JSON text of a value, in which JSON that it contains is unchanged.
+pub fn text_of(value: &VariableValue) -> Option<Cow<'_, str>> {
+    Some(Cow::Owned(match &value.value {
+        Some(Value::JsonObj(text) | Value::JsonArr(text)) => {
+            let text = text.trim_ascii();
+            return Some(Cow::Borrowed(if text.is_empty() { "null" } else { text }));
+        }
+        Some(Value::UtcTimestamp(_)) => quoted(&date_time_text(&value::convert::to_text(value).ok()?, "+00:00")?),
+        Some(Value::Array(array)) => {
+            format!("[{}]", array.items.iter().map(text_of).collect::<Option<Vec<_>>>()?.join(","))
+        }
+        Some(Value::Map(map)) => {
+            let entries = map.entries.iter().map(|entry| {
+                let key = text_of(entry.key.as_ref().unwrap_or(&value::NULL))?;
+                let key = if key.starts_with('"') { key } else { Cow::Owned(quoted(&key)) };
+                Some(format!("{key}:{}", text_of(entry.value.as_ref().unwrap_or(&value::NULL))?))
+            });
+            format!("{{{}}}", entries.collect::<Option<Vec<_>>>()?.join(","))
+        }
+        _ => json::from_value(value).ok()?.to_string(),
+    }))
+}
+
+/// Converts JSON text to a value of the declared type, or else of its own.
+///
+/// # Errors
+/// The type has no such value, or it is too large.
+pub fn value_of(text: &str, declared: DeclaredType<'_>) -> Result<VariableValue, Mismatch> {
+    // The errors of the conversion quote the value.
+    let unfit = |declared: &TypeDefinition| match types::name(declared) {
+        name if name.contains("TIMESTAMP") => Mismatch::new("must have a time zone in each time"),
+        name => Mismatch::new(format!("must fit the type {name}")),
+    };
+    let too_large = |_| Mismatch::new("must be smaller");
+    value::check_bytes(text.len()).map_err(too_large)?;
+    let json = json::parse_any(text).map_err(|_| Mismatch::new("must be JSON whose numbers fit into doubles"))?;
+    match declared {
+        Some((declared, defs)) => json_conversion::to_native(&json, Some(declared), defs).map_err(|_| unfit(declared)),
+        None => json::to_value(&json).map_err(too_large),
+    }
+}
+
+/// Returns the result of a run in the one form of its type, which published clients can read; `None` if it has that.
+pub fn result_of(rule: &Rule, value: &VariableValue) -> Option<VariableValue> {
+    let is = |format| rule.present_members().all(|it| matches!(it.kind, RuleKind::Formatted(own) if own == format));
+    match value.value.as_ref()? {
+        Value::Array(_) | Value::Map(_) if !has_struct(value) => value_of(&text_of(value)?, None).ok(),
+        // A TIMESTAMP would lose any other zone.
+        Value::Str(text) if is(TextFormat::DateTime) && (text.ends_with("+00:00") || text.ends_with('Z')) => {
+            instant::parse(text).map(|it| value::of(Value::UtcTimestamp(it)))
+        }
+        Value::Str(text) if is(TextFormat::Bytes) => BASE64.decode(text).ok().map(|it| value::of(Value::Bytes(it))),
+        _ => None,
+    }
+}
