@@ -1,5 +1,5 @@
 //! Checks the values that enter a run against the JSON Schemas of its version, and gives them their one stored form (03
-//! section 14, decision 057).
+//! section 16, decision 057).
 //!
 //! ```text
 //!   value ──► wire (JSON text) ──► data (tree) ──► reader (check, normalise) ──► wire (the declared type)

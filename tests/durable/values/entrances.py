@@ -1,0 +1,107 @@
+"""Sends JSON to a workflow through each entrance, as a program without its classes does."""
+
+import contextlib
+import itertools
+import json
+import queue
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from littlehorse.client import Client
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
+from littlehorse.connection.admin.client import rpc_on
+from littlehorse.model import (
+    DeleteScheduledWfRunRequest,
+    PollTaskRequest,
+    PutCorrelatedEventRequest,
+    PutExternalEventRequest,
+    ReportTaskRun,
+    RunWfRequest,
+    ScheduleWfRequest,
+    TaskStatus,
+    VariableValue,
+    WfRunId,
+)
+from littlehorse.testing import Server
+from littlehorse.workflow import create_task_def
+from tests.durable.background_workers import served
+from tests.durable.values.modules import SECONDS
+
+_FIELDS = {bool: "bool", int: "int", float: "double", str: "str"}
+_numbers = itertools.count()
+
+
+def wire_value(text: str) -> VariableValue:
+    """Returns JSON as the value of its own type."""
+    if text[0] in "[{":
+        return VariableValue(json_arr=text) if text[0] == "[" else VariableValue(json_obj=text)
+    data = json.loads(text)
+    return VariableValue() if data is None else VariableValue(**{_FIELDS[type(data)]: data})
+
+
+class Sender:
+    """The contract's RPCs with values as JSON text. Each raises grpc.RpcError for a refusal."""
+
+    def __init__(self, config: LHConfig, client: Client) -> None:
+        self.config, self.stub, self.client = config, config.stub(), client
+        self._admin: Callable[[str], Any] = lambda name: rpc_on(config.channel(), name)
+
+    def start(self, workflow: str, id: str | None = None, **inputs: str) -> str:
+        """Starts a run, and returns its id."""
+        variables = {name: wire_value(text) for name, text in inputs.items()}
+        request = RunWfRequest(wf_spec_name=workflow, id=id or self.new_id(), variables=variables)
+        return str(self.stub.RunWf(request).id.id)
+
+    def new_id(self) -> str:
+        return f"sent-{next(_numbers)}"
+
+    def schedule(self, workflow: str, **inputs: str) -> None:
+        """Creates a schedule, and deletes it."""
+        variables = {name: wire_value(text) for name, text in inputs.items()}
+        request = ScheduleWfRequest(wf_spec_name=workflow, variables=variables, cron_expression="0 0 1 1 *")
+        self.stub.DeleteScheduledWfRun(DeleteScheduledWfRunRequest(id=self.stub.ScheduleWf(request).id))
+
+    def post(self, run: str, name: str, text: str) -> None:
+        event = {"wf_run_id": WfRunId(id=run), "external_event_def_id": {"name": name}}
+        self.stub.PutExternalEvent(PutExternalEventRequest(**event, content=wire_value(text)))
+
+    def post_to_key(self, key: str, name: str, text: str) -> None:
+        request = PutCorrelatedEventRequest(key=key, external_event_def_id={"name": name}, content=wire_value(text))
+        self.stub.PutCorrelatedEvent(request)
+
+    def correct(self, run: str, name: str, text: str) -> None:
+        self._admin("SetVariable")(SetVariableRequest(wf_run_id={"id": run}, name=name, value=wire_value(text)))
+
+    def rerun(self, run: str, name: str, text: str) -> str:
+        """Starts a run again with another value, and returns the new id."""
+        request = RerunWfRunRequest(wf_run_id={"id": run}, variables={name: wire_value(text)})
+        return str(self._admin("RerunWfRun")(request).id.id)
+
+    def execute(self, task_def: str, text: str) -> None:
+        """Takes the next attempt of a task, and reports a result."""
+        polls: queue.Queue[PollTaskRequest | None] = queue.Queue()
+        polls.put(PollTaskRequest(task_def_id={"name": task_def}, client_id="other", task_worker_version="1"))
+        stream = self.stub.PollTask(iter(polls.get, None), timeout=SECONDS)
+        task = next(stream).result
+        polls.put(None)
+        report = ReportTaskRun(task_run_id=task.task_run_id, attempt_number=task.attempt_number)
+        report.status = TaskStatus.TASK_SUCCESS
+        report.output.CopyFrom(wire_value(text))
+        self.stub.ReportTask(report)
+
+    def result(self, run: str) -> Any:
+        return self.client.run(run).result(timeout=SECONDS)
+
+
+@contextlib.contextmanager
+def sending(server: Server, definitions: list[Any], external: list[Any]) -> Iterator[Sender]:
+    """Registers the TaskDefs of external tasks, and serves the definitions."""
+
+    def register() -> None:
+        with contextlib.closing(LHConfig()) as config:
+            for each in external:
+                create_task_def(each.implementation, each.name, config)
+
+    with served(server, *definitions, prepare=register) as client, contextlib.closing(LHConfig()) as config:
+        yield Sender(config, client)

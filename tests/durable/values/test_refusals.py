@@ -1,0 +1,139 @@
+"""Tests what the server says about a wrong value, what it leaves alone, and that no value makes the check slow."""
+
+import json
+from collections.abc import Callable, Iterator
+from decimal import Decimal
+from typing import Any
+
+import grpc
+import pytest
+
+from littlehorse.client import InvalidRequest
+from littlehorse.connection.admin.client import rpc_on
+from littlehorse.connection.refusals import reason_of
+from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
+from littlehorse.model import (
+    CompleteUserTaskRunRequest,
+    GetLatestWfSpecRequest,
+    SearchUserTaskRunRequest,
+    TaskDefId,
+    VariableValue,
+    WfRunId,
+)
+from littlehorse.testing import Server
+from littlehorse.values.schemas import refusal_in
+from tests.durable.values import checked_programs as programs
+from tests.durable.values.entrances import Sender, sending
+from tests.support.driver import eventually
+
+
+@pytest.fixture(scope="module")
+def sender(lh_server_of_session: Server) -> Iterator[Sender]:
+    with sending(lh_server_of_session, programs.WORKFLOWS, [programs.screen]) as sender:
+        yield sender
+
+
+def refusal(send: Callable[..., object], *arguments: Any, **keywords: Any) -> str:
+    with pytest.raises(grpc.RpcError) as raised:
+        send(*arguments, **keywords)
+    assert raised.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+    return str(raised.value.details())
+
+
+def test_a_refusal_has_the_path_and_what_is_allowed(sender: Sender) -> None:
+    """03/E-1241, E-1250: as a sentence and as data, and without the value."""
+    with pytest.raises(grpc.RpcError) as raised:
+        sender.start("total", order='{"lines": [{"quantity": 1}, {"quantity": -77}]}')
+    assert raised.value.details() == "Invalid value of order.lines.1.quantity: it must be at least 1."
+    reason, parsed = reason_of(raised.value), refusal_in(raised.value.details())
+    assert (reason.code, reason.parameters["allowed"]) == ("INVALID_VALUE", "must be at least 1")
+    assert parsed is not None
+    assert json.loads(reason.parameters["path"]) == list(parsed.path) == ["order", "lines", "1", "quantity"]
+    assert "order.stock.tea: it must be a whole number" in refusal(
+        sender.start, "total", order='{"lines": [], "stock": {"tea": "3"}}'
+    )
+
+
+def test_a_field_in_another_spelling_does_not_become_its_default(sender: Sender) -> None:
+    """03/E-1242"""
+    order = '{"lines": [{"quantity": 1, "unitPrice": 90}]}'
+    assert "unit_price: it must be given under exactly this name" in refusal(sender.start, "total", order=order)
+
+
+def test_wrong_values_end_no_run(sender: Sender) -> None:
+    """03/E-1243, E-1245, E-1246: a wrong result is retried, and the run waits for a correct event."""
+    run = sender.start("decide")
+    sender.execute("screen", '"FRAUD"')
+    sender.execute("screen", '"fraud"')
+    assert 'content: it must be one of "approve", "reject"' in refusal(sender.post, run, "decision", '"aprove"')
+    assert "content: it must be one of" in refusal(sender.post, run, "decision", "5")
+    assert 'verdict: it must be one of "clean", "fraud"' in refusal(sender.correct, run, "verdict", '"ok"')
+    sender.post(run, "decision", '"approve"')
+    assert sender.result(run) == "fraud approve"
+
+
+def test_an_event_without_a_run_must_fit_one_of_its_workflows(sender: Sender) -> None:
+    """03/E-1243"""
+    assert "Invalid value of content" in refusal(sender.post, "early", "decision", "true")
+    sender.post("early", "decision", "5")
+    assert sender.result(sender.start("decide-by-number", "early")) == 5
+
+
+def test_an_answer_is_checked(sender: Sender) -> None:
+    """03/E-1244: spaces do not satisfy a required field, and an omitted one gets its default."""
+    run = sender.start("review")
+    search = SearchUserTaskRunRequest(user_task_def_name="review")
+    [id] = eventually(lambda: list(sender.stub.SearchUserTaskRun(search).results) or None, "the user task")
+
+    def complete(reason: str) -> None:
+        results = {"reason": VariableValue(str=reason)}
+        sender.stub.CompleteUserTaskRun(CompleteUserTaskRunRequest(user_task_run_id=id, user_id="ann", results=results))
+
+    assert refusal(complete, "  ") == "Invalid value of reason: it must not be blank."
+    complete("late")
+    assert sender.result(run) == 3
+
+
+def test_what_python_reads_stays_accepted(sender: Sender) -> None:
+    """03/E-1242, E-1245: the input of a validator, a default that it must not see, an infinity, a task's own None."""
+    run = sender.start("tolerant", tagged='{"tags": "a,b"}', limit='"Infinity"')
+    assert sender.result(run) == "['a', 'b'] Infinity None"
+
+
+def test_patterns_and_nesting_end_early(sender: Sender) -> None:
+    """03/E-1251: each of these would take longer than any test may."""
+    assert "must match ^(a+)+$" in refusal(sender.start, "costly", value=json.dumps({"nested": "a" * 5000 + "!"}))
+    assert "must be shorter" in refusal(sender.start, "costly", value=json.dumps({"wide": "a" * 2_000_000}))
+    deep = '{"tree": ' + '{"inner": ' * 60 + "LEAF" + "}" * 61
+    assert "checking it would take too long" in refusal(sender.start, "costly", value=deep.replace("LEAF", "5"))
+    sender.start("costly", value=deep.replace("LEAF", "null"))
+    assert "no other fields than tree, nested, wide" in refusal(sender.start, "costly", value='{"other": 1}')
+
+
+def test_a_result_has_one_type(sender: Sender) -> None:
+    """03/E-1248: whether a shortcut or a worker returns it. Published clients read no native map."""
+    runs = [sender.start("same-day"), sender.start("next-day"), sender.start("measured", words='["tea"]')]
+    assert [sender.result(run) for run in runs][2] == {"tea": 3}
+    outputs = [sender.stub.GetWfRun(WfRunId(id=run)).thread_runs[0].output for run in runs]
+    assert [each.WhichOneof("value") for each in outputs] == ["utc_timestamp", "utc_timestamp", "json_obj"]
+
+
+def test_jobs_are_checked(sender: Sender) -> None:
+    """03/E-1249: by the schema of the TaskDef, and a plain function's arguments as those of a task."""
+    schema = json.loads(rpc_on(sender.config.channel(), "GetTaskDefSchema")(TaskDefId(name="sizes")).json)
+    assert schema["inputs"]["properties"]["words"]["items"] == {"enum": ["tea", "milk"]}
+    assert sender.client.run_task(programs.sizes, ["tea"]).result(timeout=60) == {"tea": 3}
+    assert sender.result(sender.start("task-sizes", words='["milk"]')) == {"milk": 4}
+    assert "words.0: it must be one of" in refusal(sender.start, "task-sizes", words='["coffee"]')
+    with pytest.raises(InvalidRequest, match="prices"):
+        sender.client.run_task(programs.price_of, {7: Decimal("1.10")}, 7)
+
+
+def test_a_version_has_its_schemas(sender: Sender) -> None:
+    """03/E-1240: they refer to nothing outside."""
+    stored = schemas_of(sender.stub.GetLatestWfSpec(GetLatestWfSpecRequest(name="decide")))
+    assert stored["tasks"]["screen"]["result"] == {"enum": ["clean", "fraud"]}
+    assert stored["events"] == {"decision": {"enum": ["approve", "reject"]}}
+    request = type(programs.decide.compile().request).FromString(programs.decide.compile().request.SerializeToString())
+    set_schemas(request, {"inputs": {"$ref": "other.json"}})
+    assert "$ref other.json is none of its $defs" in refusal(sender.stub.PutWfSpec, request)
