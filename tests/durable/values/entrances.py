@@ -13,6 +13,7 @@ from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariabl
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.model import (
     DeleteScheduledWfRunRequest,
+    ListNodeRunsRequest,
     PollTaskRequest,
     PutCorrelatedEventRequest,
     PutExternalEventRequest,
@@ -74,8 +75,11 @@ class Sender:
         self._admin("SetVariable")(SetVariableRequest(wf_run_id={"id": run}, name=name, value=wire_value(text)))
 
     def rerun(self, run: str, name: str, text: str) -> str:
-        """Starts a run again with another value, and returns the new id."""
-        request = RerunWfRunRequest(wf_run_id={"id": run}, variables={name: wire_value(text)})
+        """Starts a run again from its event with another value, and returns the new id."""
+        nodes = self.stub.ListNodeRuns(ListNodeRunsRequest(wf_run_id={"id": run})).results
+        [step] = [each.id for each in nodes if each.HasField("external_event")]
+        place = {"thread_run_number": step.thread_run_number, "position": step.position}
+        request = RerunWfRunRequest(wf_run_id={"id": run}, **place, variables={name: wire_value(text)})
         return str(self._admin("RerunWfRun")(request).id.id)
 
     def execute(self, task_def: str, text: str) -> None:

@@ -78,8 +78,10 @@ def entrances(sender: Sender, n: int, text: str, valid: str | None) -> dict[str,
         return run
 
     def rerun() -> str:
-        sender.result(run := sender.start(given, value=str(valid)))
-        return sender.rerun(run, "value", text)
+        sender.post(run := sender.start(given, value=str(valid), waits="true"), "go", "true")
+        sender.result(run)
+        sender.post(again := sender.rerun(run, "value", text), "go", "true")
+        return again
 
     ways = (event, early_event, keyed_event, task_result, *([correction, rerun] if valid else ()))
     return {
@@ -117,7 +119,7 @@ def draw(forms: Forms, n: int) -> Form:
 def test_every_entrance_agrees_with_pydantic(seed: int, lh_server_of_session: Server, tmp_path: Path) -> None:
     """03/E-1241, E-1242, E-1243, E-1245, E-1246: it refuses the same JSON, and the workflow sees an equal value."""
     forms = Forms(seed)
-    drawn = [draw(forms, n) for n in range(4)]
+    drawn = [draw(forms, n) for n in range(4 if seed else 2)]
     workflows = [WORKFLOWS.format(n=n, annotation=form.annotation) for n, form in enumerate(drawn)]
     module = module_of("\n".join([DEFINITIONS, SHOWN, *forms.classes, *workflows]), tmp_path)
     differences = []

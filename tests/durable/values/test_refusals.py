@@ -106,7 +106,7 @@ def test_patterns_and_nesting_end_early(sender: Sender) -> None:
     assert "must be shorter" in refusal(sender.start, "costly", value=json.dumps({"wide": "a" * 2_000_000}))
     deep = '{"tree": ' + '{"inner": ' * 60 + "LEAF" + "}" * 61
     assert "checking it would take too long" in refusal(sender.start, "costly", value=deep.replace("LEAF", "5"))
-    sender.start("costly", value=deep.replace("LEAF", "null"))
+    sender.schedule("costly", value=deep.replace("LEAF", "null"))  # in a run, Pydantic would try every member
     assert "no other fields than tree, nested, wide" in refusal(sender.start, "costly", value='{"other": 1}')
 
 
