@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import importlib
+import json
 import os
 import re
 from contextlib import closing
@@ -33,7 +34,7 @@ from tests.traces.planted_secrets import SOURCES, Planted, module_text, planted
 FIRST, LAST = map(int, os.environ.get("LH_SECRET_SEEDS", f"0-{len(SOURCES)}").split("-"))
 
 
-def finish(client: Client, module: Any, each: Planted) -> Run:
+def finish(client: Client, web: httpx.Client, module: Any, each: Planted) -> Run:
     """Starts a run, gives it its secret, and waits for its end."""
     value, name = module.SECRETS[each.name], each.name
     run = client.workflow(getattr(module, name), key=name)(*([value] if each.source == "input" else []))
@@ -44,6 +45,7 @@ def finish(client: Client, module: Any, each: Planted) -> Run:
     elif each.source == "answer":
         [task] = eventually(lambda: list(run.user_tasks()), "the user task exists")
         task.save("ann", {"pin": value})
+        assert json.dumps(value) in web.get(f"v1/user-tasks/{task.id}").text, "the form has its draft"
         task.complete("ann", {"pin": value})
     run.wait(DEADLINE_SECONDS)
     return run
@@ -51,7 +53,7 @@ def finish(client: Client, module: Any, each: Planted) -> Run:
 
 def pages_of(web: httpx.Client, runs: list[Run], capsys: pytest.CaptureFixture[str]) -> dict[str, str]:
     """Returns what the dashboard, the HTTP API and `lh` show."""
-    paths = ["api/view/now", "api/view/runs", "api/view/events", "v1/user-tasks?group=clerks"]
+    paths = ["api/view/now", "api/view/runs", "api/view/events", "v1/user-tasks?list=done&user=ann"]
     for run in runs:
         paths += [f"api/{view}?id={run.id}" for view in ("download/run", "view/run", "view/timeline")]
         paths += [f"api/download/runs?workflow={run.id}", f"v1/runs/{run.id}"]
@@ -87,7 +89,7 @@ def test_a_planted_secret_is_found_nowhere(
         for each in (each for each in workflows if each.source == "correlated event"):
             client.send_event(each.name, each.name, module.SECRETS[each.name])
         before = readable_data(caller_on(channel), *(WfRunId(id=each.name) for each in early))
-        runs = [finish(client, module, each) for each in workflows]
+        runs = [finish(client, pages, module, each) for each in workflows]
         texts = readable_data(caller_on(channel)) | pages_of(pages, runs, capsys) | {"before": str(before)}
         eventually(lambda: any(message["problems"] for message in messages), "a failure is reported")
         eventually(lambda: runs[-1].id.encode() in b"".join(collector.bodies), "the last run has a span")

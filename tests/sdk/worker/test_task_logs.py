@@ -93,3 +93,8 @@ def test_a_traceback_keeps_its_frames(count: int, last: str) -> None:
     masked = MaskedTexts([VarNameAndVal(value=VariableValue(json_arr=str(list(range(count)))), masked=True)])
     frames = 'Traceback (most recent call last):\n  File "a.py", line 7, in pay\n    check(items[7])\n'
     assert masked.mask(f"{frames}ValueError: 7, not 70") == frames + last
+
+
+def test_an_unreadable_input_masks_the_whole_message() -> None:
+    masked = MaskedTexts([VarNameAndVal(value=VariableValue(utc_timestamp={"seconds": 2**60}), masked=True)])
+    assert masked.mask(f"{2**60} is too late") == "*****"

@@ -36,12 +36,15 @@ class MaskedTexts:
 
     @functools.cached_property
     def texts(self) -> list[str] | None:
-        """The texts, the longest first; None if there are too many."""
+        """The texts, the longest first; None if there are too many, or an input cannot be read."""
         found: set[str] = set()
-        for text in itertools.chain.from_iterable(_texts_in(each.value, each.masked) for each in self._inputs):
-            found.add(text)
-            if len(found) > TEXTS_MAX:
-                return None
+        try:
+            for text in itertools.chain.from_iterable(_texts_in(each.value, each.masked) for each in self._inputs):
+                found.add(text)
+                if len(found) > TEXTS_MAX:
+                    return None
+        except (ValueError, OverflowError):  # such as a time after the year 9999
+            return None
         return sorted(filter(str.strip, found), key=len, reverse=True)
 
     def __reduce__(self) -> tuple[Any, ...]:

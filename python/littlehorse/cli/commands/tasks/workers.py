@@ -35,7 +35,8 @@ def workers(connection: Connection, _arguments: argparse.Namespace) -> CommandRe
 
 
 def _group_of(connection: Connection, id: TaskDefId) -> TaskWorkerGroup | None:
-    return if_permitted(lambda: find(connection, "GetTaskWorkerGroup", id), otherwise=None)
+    group: TaskWorkerGroup | None = if_permitted(lambda: find(connection, "GetTaskWorkerGroup", id), otherwise=None)
+    return group
 
 
 def _task_defs(connection: Connection) -> Iterator[TaskDefId]:
